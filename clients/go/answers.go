@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The answers that dictionaries get most are decoded here: generated code takes several times as long, and more memory.
+// Hand-written decoders for the most common dictionary responses. The generated code is several times slower and allocates more.
 
-// A doneStep is an answer that says that a step is done, and all that it consists of.
+// A stepResponse holds all messages of the response to a committed step, so that they need only one allocation.
 type doneStep struct {
 	response pbResponse
 	has      pbResponse_Transaction
@@ -19,7 +19,7 @@ type doneStep struct {
 	step     pbStepResult
 }
 
-// A foundEntry is an answer with the value of a key.
+// An entryResponse holds all messages of a DictGet response that contains a value, so that they need only one allocation.
 type foundEntry struct {
 	response pbResponse
 	has      pbResponse_DictGet
@@ -28,13 +28,14 @@ type foundEntry struct {
 	value    pbValue
 }
 
-// fields are those of an encoded message.
+// A fieldReader iterates over the fields of an encoded protobuf message.
 type fields struct {
 	rest []byte
-	last protowire.Number // the field that was cut off last
+	last protowire.Number // number of the last field consumed
 }
 
-// next cuts off a field, which is a number or data. 0: there are none, or it is one for generated code, as are those that do not ascend.
+// next consumes a varint or length-delimited field. It returns field 0 at the end of the message, and for input that is left to the generated decoder, such as
+// fields that are out of order.
 func (f *fields) next() (field protowire.Number, number uint64, data []byte) {
 	tag, n := binary.Uvarint(f.rest)
 	field = protowire.Number(tag >> 3)
@@ -60,13 +61,13 @@ func (f *fields) next() (field protowire.Number, number uint64, data []byte) {
 	return field, number, data
 }
 
-// inner cuts off the next field, which must be this message, and the last one.
+// inner consumes the next field, and reports whether it is the expected submessage and the last field.
 func (f *fields) inner(wanted protowire.Number) (fields, bool) {
 	field, _, data := f.next()
 	return fields{rest: data}, field == wanted && data != nil && len(f.rest) == 0
 }
 
-// number cuts off the next field if it is this number.
+// number consumes and returns the next field if it is the expected varint field. Otherwise it returns 0.
 func (f *fields) number(wanted protowire.Number) uint64 {
 	before := *f
 	field, number, data := f.next()
@@ -77,7 +78,7 @@ func (f *fields) number(wanted protowire.Number) uint64 {
 	return number
 }
 
-// usualAnswer decodes a response. nil: it is one for generated code.
+// fastDecodeResponse decodes a response, or returns nil if the generated decoder must handle it.
 func usualAnswer(body []byte) *pbResponse {
 	f := fields{rest: body}
 	id, status := f.number(1), f.number(2)

@@ -6,7 +6,7 @@ package mcomp
 
 import "context"
 
-// cause is what was given as the reason for the end of ctx; nil: nothing.
+// cause returns the cause with which ctx was cancelled, or nil if none was given.
 func cause(ctx context.Context) error {
 	if why := context.Cause(ctx); why != ctx.Err() {
 		return why

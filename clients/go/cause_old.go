@@ -6,5 +6,5 @@ package mcomp
 
 import "context"
 
-// cause is what was given as the reason for the end of ctx: before Go 1.20 there is no such thing.
+// cause always returns nil: contexts have no cancellation cause before Go 1.20.
 func cause(context.Context) error { return nil }

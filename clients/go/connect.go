@@ -8,9 +8,10 @@ import (
 	"sync"
 )
 
-// Connect makes a client of a grid without a configuration file, from the address "HOST:PORT" of one node, which tells all else; of several, any that
-// answers does. If mcomp.cfg has other addresses than this machine needs, as behind a tunnel, name those of all nodes, in their order. The certificate for a
-// secured grid is where $MCOMP_CA, $MCOMP_CERT and $MCOMP_KEY say. A connection string, as Open takes it, may stand in place of the addresses.
+// Connect creates a client without a configuration file. It needs the "HOST:PORT" address of one node, and discovers the rest of the grid from it. Given
+// several addresses, it uses any node that responds. If this machine cannot use the addresses in mcomp.cfg, for example through a tunnel, pass the addresses of
+// all nodes in order. For a secured grid, $MCOMP_CA, $MCOMP_CERT and $MCOMP_KEY name the certificate files. A connection string (see Open) may be passed
+// instead of the addresses.
 func Connect(ctx context.Context, addresses ...string) (*Grid, error) {
 	if len(addresses) == 1 && isURL(addresses[0]) {
 		return Open(ctx, addresses[0])
@@ -19,7 +20,7 @@ func Connect(ctx context.Context, addresses ...string) (*Grid, error) {
 	return config.Open(ctx)
 }
 
-// learn fills in what a configuration without SegmentSize leaves out.
+// discover completes a configuration that has no SegmentSize by querying the nodes.
 func (c *Config) learn(ctx context.Context) *Error {
 	known := *c
 	if known.SegmentSize = pageBytes; known.Grid == "" {
@@ -29,7 +30,7 @@ func (c *Config) learn(ctx context.Context) *Error {
 		return failf(InvalidArgument, "%s", wrong)
 	}
 	if known.SegmentSize, known.Grid = 0, c.Grid; c.files.isURL && c.CA == "" {
-		known.Grid = "" // a node would refuse another one, and not say its own
+		known.Grid = "" // on a mismatch, a node would reject us without reporting its grid's name
 	}
 	id, fail := known.identity()
 	if fail != nil {
@@ -93,7 +94,8 @@ func (c *Config) learn(ctx context.Context) *Error {
 	return nil
 }
 
-// place notes where a node is, says a grid that may know it by another address than the caller does; then we do not know where its second server is.
+// setAddresses records the addresses that the grid reports for a node. If the caller gave a different address, that one is kept and the address of the node's
+// second server stays unknown.
 func (c *Config) place(number int, address, second string) {
 	if given := c.Nodes[number]; given == "" || given == address || given == second {
 		if c.Nodes[number] = address; second != "" && c.SecondAddresses != nil {
@@ -102,7 +104,7 @@ func (c *Config) place(number int, address, second string) {
 	}
 }
 
-// learnPair is for a node of a grid that is not known yet, if the process that we have found does not serve it, and tells where the one is that does.
+// discoverPair records both server addresses of a node during discovery, when the process that we reached is not serving and redirects us.
 func (n *node) learnPair(told *pbWrongNode) {
 	home, wrong := parseAddress(told.GetAddress())
 	second, wrongToo := parseAddress(told.GetSecondAddress())
@@ -113,7 +115,7 @@ func (n *node) learnPair(told *pbWrongNode) {
 	}
 }
 
-// whereIs asks a node for another one's address: it tells who asks it for bytes that the other has.
+// queryAddress asks this node for another node's address, by reading a byte that the other node owns and using the redirect.
 func (n *node) whereIs(ctx context.Context, other int, segmentSize uint64) (*pbWrongNode, *Error) {
 	query := &pbRequest{Op: &pbRequest_Multi{Multi: &pbMulti{Reads: []*pbRead{{Address: uint64(other) * segmentSize, Length: 1}}}}}
 	_, fail := n.ask(ctx, query, func(r *pbResponse) bool { return r.GetMulti() != nil })

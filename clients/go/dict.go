@@ -9,64 +9,64 @@ import (
 	"time"
 )
 
-// A Dict keeps values under keys, for sessions, counters and caches. Programs in all languages share it. Any number of goroutines may use it.
+// A Dict is a key-value store for sessions, counters and caches, shared by clients in all languages. It is safe for concurrent use.
 //
 //	sessions := grid.Dict("sessions")
 //	err := sessions.Put(ctx, "ana", Cart{Items: []int{3, 7}})
 //	var cart Cart
 //	found, err := sessions.Get(ctx, "ana", &cart)
 //
-// Each call on one key takes effect at one instant, and once, also when a server is killed. If it fails and Unchanged says no, it may have happened. Keys have
-// 1 to 1024 bytes; Python and JavaScript see those that are not UTF-8 as bytes. Values are stored with their type,
-// in up to 1 MiB: strings, []byte, integers and floats as such, and everything else as encoding/json writes it. Strings must be valid UTF-8.
+// Each single-key call is atomic and is applied exactly once, even if a server is killed. If a call fails and Unchanged returns false, it may have been
+// applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and limited to 1 MiB: strings, []byte,
+// integers and floats are stored natively, and everything else is encoded with encoding/json. Strings must be valid UTF-8.
 type Dict struct{ entries }
 
-// A DictOption changes what Dict, Cache, Put and Add do by default.
+// A DictOption overrides a default of Dict, Cache, Put or Add.
 type DictOption struct {
 	expire *time.Duration
 	size   uint64
 	nodes  int
 	strict bool
-	only   pbRefusal // what a Put must not meet
+	only   pbRefusal // condition that makes a Put fail
 }
 
-// Expire lets entries end after this time. Given to Dict or Cache, it holds for all that this Dict stores.
+// Expire sets the time to live of entries. Passed to Dict or Cache, it applies to every entry stored through that Dict.
 func Expire(after time.Duration) DictOption { return DictOption{expire: &after} }
 
-// DictSize gives a new dictionary so many bytes, on all its nodes together. By default it gets a sixteenth of the free memory of each, from 1 to 256 MiB, and
-// grows.
+// DictSize sets the size of a new dictionary in bytes, summed over its nodes. The default is a sixteenth of each node's free memory, between 1 and 256 MiB, and
+// the dictionary grows as needed.
 func DictSize(bytes uint64) DictOption { return DictOption{size: bytes} }
 
-// AllNodes is for DictNodes.
+// AllNodes, passed to DictNodes, selects every node of the grid.
 const AllNodes = -1
 
-// DictNodes spreads a new dictionary over so many nodes, for more room and speed than one has. Programs that open it later need not know.
+// DictNodes shards a new dictionary across count nodes, for more capacity and throughput. Programs that open it later do not need this option.
 func DictNodes(count int) DictOption { return DictOption{nodes: count} }
 
-// For Put: else it fails with AlreadyExists, or with NotFound.
+// Conditions for Put. If the condition does not hold, Put fails with AlreadyExists or NotFound, respectively.
 var (
 	IfAbsent  = DictOption{only: pbRefusal_REFUSAL_PRESENT}
 	IfPresent = DictOption{only: pbRefusal_REFUSAL_ABSENT}
 )
 
-// StrictLimit makes a Limiter allow at most its limit in any period. Servers of version 0.3 answer with Unimplemented.
+// StrictLimit makes a Limiter allow at most its limit in any period. Servers of version 0.3 return Unimplemented.
 var StrictLimit = DictOption{strict: true}
 
-// Dict is the dictionary of this name, which is made when it is first used.
+// Dict returns the named dictionary, which is created on first use.
 func (g *Grid) Dict(name string, options ...DictOption) *Dict {
 	return &Dict{newEntries(g, name, false, 0, options)}
 }
 
-// Cache is a dictionary of so many bytes that drops entries that are seldom read when it is full. size 0: as for Dict.
+// Cache returns a dictionary of size bytes that evicts rarely read entries when it is full. A size of 0 selects the default size of a Dict.
 func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 	return &Dict{newEntries(g, name, true, size, options)}
 }
 
-// Get stores the value in the variable that `into` points to, and reports whether there is such a key. If there is none, the variable stays as it is.
+// Get decodes the key's value into the variable that `into` points to, and reports whether the key exists. If it does not, the variable is unchanged.
 //
-// A string goes to a string, []byte to []byte, and a number to each type of number that it fits. Everything else is decoded as by json.Unmarshal. An *any gets
-// a string, []byte, int64, float64, or what encoding/json makes, except that integers beyond 2^53 within JSON stay exact: they become int64, uint64 or
-// json.Number, whichever fits first. into nil: only look.
+// A string decodes into a string, []byte into []byte, and a number into any numeric type that can hold it. Everything else is decoded as by json.Unmarshal. An
+// *any receives a string, []byte, int64, float64, or the result of encoding/json, except that JSON integers beyond 2^53 stay exact: they become int64, uint64
+// or json.Number, whichever fits first. If into is nil, Get only checks that the key exists.
 func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err error) {
 	response, err := d.ask(ctx, "dict_get", spot{key: key}, func(part *pbPart) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: part, Key: []byte(key)}}}
@@ -77,7 +77,7 @@ func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err e
 	return true, decodeValue("dict_get", key, response.GetDictGet().Entry.Value, into)
 }
 
-// Put stores a value, in place of what is there. Options: Expire, IfAbsent, IfPresent.
+// Put stores a value, replacing any existing one. Options: Expire, IfAbsent, IfPresent.
 func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOption) error {
 	put, fail := d.putOf(key, value, options)
 	if fail != nil {
@@ -87,7 +87,7 @@ func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOp
 	return err
 }
 
-// putOf is the step of Put, in one piece of memory.
+// newPutStep builds the step for Put, with one allocation for its nested messages.
 func (d *Dict) putOf(key string, value any, options []DictOption) (*pbStep, *Error) {
 	encoded, fail := encodeValue(value)
 	expireMs, only, wrong := d.settings(options)
@@ -111,18 +111,18 @@ func (d *Dict) putOf(key string, value any, options []DictOption) (*pbStep, *Err
 	return &whole.step, fail
 }
 
-// Delete removes a key, and reports whether it was there.
+// Delete removes a key, and reports whether it existed.
 func (d *Dict) Delete(ctx context.Context, key string) (found bool, err error) {
 	return d.Pop(ctx, key, nil)
 }
 
-// Pop removes a key, and stores its value as Get does. Only one program gets it. The key is gone also if its value does not fit into the variable.
+// Pop atomically removes a key and decodes its value as Get does. The key is removed even if the value does not fit the variable.
 func (d *Dict) Pop(ctx context.Context, key string, into any) (found bool, err error) {
 	remove := &pbDictRemove{Key: []byte(key), WantBefore: into != nil}
 	return d.change(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, into)
 }
 
-// change does a step that returns the value of the key, and stores that as Get does.
+// change executes a step that returns the key's value, and decodes the value as Get does.
 func (d *Dict) change(ctx context.Context, op, key string, wanted *pbStep, into any) (found bool, err error) {
 	if err = checkVariable(op, into); err != nil {
 		return false, err
@@ -138,14 +138,14 @@ func (d *Dict) change(ctx context.Context, op, key string, wanted *pbStep, into 
 	return true, err
 }
 
-// Add adds to an integer, and returns the sum. An absent key counts as 0, and only then Expire means something. Errors: FailedPrecondition if the value is no
-// integer, InvalidArgument if the sum does not fit into 64 bits.
+// Add adds delta to an integer and returns the sum. A missing key counts as 0, and Expire applies only in that case. Errors: FailedPrecondition if the value is
+// not an integer, InvalidArgument if the sum overflows 64 bits.
 func (d *Dict) Add(ctx context.Context, key string, delta int64, options ...DictOption) (int64, error) {
 	sum, err := d.add(ctx, key, &pbDictAdd{Delta: &pbDictAdd_Integer{Integer: delta}}, options)
 	return sum.GetInteger(), err
 }
 
-// AddFloat is the same for floats.
+// AddFloat is like Add, but for floats.
 func (d *Dict) AddFloat(ctx context.Context, key string, delta float64, options ...DictOption) (float64, error) {
 	sum, err := d.add(ctx, key, &pbDictAdd{Delta: &pbDictAdd_Real{Real: delta}}, options)
 	return sum.GetReal(), err
@@ -161,7 +161,7 @@ func (d *Dict) add(ctx context.Context, key string, add *pbDictAdd, options []Di
 	return result.GetSum(), err
 }
 
-// Renew lets an entry end after this time from now on, and stores its value as Get does.
+// Renew resets an entry's time to live, and decodes its value as Get does.
 func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into any) (found bool, err error) {
 	expireMs, fail := milliseconds(expire)
 	if fail != nil {
@@ -170,13 +170,13 @@ func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into
 	return d.change(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
 }
 
-// Len is the number of entries. Expired ones are not counted.
+// Len returns the number of entries that have not expired.
 func (d *Dict) Len(ctx context.Context) (uint64, error) {
 	found, err := d.open(ctx, true)
 	return found.GetDict().GetEntries(), err
 }
 
-// Clear removes all keys that are there now. Others may put new ones meanwhile, which stay.
+// Clear removes all existing keys. Keys that other clients add concurrently may remain.
 func (d *Dict) Clear(ctx context.Context) (err error) {
 	d.scan(ctx, true, func(e DictEntry, wrong error) bool {
 		if err = wrong; err == nil {
@@ -187,22 +187,22 @@ func (d *Dict) Clear(ctx context.Context) (err error) {
 	return err
 }
 
-// A DictEntry is one that All has found.
+// A DictEntry is an entry returned by All.
 type DictEntry struct {
 	Key   string
-	Left  time.Duration // until its end; 0: it has none
+	Left  time.Duration // remaining time to live, or 0 if the entry never expires
 	value *pbValue
 }
 
-// Decode stores the value as Get does.
+// Decode decodes the entry's value as Get does.
 func (e *DictEntry) Decode(into any) error { return decodeValue("dict_scan", e.Key, e.value, into) }
 
-// All iterates over the entries, with a request for some 64 KB of them. Each key that is there all the time comes exactly once, even while others change the
-// dictionary. The first error ends it.
+// All iterates over the entries, fetching about 64 KB per request. Every key that exists throughout the iteration is returned exactly once, even if the
+// dictionary is modified concurrently. Iteration stops at the first error.
 //
 //	for entry, err := range sessions.All(ctx) {
 //
-// With Go before 1.23, call what it returns with a function that returns false to end.
+// Before Go 1.23, call the returned function with a callback that returns false to stop.
 func (d *Dict) All(ctx context.Context) func(yield func(DictEntry, error) bool) {
 	return func(yield func(DictEntry, error) bool) { d.scan(ctx, false, yield) }
 }
@@ -218,7 +218,7 @@ func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, er
 	}
 }
 
-// scanPart reports whether to go on.
+// scanPart yields the entries of one part, and reports whether iteration should continue.
 func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield func(DictEntry, error) bool) bool {
 	for from, more := uint64(0), true; more; more = from > 0 {
 		response, err := d.ask(ctx, "dict_scan", spot{number: number}, func(part *pbPart) *pbRequest {
@@ -238,9 +238,9 @@ func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield fu
 	return true
 }
 
-// ---- limits ----
+// ---- rate limits ----
 
-// A Limiter is a rate limit for each key.
+// A Limiter enforces a rate limit per key.
 type Limiter struct {
 	entries
 	limit  uint32
@@ -248,15 +248,15 @@ type Limiter struct {
 	strict bool
 }
 
-// An Allowance is the answer of a Limiter.
+// An Allowance is the result of a Limiter check.
 type Allowance struct {
-	Allowed    bool          // else nothing was counted
-	Left       uint32        // so many more are allowed now
-	RetryAfter time.Duration // then it will be allowed, unless others are faster
+	Allowed    bool          // if false, nothing was counted
+	Left       uint32        // number of further events allowed now
+	RetryAfter time.Duration // time until the request would be allowed, unless other clients use up the limit first
 }
 
-// Limiter returns a rate limit for each key. By default it is a token bucket: limit is the average for a period, and up to twice as many may be allowed within
-// one period. Options: StrictLimit, DictSize, DictNodes.
+// Limiter returns a per-key rate limiter. By default it is a token bucket: limit is the average per period, and a single period may allow up to twice as many
+// events. Options: StrictLimit, DictSize, DictNodes.
 //
 //	answer, err := grid.Limiter("logins", 10, time.Minute).Allow(ctx, address)
 func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...DictOption) *Limiter {
@@ -267,12 +267,12 @@ func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...
 	return l
 }
 
-// Allow counts one thing, if the limit allows.
+// Allow counts one event if the limit permits it.
 func (l *Limiter) Allow(ctx context.Context, key string) (Allowance, error) {
 	return l.AllowN(ctx, key, 1)
 }
 
-// AllowN counts so many at once, or none.
+// AllowN counts `count` events if the limit permits all of them, and otherwise none.
 func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowance, error) {
 	periodMs, fail := milliseconds(l.per)
 	if fail != nil {
@@ -288,9 +288,9 @@ func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowan
 	return Allowance{a.GetAllowed(), a.GetLeft(), time.Duration(a.GetRetryAfterMs()) * time.Millisecond}, err
 }
 
-// ---- what both have ----
+// ---- shared by Dict and Limiter ----
 
-// Entries are a dictionary.
+// A dictBase is the dictionary underlying a Dict or a Limiter.
 type entries struct {
 	structure
 	expire *time.Duration
@@ -322,7 +322,7 @@ func milliseconds(after time.Duration) (uint64, *Error) {
 	return uint64((after-1)/time.Millisecond) + 1, nil
 }
 
-// settings are those of a call, or else those of the dictionary.
+// settings resolves the options of a call, falling back to the dictionary's defaults.
 func (e *entries) settings(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
 	expire := e.expire
 	for _, o := range options {
@@ -339,7 +339,7 @@ func (e *entries) settings(options []DictOption) (expireMs uint64, only pbRefusa
 	return expireMs, only, fail
 }
 
-// explain is what the caller is told.
+// explain converts the refusal to an error for the caller.
 func (r refused) explain(key string) *Error {
 	switch pbRefusal(r) {
 	case pbRefusal_REFUSAL_PRESENT:
@@ -354,7 +354,7 @@ func (r refused) explain(key string) *Error {
 	return failf(FailedPrecondition, "the node refused it (%v); nothing was changed", pbRefusal(r))
 }
 
-// step does something to a key.
+// step executes a step on a key, and converts a refusal to an Error.
 func (e *entries) step(ctx context.Context, op, key string, wanted *pbStep) (*pbStepResult, error) {
 	result, err := e.structure.step(ctx, op, spot{key: key}, wanted, nil)
 	if err == nil {

@@ -13,7 +13,7 @@ import (
 
 const valueBytesMax = 1 << 20
 
-// encodeValue gives a value the type that programs in all languages see.
+// encodeValue converts a Go value to the typed representation that all clients share.
 func encodeValue(value any) (*pbValue, *Error) {
 	encoded, err := encodeAny(value)
 	if n := valueBytes(encoded); n > valueBytesMax {
@@ -77,7 +77,7 @@ func encodeJSON(value any) (*pbValue, *Error) {
 	return &pbValue{Value: &pbValue_Json{Json: text}}, nil
 }
 
-// checkVariable says what is wrong if `into` is neither nil nor points to a variable.
+// checkVariable returns an error unless `into` is nil or a non-nil pointer.
 func checkVariable(op string, into any) error {
 	if pointer := reflect.ValueOf(into); into != nil && (pointer.Kind() != reflect.Pointer || pointer.IsNil()) {
 		return failf(InvalidArgument, "a value is stored where a pointer leads, not in a %T", into).of(op, nil, nil)
@@ -146,7 +146,7 @@ func setInteger(variable reflect.Value, integer int64) bool {
 
 func isExactly(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
 
-// naturalValue is for callers that do not say which type they want. Malformed JSON, which clients up to 0.3 could store, is returned as []byte.
+// naturalValue converts a value to its default Go type. Malformed JSON, which clients up to 0.3 could store, is returned as []byte.
 func naturalValue(value *pbValue) (natural any, err error) {
 	switch v := value.GetValue().(type) {
 	case *pbValue_Json:
@@ -167,7 +167,7 @@ func naturalValue(value *pbValue) (natural any, err error) {
 	return natural, err
 }
 
-// unfit is the error if the value has another type than the variable.
+// typeMismatch wraps err in an error saying that the value does not fit the variable. It returns nil if err is nil.
 func unfit(op, key string, value *pbValue, into any, err error) error {
 	if err == nil {
 		return nil

@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// The directory of regions as bytes: docs/regions.md describes it. Nothing here does I/O.
+// Binary format of the region directory, as described in docs/regions.md. This file does no I/O.
 
 const (
 	dirPage       = 4096
 	dirHeader     = 40
 	dirEntry      = 256
-	dirID         = 12 // of an entry: id and state
+	dirID         = 12 // length of an entry's id and state fields
 	dirPlacesMost = 1008
 	dirMagic      = "mcompdir"
 	dirVersion    = 1
@@ -28,20 +28,20 @@ const (
 
 	regionFree    = 0
 	regionInUse   = 1
-	regionDropped = 2 // its bytes are not zero yet
+	regionDropped = 2 // dropped, but not yet zeroed
 
 	flagInPlace = 1
 	flagOneNode = 2
 
-	dictPrefix = "dict/" // of the names of regions that hold dictionaries,
-	jobsPrefix = "jobs/" // queues of jobs,
-	logPrefix  = "log/"  // and logs. They stay on one node
+	dictPrefix = "dict/" // name prefix of regions that hold dictionaries
+	jobsPrefix = "jobs/" // name prefix of regions that hold job queues
+	logPrefix  = "log/"  // name prefix of regions that hold event logs
 )
 
-// The later parts of a dictionary on several nodes, whose first part is "dict/NAME", are "dict-1/NAME" and so on.
+// laterPart matches the region names "dict-1/NAME", "dict-2/NAME" and so on of a sharded dictionary, whose first part is "dict/NAME".
 var laterPart = regexp.MustCompile(`^dict-(?:[1-9][0-9]?|1[0-9][0-9]|2[0-4][0-9]|25[0-5])/(.+)$`)
 
-// partName is the name of a part of what begins in the region `whole`.
+// partName returns the region name of a part, given the region name of the first part.
 func partName(whole string, number int) string {
 	if number == 0 {
 		return whole
@@ -49,7 +49,7 @@ func partName(whole string, number int) string {
 	return fmt.Sprintf("dict-%d/%s", number, strings.TrimPrefix(whole, dictPrefix))
 }
 
-// wholeName is the name of the first part if this is a later one; else "".
+// firstPartName returns the region name of the first part if name is that of a later part, or "" otherwise.
 func wholeName(name string) string {
 	if match := laterPart.FindStringSubmatch(name); match != nil {
 		return dictPrefix + match[1]
@@ -57,7 +57,7 @@ func wholeName(name string) string {
 	return ""
 }
 
-// partOf is the same for a region that exists: programs may have chosen such a name for data of their own, and that is no part.
+// partOf is like firstPartName, but also checks the region's attributes, because an application may have chosen such a name for its own data.
 func (r *RegionInfo) partOf() string {
 	if r.OneNode && !r.InPlace && r.Type == "" && r.Alignment >= partAlignment {
 		return wholeName(r.Name)
@@ -65,7 +65,7 @@ func (r *RegionInfo) partOf() string {
 	return ""
 }
 
-// holdsStructure says whether a region is for a dictionary, a queue or a log. Such a region lies on one node.
+// holdsStructure reports whether a region name denotes a dictionary, queue or log. Such a region is confined to one node.
 func holdsStructure(name string) bool {
 	return strings.HasPrefix(name, dictPrefix) || strings.HasPrefix(name, jobsPrefix) || strings.HasPrefix(name, logPrefix) || wholeName(name) != ""
 }
@@ -75,18 +75,18 @@ var (
 	regionType = regexp.MustCompile(`^[<>|](?:[biufcSV]([1-9][0-9]*)|U([1-9][0-9]*)|[mM]([1-9][0-9]*)(?:\[[A-Za-z0-9]+\])?)$`)
 )
 
-// A RegionInfo is a region as the directory has it.
+// A RegionInfo describes a region as recorded in the directory.
 type RegionInfo struct {
 	Name      string
-	Address   uint64 // of its first byte
-	Length    uint64 // bytes
-	Type      string // of the elements of the array that it holds, as numpy writes it, "<f8"; "": it holds none
+	Address   uint64 // address of the first byte
+	Length    uint64 // length in bytes
+	Type      string // array element type in numpy notation, such as "<f8", or "" if the region is not an array
 	Shape     []uint64
-	ID        uint64 // never used twice in a grid
+	ID        uint64 // never reused within a grid
 	Alignment uint64
-	Created   time.Time // by its creator's clock
-	InPlace   bool      // it was created with InPlace: its bytes stay when it is dropped
-	OneNode   bool      // it was created with OnNode, and never reaches beyond that node
+	Created   time.Time // creation time, by the creating client's clock
+	InPlace   bool      // created with InPlace: dropping the region preserves its bytes
+	OneNode   bool      // created with OnNode: the region never extends beyond that node
 }
 
 func (r *RegionInfo) end() uint64 { return r.Address + r.Length }
@@ -100,11 +100,11 @@ type directory struct {
 	size, segment      uint64
 	places, used       uint32
 	generation, nextID uint64
-	header             []byte  // as it was read
-	entries            []entry // those that are not free, in the order of their addresses
+	header             []byte  // raw header as read from the grid
+	entries            []entry // entries that are not free, sorted by address
 }
 
-// typeBytes is what an element takes; 0: this is no type.
+// typeBytes returns the element size of a type, or 0 if the type is invalid.
 func typeBytes(name string) uint64 {
 	match := regionType.FindStringSubmatch(name)
 	if match == nil || len(name) > 24 {
@@ -114,13 +114,13 @@ func typeBytes(name string) uint64 {
 	if err != nil {
 		return 0
 	}
-	if match[2] != "" { // characters
+	if match[2] != "" { // Unicode strings have 4 bytes per character
 		n *= 4
 	}
 	return n
 }
 
-// numberNames are those of numpy on 64-bit Linux.
+// numberNames maps numeric type codes to their numpy aliases on 64-bit Linux.
 var numberNames = map[string]string{
 	"b1": "? bool", "i1": "b byte int8", "u1": "B ubyte uint8", "i2": "h short int16", "u2": "H ushort uint16", "i4": "i intc int32",
 	"u4": "I uintc uint32", "i8": "l q p int long longlong intp int64", "u8": "L Q P uint ulong ulonglong uintp uint64", "f2": "e half float16",
@@ -133,7 +133,7 @@ var (
 	timeType  = regexp.MustCompile(`^(?:(datetime64|M8)|timedelta64|m8)(.*)$`)
 )
 
-// findType returns numpy's exact notation, "<f8", of what it also calls "f8", "float64" or "double". What is no type stays as it is.
+// findType converts a numpy alias such as "f8", "float64" or "double" to its canonical form, "<f8". An unknown name is returned unchanged.
 func findType(name string) string {
 	parts := typeParts.FindStringSubmatch(name)
 	if parts == nil || typeBytes(name) != 0 {
@@ -164,7 +164,7 @@ func findType(name string) string {
 	return order + code
 }
 
-// arrayBytes is what an array takes; 0: there is no such array.
+// arrayBytes returns the size of an array, or 0 if its type or shape is invalid.
 func arrayBytes(name string, shape []uint64) uint64 {
 	all := typeBytes(name)
 	for _, n := range shape {
@@ -186,7 +186,7 @@ func (d *directory) begin() uint64 { return (d.top() - uint64(d.places)*dirEntry
 
 func (d *directory) entryAddress(place uint32) uint64 { return d.top() - (uint64(place)+1)*dirEntry }
 
-// newPlaces is how many a new directory has.
+// initialSlots returns the number of entry slots in a new directory.
 func newPlaces(segment uint64) uint32 {
 	pages := segment / 16 / dirPage
 	if pages < 2 {
@@ -198,18 +198,17 @@ func newPlaces(segment uint64) uint32 {
 	return uint32((pages - 1) * dirPage / dirEntry)
 }
 
-// A patch is bytes that a grid gets instead of those of a snapshot; data nil: so many zeros.
+// A patch replaces a range of a snapshot during a restore. If data is nil, the range is zeroed.
 type patch struct {
 	address, length uint64
 	data            []byte
 }
 
-// moved tells what changes if the bytes of the directory's grid become the first ones of a grid of another shape: the directory has to go to the end of that
-// one.
+// relocate returns the patches that move the directory to the end of a grid with a different size or segment size.
 func (d *directory) moved(size, segment uint64) ([]patch, *Error) {
 	m := *d
 	m.size, m.segment, m.places, m.generation = size, segment, newPlaces(segment), d.generation+1
-	if m.places < d.places || m.begin() < d.begin() { // a region may be there
+	if m.places < d.places || m.begin() < d.begin() { // a larger directory might overlap a region
 		m.places = d.places
 	}
 	if fit := uint32((segment - dirPage) / dirEntry); m.places > fit {
@@ -259,7 +258,7 @@ func (d *directory) encodeHeader() []byte {
 	return out
 }
 
-// decode reads the entries of all places that were ever used, the last place first.
+// decode parses the entries of all slots that have ever been used. data holds the last slot first.
 func (d *directory) decode(data []byte) *Error {
 	d.entries = nil
 	for place := uint32(0); place < d.used; place++ {
@@ -276,7 +275,7 @@ func (d *directory) decode(data []byte) *Error {
 	return nil
 }
 
-// text is that of a field with zeros behind it.
+// decodeString returns the content of a NUL-padded field, and reports whether the padding is valid.
 func text(field []byte) (string, bool) {
 	trimmed := bytes.TrimRight(field, "\x00")
 	return string(trimmed), bytes.IndexByte(trimmed, 0) < 0
@@ -333,7 +332,7 @@ func (e *entry) encode() []byte {
 	return out
 }
 
-// find gives the region of this name, or an error with the nearest name there is.
+// find returns the named region, or an error that suggests the closest existing name.
 func (d *directory) find(name string) (*entry, *Error) {
 	nearest, least := "", len(name)/3+2
 	for i := range d.entries {
@@ -351,7 +350,7 @@ func (d *directory) find(name string) (*entry, *Error) {
 	return nil, failf(NotFound, "there is no region %q%s", name, nearest)
 }
 
-// distance counts the insertions, deletions, replacements and swaps of neighbours that make b out of a.
+// editDistance returns the number of insertions, deletions, substitutions and adjacent transpositions that turn a into b.
 func distance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {
@@ -381,7 +380,7 @@ func distance(a, b string) int {
 	return rows[len(a)][len(b)]
 }
 
-// freePlace is one for another entry.
+// freeSlot returns the first unused entry slot.
 func (d *directory) freePlace() (place uint32, found bool) {
 	taken := map[uint32]bool{}
 	for _, e := range d.entries {
@@ -395,7 +394,7 @@ func (d *directory) freePlace() (place uint32, found bool) {
 	return 0, false
 }
 
-// meets gives the first entry that has a byte of [from, to).
+// firstOverlap returns the first entry that overlaps [from, to), or nil.
 func (d *directory) meets(from, to uint64) *entry {
 	for i := range d.entries {
 		if d.entries[i].Address < to && d.entries[i].end() > from {
@@ -405,7 +404,8 @@ func (d *directory) meets(from, to uint64) *entry {
 	return nil
 }
 
-// choose gives the address of a new region: on one node, or, if that cannot be, anywhere. node -1: any. used are bytes without a name that are in use.
+// choose picks the address of a new region on the given node. If node is -1, it prefers any single node and otherwise spans nodes. used lists unnamed ranges
+// that are in use.
 func (d *directory) choose(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
 	end := d.begin()
 	for first := uint64(0); first < end; first += d.segment {

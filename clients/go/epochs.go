@@ -10,15 +10,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// No region that was opened uses bytes that belong to another one by now: requests for it carry the epochs that the nodes had when the directory was seen to
-// have it. docs/regions.md, section Epochs, has the rules, and why they are enough.
+// Epochs keep a stale Region from accessing bytes that now belong to another region. Each request carries the epoch that its node had when the region was last
+// seen in the directory. The section Epochs of docs/regions.md gives the rules and explains why they suffice.
 
-const noEpoch = 1 // the node is older, and refuses nothing. 0: not known
+const noEpoch = 1 // marks an older server that does not check epochs; 0 means unknown
 
-// epochs are those of all nodes.
+// epochs holds the region epoch of each node.
 type epochs []atomic.Uint64
 
-// learn notes what a node tells.
+// record stores the epoch that a node reported.
 func (e epochs) learn(node int, told uint64) {
 	if node >= 0 && node < len(e) {
 		if told == 0 {
@@ -28,7 +28,7 @@ func (e epochs) learn(node int, told uint64) {
 	}
 }
 
-// of is Request.region_epoch for a node.
+// of returns the value of Request.region_epoch for a node.
 func (e epochs) of(node int) uint64 {
 	if e == nil {
 		return 0
@@ -39,7 +39,7 @@ func (e epochs) of(node int) uint64 {
 	return 0
 }
 
-// differ says whether a node has another epoch by now than a request has carried.
+// differ reports whether any node's epoch has changed from the one sent with a request.
 func (e epochs) differ(sent epochs) bool {
 	for node := range sent {
 		if epoch := sent.of(node); epoch != 0 && epoch != e.of(node) {
@@ -57,8 +57,8 @@ func appendEpoch(b []byte, epoch uint64) []byte {
 	return protowire.AppendFixed64(protowire.AppendTag(b, 3, protowire.Fixed64Type), epoch)
 }
 
-// renew has the nodes of a range begin new epochs, since its bytes change hands: before a region gets them, before it is looked whether they are zero, and
-// after one has lost them. When it returns nil, nobody writes there any more for a region that is gone.
+// advanceEpochs starts a new epoch on each node of a range whose ownership changes. Call it before checking that the range is zero and assigning it to a
+// region, and after a region has lost it. Once it returns nil, no write for a dropped region can reach the range.
 func (g *Grid) renew(ctx context.Context, from, to uint64) error {
 	ctx, cancel := g.limited(ctx)
 	defer cancel()
@@ -75,7 +75,7 @@ func (g *Grid) renew(ctx context.Context, from, to uint64) error {
 	return nil
 }
 
-// nodes are the first and the last that a range lies on.
+// nodes returns the first and last node that a range spans.
 func (r *Region) nodes(from, length uint64) (first, last uint64) {
 	first = from / r.grid.config.SegmentSize
 	if length == 0 {
@@ -84,7 +84,7 @@ func (r *Region) nodes(from, length uint64) (first, last uint64) {
 	return first, (from + length - 1) / r.grid.config.SegmentSize
 }
 
-// isCurrent says whether nothing has happened on these nodes since the region was confirmed.
+// isCurrent reports whether the epochs of these nodes are unchanged since the region was last confirmed.
 func (r *Region) isCurrent(first, last uint64) bool {
 	for n := first; n <= last && n < uint64(len(r.epochs)); n++ {
 		if known := r.grid.epochs[n].Load(); known == 0 || r.epochs[n].Load() != known {
@@ -94,8 +94,8 @@ func (r *Region) isCurrent(first, last uint64) bool {
 	return true
 }
 
-// confirm knows the epochs of the nodes of a range, and then sees that the region is still there, unless that is so already. After a restore, it may be there
-// and shorter: OutOfRange.
+// confirm checks that the region still exists, unless the epochs of the range's nodes are unchanged since the last check. It returns OutOfRange if a restore
+// has made the region too short for the range.
 func (r *Region) confirm(ctx context.Context, from, length uint64) error {
 	if first, last := r.nodes(from, length); length > 0 && !r.isCurrent(first, last) {
 		if err := r.look(ctx, first, last); err != nil {
@@ -113,7 +113,7 @@ func (r *Region) look(ctx context.Context, first, last uint64) error {
 	fresh := make([]uint64, last-first+1)
 	for i := range fresh {
 		n := g.nodes[first+uint64(i)]
-		if _, fail := n.connect(ctx); fail != nil { // which tells it
+		if _, fail := n.connect(ctx); fail != nil { // the handshake reports the epoch
 			return fail.within(ctx).of("region", nil, nil)
 		}
 		fresh[i] = g.epochs[n.number].Load()
@@ -140,7 +140,7 @@ func (r *Region) look(ctx context.Context, first, last uint64) error {
 	return nil
 }
 
-// find tells the length of the region, if this is its entry, and else 0. After a restore, another region may have got the same id.
+// currentLength returns the length recorded in a directory entry, or 0 if the entry is not this region's. After a restore, another region may have the same id.
 func (r *Region) find(d *directory, data []byte) uint64 {
 	e, sound := d.decodeEntry(data)
 	if sound && e.state == regionInUse && e.ID == r.ID && e.Name == r.Name && e.Address == r.Address && e.Created.Equal(r.Created) {
@@ -159,7 +159,7 @@ func (r *Region) gone(ctx context.Context) error {
 	return failf(NotFound, "region %s was dropped, or an older snapshot was restored%s", r.Name, heir).of("region", nil, nil)
 }
 
-// move reads or writes a part of the region.
+// transfer reads or writes a range of the region, retrying the parts that were rejected for a stale epoch.
 func (r *Region) move(ctx context.Context, op string, item Item) error {
 	for left := []Item{item}; len(left) > 0; {
 		part := left[0]
@@ -175,9 +175,9 @@ func (r *Region) move(ctx context.Context, op string, item Item) error {
 			left = left[1:]
 			continue
 		}
-		var again []Item // some nodes have another epoch by now: what was not done
+		var again []Item // ranges to retry because their node's epoch has changed
 		for _, span := range old.Spans {
-			if span.Outcome == Maybe { // of a write whose connection was lost besides
+			if span.Outcome == Maybe { // a write that also lost its connection
 				old.Status = Unavailable
 				return old
 			}
@@ -190,12 +190,12 @@ func (r *Region) move(ctx context.Context, op string, item Item) error {
 	return nil
 }
 
-// Fence lets a transaction fail with a CompareError if the region is gone.
+// Fence returns items that make a transaction fail with a CompareError if the region no longer exists.
 func (r *Region) Fence() []Item {
 	d := &directory{size: r.grid.Size(), segment: r.grid.config.SegmentSize}
 	e := entry{RegionInfo: r.RegionInfo, state: regionInUse, place: r.place}
 	data, at := e.encode(), d.entryAddress(r.place)
-	const placeBytes, createdAt = 24, 40 // id, state, flags and address; time of creation
+	const placeBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
 	return []Item{{kind: compare, address: at, data: data[:placeBytes], fixed: true},
 		{kind: compare, address: at + createdAt, data: data[createdAt : createdAt+8], fixed: true}}
 }

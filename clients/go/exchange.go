@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	snapdPatience  = 10 * time.Second // without an answer of a snapshot process that has something to say
-	othersPatience = 2 * time.Second  // for silent nodes, when others have answered
-	eachPatience   = time.Second      // for each of a node's two snapshot processes to say whether it acts for the node
-	changing       = 4 * time.Second  // for a node to have one of its two processes serve it again
-	movesMax       = 8                // how often another node is asked because it leads now
-	snapdAnswerMax = 8 << 20          // bytes
+	snapdPatience  = 10 * time.Second // response timeout of a snapshot process
+	othersPatience = 2 * time.Second  // how long to wait for the remaining nodes if some have responded
+	eachPatience   = time.Second      // time for each of a node's two snapshot processes to report whether it is active
+	changing       = 4 * time.Second  // how long to wait for a node to fail over
+	movesMax       = 8                // maximum number of redirects to a new leader
+	snapdAnswerMax = 8 << 20          // maximum response size in bytes
 )
 
-var snapdLook = time.Second // between two looks whether a leader that takes its time is still there
+var snapdLook = time.Second // interval between liveness checks of a busy leader
 
-// A SnapshotFile is a snapshot in the folders of some nodes.
+// A SnapshotFile describes a snapshot stored on one or more nodes.
 type SnapshotFile struct {
 	Name    string
-	Bytes   uint64 // of the file; 0: not known
-	Nodes   []int  // that have it
+	Bytes   uint64 // file size, or 0 if unknown
+	Nodes   []int  // nodes that have the file
 	Header  *SnapshotHeader
-	Problem string // what is wrong with it; then there is no Header
+	Problem string // why the file is unusable; if set, Header is nil
 }
 
-// TakeSnapshot has a snapshot of the current state taken, and waits until the file is on disk, in the folder of the node that it tells. The nodes need their
-// snapshot processes, and Config.SnapshotAddresses. If ctx ends first, the snapshot is not wanted any more.
+// TakeSnapshot takes a snapshot of the current state, and waits until the file is on disk on the node named in the result. It requires running snapshot
+// processes and Config.SnapshotAddresses. If ctx is done first, the request is withdrawn.
 func (g *Grid) TakeSnapshot(ctx context.Context) (file *SnapshotFile, err error) {
 	err = g.observed(ctx, "take_snapshot", -1, func(ctx context.Context) (err error) {
 		file, err = g.takeSnapshot(ctx)
@@ -58,7 +58,7 @@ func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
 	return nil, fail.within(ctx).of("take_snapshot", nil, nil)
 }
 
-// take asks a node that leads. Without a file and an error, another one does.
+// requestSnapshot asks the leader to take a snapshot. If it returns neither a file nor an error, next is the new leader.
 func (g *Grid) take(ctx context.Context, leader int) (file *SnapshotFile, next int, fail *Error) {
 	order, fail := g.exchange(ctx, leader, changing)
 	if fail != nil {
@@ -98,7 +98,7 @@ func (g *Grid) take(ctx context.Context, leader int) (file *SnapshotFile, next i
 	return file, 0, nil
 }
 
-// awaitSilence looks whether a process is still there, however long it takes for its answer. It returns nil when ctx ends.
+// monitorSnapd polls a node's snapshot process, and returns an error when it stops responding. It returns nil when ctx is done.
 func (g *Grid) awaitSilence(ctx context.Context, number int) *Error {
 	var x *exchange
 	timer := time.NewTimer(snapdLook)
@@ -127,7 +127,7 @@ func (g *Grid) awaitSilence(ctx context.Context, number int) *Error {
 	}
 }
 
-// findLeader asks one node after the other who leads, and who it names.
+// findLeader asks each node in turn for the leader, and confirms the result with the node that it names.
 func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 	silent := make([]bool, len(g.nodes))
 	var first *Error
@@ -164,7 +164,8 @@ func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 	return 0, first
 }
 
-// Snapshots lists the snapshot files that the nodes have, the newest first. Files that only nodes in silent have are missing: these have not answered, and why.
+// Snapshots lists the snapshot files on all nodes, newest first. silent has an error for each node that did not respond; files stored only on those nodes are
+// missing from the list.
 func (g *Grid) Snapshots(ctx context.Context) (files []SnapshotFile, silent []error, err error) {
 	err = g.observed(ctx, "snapshots", -1, func(ctx context.Context) (err error) {
 		files, silent, err = g.listSnapshots(ctx)
@@ -202,14 +203,14 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 	if len(silent) == len(answers) {
 		return nil, nil, silent[0]
 	}
-	sort.Slice(files, func(i, j int) bool { // names have the round and the time
+	sort.Slice(files, func(i, j int) bool { // names contain the round and the time
 		a, b := &files[i], &files[j]
 		return a.Name > b.Name || (a.Name == b.Name && a.Header != nil && b.Header == nil)
 	})
 	return files, silent, nil
 }
 
-// PastSince tells the earliest moment that FetchPast can write, which the journals of all nodes have. Errors: NotFound, there is none.
+// PastSince returns the earliest time that the journals of all nodes cover, and that FetchPast can therefore fetch. It fails with NotFound if there is none.
 func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 	err = g.observed(ctx, "snapshots", -1, func(ctx context.Context) error {
 		for i := range g.nodes {
@@ -229,7 +230,7 @@ func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 	return since, err
 }
 
-// askAllSnapd asks all nodes at once. Those that are silent while others answer are not waited for.
+// callAllSnapd sends a request to all snapshot processes concurrently. Once one has responded, the others get only a short time to do so.
 func (g *Grid) askAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []*Error) {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -262,11 +263,11 @@ func (g *Grid) askAllSnapd(ctx context.Context, request func() *snapRequest, acc
 	return answers, fails
 }
 
-// askSnapd makes one request to a node's snapshot process.
+// callSnapd sends one request to a node's snapshot process.
 func (g *Grid) askSnapd(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool) (*snapResponse, *Error) {
 	patience := changing
 	if request.GetList() != nil || request.GetPullFile() != nil {
-		patience = 0 // both processes of a node answer that
+		patience = 0 // either process of a node can handle these requests
 	}
 	x, fail := g.exchange(ctx, number, patience)
 	if fail != nil {
@@ -283,13 +284,14 @@ func (g *Grid) askSnapd(ctx context.Context, number int, request *snapRequest, a
 	return response, nil
 }
 
-// An exchange is a connection to a node's snapshot process, on which one request is under way at a time.
+// A snapdConn is a connection to a node's snapshot process. It carries one request at a time.
 type exchange struct {
 	*conn
-	last uint64 // id
+	last uint64 // id of the last request
 }
 
-// exchange connects to a node's snapshot process: of two to the one that acts for the node, or, if neither does for so long, to one that is there.
+// openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
+// timeout.
 func (g *Grid) exchange(ctx context.Context, number int, patience time.Duration) (*exchange, *Error) {
 	var places []string
 	for _, list := range [][]string{g.config.SnapshotAddresses, g.config.SecondSnapshotAddresses} {
@@ -311,9 +313,9 @@ func (g *Grid) exchange(ctx context.Context, number int, patience time.Duration)
 	return g.connectSnapd(ctx, number, places[0])
 }
 
-// findActing connects to the one of two that acts for the node: that is beside the server which serves it. If neither does, it returns the address to use.
+// findActive connects to the snapshot process that runs next to the node's serving process. If neither is active, it returns only the address to use.
 func (g *Grid) findActing(ctx context.Context, number int, places []string, patience time.Duration) (x *exchange, there string) {
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) { // the node's servers may be changing places
+	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) { // a failover may be in progress
 		there = ""
 		for _, address := range places {
 			x, acts := g.connectActing(ctx, number, address)
@@ -333,7 +335,7 @@ func (g *Grid) findActing(ctx context.Context, number int, places []string, pati
 	}
 }
 
-// connectActing connects to one of two, and asks whether it acts for the node. If not, the exchange is closed; nil: there is no connection.
+// connectActive connects to a snapshot process and reports whether it is active for the node. If it is not, x is already closed, or nil if connecting failed.
 func (g *Grid) connectActing(ctx context.Context, number int, address string) (x *exchange, acts bool) {
 	limited, cancel := context.WithTimeout(ctx, eachPatience)
 	defer cancel()
@@ -343,7 +345,7 @@ func (g *Grid) connectActing(ctx context.Context, number int, address string) (x
 	}
 	response, fail := x.ask(limited, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}})
 	if fail == nil && (response.Status == snapStatus_STATUS_OK || response.Status == snapStatus_STATUS_PERMISSION_DENIED) {
-		return x, true // who may only fetch files may take them from any
+		return x, true // a user who may only fetch files can use either process
 	}
 	x.close()
 	return x, false
@@ -368,7 +370,7 @@ func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*e
 
 func (x *exchange) close() { x.socket.Close() }
 
-// ask returns the response, whatever its status.
+// call sends a request and returns the response, regardless of its status.
 func (x *exchange) ask(ctx context.Context, request *snapRequest) (*snapResponse, *Error) {
 	defer x.interrupt(ctx)()
 	x.last++
@@ -379,14 +381,14 @@ func (x *exchange) ask(ctx context.Context, request *snapRequest) (*snapResponse
 	for err == nil {
 		response := new(snapResponse)
 		err = protodelim.UnmarshalOptions{MaxSize: snapdAnswerMax}.UnmarshalFrom(x.in, response)
-		if err == nil && (response.Id == x.last || response.Id == 0) { // 0: it refuses the connection
+		if err == nil && (response.Id == x.last || response.Id == 0) { // id 0 rejects the connection
 			return response, nil
 		}
 	}
 	return nil, x.node.explainSnapd(ctx, err)
 }
 
-// judge says what a response has in place of the result.
+// checkResponse returns an error if the response reports a failure or lacks the expected result.
 func (x *exchange) judge(response *snapResponse, fits bool) *Error {
 	if response.Status != snapStatus_STATUS_OK {
 		return x.node.failf(Status(response.Status), nil, "its snapshot process: %s", response.Message)

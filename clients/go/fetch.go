@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FetchSnapshot copies a file that Snapshots lists from a node to a path, where it appears when it is whole. Where one node fails, the next that has it goes
-// on.
+// FetchSnapshot downloads a file listed by Snapshots. The file appears at path only when it is complete. If a node fails, the download resumes from the next
+// node that has the file.
 func (g *Grid) FetchSnapshot(ctx context.Context, name, path string) error {
 	return g.observed(ctx, "fetch_snapshot", -1, func(ctx context.Context) error {
 		if fail := g.fetch(ctx, name, path); fail != nil {
@@ -35,8 +35,8 @@ func (g *Grid) FetchSnapshot(ctx context.Context, name, path string) error {
 	})
 }
 
-// FetchPast writes the data of a moment to a path, if the grid has a journal: the last moment until then that the journals of all nodes have. PastSince tells
-// which moments there are, and RestoreSnapshot brings the file back.
+// FetchPast writes a snapshot of an earlier point in time to path: the latest point, at or before moment, that the journals of all nodes contain. The grid must
+// have a journal. PastSince returns the earliest available time, and RestoreSnapshot restores the file.
 func (g *Grid) FetchPast(ctx context.Context, moment time.Time, path string) error {
 	return g.observed(ctx, "fetch_snapshot", -1, func(ctx context.Context) error {
 		if fail := g.fetchPast(ctx, moment.UnixNano(), path); fail != nil {
@@ -46,7 +46,7 @@ func (g *Grid) FetchPast(ctx context.Context, moment time.Time, path string) err
 	})
 }
 
-// pullFile asks for chunks of a file from an address on, or for its header.
+// pullFile builds a request for a file's header, or for its chunks starting at address.
 func pullFile(name string, address uint64, header bool) *snapRequest {
 	return &snapRequest{Op: &snapRequest_PullFile{PullFile: &snapPullFile{Name: name, Address: address, Header: header}}}
 }
@@ -83,7 +83,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 	})
 }
 
-// writeSnapshot writes a file with the chunks that fill gets.
+// writeSnapshot writes a snapshot file, calling fill to supply its chunks.
 func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snapshotWriter) *Error) *Error {
 	w, err := newSnapshotWriter(path, header)
 	if err != nil {
@@ -102,7 +102,7 @@ func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snaps
 	return nil
 }
 
-// pull gets chunks from a node, up to the file's end there, or to where it fails; next is the address to go on from.
+// pull downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume.
 func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
 	x, fail := g.exchange(ctx, number, 0)
 	if fail != nil {
@@ -128,7 +128,7 @@ func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name str
 	return next, true, nil
 }
 
-// makePast has a node make its data of that time from its journal. The header tells the moment that it really is.
+// preparePast has a node reconstruct its data at an earlier time from its journal. The returned header has the actual time.
 func (g *Grid) makePast(ctx context.Context, number int, name string) (*SnapshotHeader, *Error) {
 	for {
 		response, fail := g.askSnapd(ctx, number, pullFile(name, 0, true), func(r *snapResponse) bool { return r.GetPull() != nil })
@@ -136,7 +136,7 @@ func (g *Grid) makePast(ctx context.Context, number int, name string) (*Snapshot
 			return nil, fail
 		}
 		if header := response.GetPull().Header; header != nil {
-			if header.FormatVersion = snapshotFormat; !soundHeader(header) { // there was no file that had one
+			if header.FormatVersion = snapshotFormat; !soundHeader(header) { // the version is unset because the header does not come from a file
 				return nil, g.nodes[number].failf(DataLoss, nil, "its data of %s has an invalid header", name)
 			}
 			return header, nil
@@ -166,13 +166,13 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 			pages += made.PagesStored
 			header = made
 		}
-		if !same { // all have to show the same one
+		if !same { // all nodes must use the same point in time
 			moment = earliest
 			continue
 		}
 		header.PagesStored = pages
 		return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
-			for i := range g.nodes { // each has its own part
+			for i := range g.nodes { // each node supplies its own segment
 				if _, _, fail := g.pull(ctx, i, w, name, uint64(i)*g.config.SegmentSize); fail != nil {
 					return fail
 				}
@@ -186,17 +186,17 @@ func localFail(err error) *Error {
 	return &Error{Status: Unknown, Node: -1, Text: err.Error(), Err: err}
 }
 
-// A snapshotWriter writes a file as docs/snapshot-format.md describes it, from chunks in the order of their addresses.
+// A snapshotWriter writes a file in the format of docs/snapshot-format.md. Chunks must be added in address order.
 type snapshotWriter struct {
 	path, unfinished string
 	header           *SnapshotHeader
 	file             *os.File
 	out              *bufio.Writer
 	offset           uint64
-	open             map[uint32]*snapIndexBlock // of each node the one that is not full
+	open             map[uint32]*snapIndexBlock // each node's partially filled index block
 	blocks           []writtenBlock
 	chunks, pages    uint64
-	last             uint64 // the address behind the last chunk
+	last             uint64 // end address of the last chunk
 	unpack           *zstd.Decoder
 }
 
@@ -221,7 +221,7 @@ func newSnapshotWriter(path string, header *SnapshotHeader) (*snapshotWriter, er
 	return w, err
 }
 
-// put adds chunks as they stand in another file, unless one is wrong: then those before it are there.
+// put validates and appends encoded chunks. It stops at the first invalid chunk and describes the problem; earlier chunks remain written.
 func (w *snapshotWriter) put(chunks []*snapChunk) (wrong string, err error) {
 	for _, chunk := range chunks {
 		if chunk.Address < w.last || chunk.Address >= w.header.SegmentSize*uint64(w.header.Nodes) {
@@ -252,7 +252,7 @@ func (w *snapshotWriter) put(chunks []*snapChunk) (wrong string, err error) {
 	return "", nil
 }
 
-// write returns the record's checksum.
+// write appends a record and returns its checksum.
 func (w *snapshotWriter) write(record *snapRecord) (crc uint32, err error) {
 	var raw bytes.Buffer
 	if _, err = protodelim.MarshalTo(&raw, record); err == nil {
@@ -270,7 +270,7 @@ func (w *snapshotWriter) endBlock(b *snapIndexBlock) error {
 	return err
 }
 
-// commit ends the file, and gives it its name.
+// commit writes the index and trailer, syncs the file, and renames it to its final path.
 func (w *snapshotWriter) commit() error {
 	var open []*snapIndexBlock
 	for _, b := range w.open {
@@ -318,23 +318,23 @@ func (w *snapshotWriter) commit() error {
 	return err
 }
 
-// syncFolder is for a file that was just given its name: without this it may be gone after a power cut.
+// syncDir syncs a directory, so that a rename in it survives a power failure.
 func syncFolder(path string) error {
 	folder, err := os.Open(path)
-	if errors.Is(err, fs.ErrPermission) { // files may be put there, but the folder cannot be read
+	if errors.Is(err, fs.ErrPermission) { // the directory is writable but not readable
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	defer folder.Close()
-	if err = folder.Sync(); errors.Is(err, syscall.EINVAL) { // the file system cannot
+	if err = folder.Sync(); errors.Is(err, syscall.EINVAL) { // the file system cannot sync directories
 		return nil
 	}
 	return err
 }
 
-// begin is what the file begins with: padding makes the header fill it.
+// encodeHeader returns the magic string and the header record, padded to headerBytes.
 func (w *snapshotWriter) begin() []byte {
 	header := proto.Clone(w.header).(*SnapshotHeader)
 	for {
@@ -345,7 +345,7 @@ func (w *snapshotWriter) begin() []byte {
 		if missing <= 0 {
 			return raw.Bytes()
 		}
-		if missing > 16 { // lengths take more as they grow
+		if missing > 16 { // leave space for the length prefixes to grow
 			missing -= 8
 		} else {
 			missing = 1
@@ -354,7 +354,7 @@ func (w *snapshotWriter) begin() []byte {
 	}
 }
 
-// discard leaves nothing behind, unless it was committed.
+// discard releases the writer's resources, and removes the file unless it was committed.
 func (w *snapshotWriter) discard() {
 	w.unpack.Close()
 	w.file.Close()

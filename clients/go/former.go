@@ -2,7 +2,7 @@
 
 package mcomp
 
-// Names of version 0.2.
+// Constant names from version 0.2.
 //
 // Deprecated: use CopyRolePrimary, RestoreStateLost and so on.
 const (
@@ -19,9 +19,9 @@ const (
 	RestoreState_RESTORE_STATE_LOST        = RestoreStateLost
 )
 
-// Tables of version 0.2.
+// Enum tables from version 0.2.
 //
-// Deprecated: the method String returns the name of a value.
+// Deprecated: use the String method to get the name of a value.
 var (
 	CopyRole_name      = pbCopyRole_name
 	CopyRole_value     = pbCopyRole_value

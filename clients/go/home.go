@@ -10,41 +10,40 @@ import (
 )
 
 const (
-	partAlignment = 64 << 10  // of such a region, and of a length that is chosen here
-	partLeast     = 1 << 20   // bytes, of these
-	partMost      = 256 << 20 // the same
-	partOfFree    = 16        // a region gets this part of what is free on its node,
-	partGrowth    = 4         // and has room to become so many times as long, if that can be
-	partNameMost  = 55        // characters of the name of a dictionary on several nodes
+	partAlignment = 64 << 10  // alignment of a part's region and of its default length
+	partLeast     = 1 << 20   // minimum length in bytes
+	partMost      = 256 << 20 // maximum default length in bytes
+	partOfFree    = 16        // the default length is the node's free memory divided by this
+	partGrowth    = 4         // if possible, leave space for a part to grow by this factor
+	partNameMost  = 55        // maximum name length of a sharded dictionary
 )
 
-// A structure is a dictionary, a queue or a log in a region of its own, which is found when it is first used. A dictionary on several nodes has a region on
-// each of them.
+// A structure is a dictionary, queue or log stored in its own region, which is looked up on first use. A sharded dictionary has one region per node.
 type structure struct {
 	grid   *Grid
 	name   string
-	region string         // its name; of several, that of the first one
-	size   uint64         // of a new one; 0: chosen by the free memory
-	dict   *pbDictOptions // of a dictionary
-	jobs   *pbJobOptions  // of a queue
-	log    *pbLogOptions  // of a log
+	region string         // region name of the first part
+	size   uint64         // initial size in bytes, or 0 to derive it from the free memory
+	dict   *pbDictOptions // set for a dictionary
+	jobs   *pbJobOptions  // set for a queue
+	log    *pbLogOptions  // set for a log
 	known  *homes
 }
 
-// Homes are shared by copies of a Dict or Queue.
+// A partCache caches the regions of a structure. Copies of a Dict or Queue share it.
 type homes struct {
 	mu  sync.Mutex
-	all []*home // one, or those of a dictionary on several nodes; nil: not known
+	all []*home // one element per part, or nil if not looked up yet
 }
 
-// A home is where a structure, or a part of it, lies.
+// A partRegion is the region that backs one part of a structure.
 type home struct {
-	region string // its name
-	id     uint64 // of the region
+	region string // region name
+	id     uint64 // region id
 	part   *pbPart
 }
 
-// A spot says which part of a dictionary is meant: that of a key or, without one, that with this number.
+// A partSelector selects a part of a dictionary by key or, if the key is empty, by number.
 type spot struct {
 	key    string
 	number int
@@ -57,7 +56,7 @@ func (s spot) among(parts int) int {
 	return int(uint64(crc32.ChecksumIEEE([]byte(s.key))) * uint64(parts) >> 32)
 }
 
-// homes are where it is, as far as is known.
+// partRegions returns the regions of all parts, opening the structure if they are not cached.
 func (s *structure) homes(ctx context.Context) ([]*home, error) {
 	for {
 		s.known.mu.Lock()
@@ -72,7 +71,7 @@ func (s *structure) homes(ctx context.Context) ([]*home, error) {
 	}
 }
 
-// home is one of these.
+// partRegion returns the region of the selected part.
 func (s *structure) home(ctx context.Context, at spot) (*home, error) {
 	all, err := s.homes(ctx)
 	if err != nil {
@@ -85,7 +84,7 @@ func (s *structure) home(ctx context.Context, at spot) (*home, error) {
 	return all[number], nil
 }
 
-// forget is called when the structure was not there, or was full.
+// invalidate clears the cached regions if they include old. It is called when a part was missing or full.
 func (s *structure) forget(old *home) {
 	s.known.mu.Lock()
 	defer s.known.mu.Unlock()
@@ -97,7 +96,7 @@ func (s *structure) forget(old *home) {
 	}
 }
 
-// open finds or makes it. count: also count what it holds.
+// open opens the structure, creating it if necessary. If count is set, the result includes the number of entries.
 func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, error) {
 	for {
 		all, found, err := s.openAll(ctx, count)
@@ -113,13 +112,13 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 	}
 }
 
-// errMoved says that a region was dropped, or is longer, since it was found.
+// errMoved reports that a region was dropped or has grown since it was looked up.
 var errMoved = errors.New("the region is another one now")
 
-// openAll does so unless a region has changed meanwhile. Errors: errMoved.
+// openAll makes one attempt to open all parts. It returns errMoved if a region changed concurrently.
 func (s *structure) openAll(ctx context.Context, count bool) ([]*home, *pbOpenPartResult, error) {
 	d, err := s.grid.directory(ctx)
-	if errors.Is(err, NotFound) { // there are no regions yet
+	if errors.Is(err, NotFound) { // the grid has no regions yet
 		d, err = new(directory), nil
 	}
 	if err != nil {
@@ -144,8 +143,8 @@ func (s *structure) openAll(ctx context.Context, count bool) ([]*home, *pbOpenPa
 	return all, found, nil
 }
 
-// openPart finds or makes a part: the first one, or a later one of a dictionary whose first part is known. A later one is missing if its creator has not
-// finished. Errors: errMoved.
+// openPart opens or creates one part; first is nil for part 0. A later part can be missing if the dictionary's creator has not finished. It returns errMoved if
+// a region changed concurrently.
 func (s *structure) openPart(ctx context.Context, d *directory, number int, first *home, count bool) (*home, *pbOpenPartResult, error) {
 	var region *Region
 	name := partName(s.region, number)
@@ -153,7 +152,7 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 		region = s.grid.regionOf(there)
 	} else {
 		var err error
-		if region, err = s.create(ctx, number, first); errors.Is(err, NotFound) { // a faster program has dropped its own
+		if region, err = s.create(ctx, number, first); errors.Is(err, NotFound) { // another client created the region and has already dropped it
 			err = errMoved
 		}
 		if err != nil {
@@ -170,7 +169,7 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 	if first != nil {
 		h.part.Id, dict = first.part.Id, &pbDictOptions{Cache: s.dict.Cache}
 	}
-	// With the epoch, the node neither opens nor makes a structure in bytes that belong to another region by now.
+	// The epoch keeps the node from opening or creating a structure in bytes that now belong to another region.
 	err := region.confirm(ctx, region.Address, region.Length)
 	if errors.Is(err, NotFound) {
 		err = errMoved
@@ -198,8 +197,8 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 	return h, found, nil
 }
 
-// findRest says how to make part 0, which is not there. If its node has lost its memory, the other parts, whose regions are younger, still belong to the
-// dictionary: it gets their id, and is one of so many.
+// firstPartOptions returns the options for creating a missing part 0. If its node lost its memory, the other parts, whose regions are newer, still belong to
+// the dictionary, so part 0 inherits their id and the part count.
 func (s *structure) findRest(ctx context.Context, region *Region, first *pbPart) (*pbDictOptions, error) {
 	d, err := s.grid.directory(ctx)
 	if err != nil {
@@ -224,14 +223,14 @@ func (s *structure) findRest(ctx context.Context, region *Region, first *pbPart)
 		found, err := s.askToOpen(ctx, &pbOpenPart{Part: &pbPart{Address: there.Address, Length: there.Length}}, nil)
 		if err == nil {
 			first.Id, made.Cache = found.Id, found.GetDict().GetOptions().GetCache()
-		} else if !errors.Is(err, NotFound) { // else it was lost, too
+		} else if !errors.Is(err, NotFound) { // NotFound means that this part was lost too
 			return nil, err
 		}
 	}
 	return made, nil
 }
 
-// askToOpen asks the node of the region, which was seen with these epochs; nil: whatever they are.
+// sendOpen sends an OpenPart request to the region's node. If epochs is nil, the node does not check the epoch.
 func (s *structure) askToOpen(ctx context.Context, open *pbOpenPart, epochs epochs) (*pbOpenPartResult, error) {
 	node := int(open.Part.Address / s.grid.config.SegmentSize)
 	response, err := s.grid.askNode(ctx, "open_part", node, &pbRequest{RegionEpoch: epochs.of(node), Op: &pbRequest_OpenPart{OpenPart: open}},
@@ -242,7 +241,7 @@ func (s *structure) askToOpen(ctx context.Context, open *pbOpenPart, epochs epoc
 	return response.GetOpenPart(), err
 }
 
-// judgeMissing says why a node has not found what was to be in a region. Errors: errMoved.
+// explainMissing determines why a node did not find a part in its region. It returns errMoved if the open should be retried.
 func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why error) error {
 	d, err := s.grid.directory(ctx)
 	if err != nil {
@@ -256,7 +255,7 @@ func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why 
 			return errMoved
 		}
 	}
-	if errors.Is(why, Aborted) { // other regions of the node have changed
+	if errors.Is(why, Aborted) { // other regions on the node have changed
 		return errMoved
 	}
 	if first == nil {
@@ -266,7 +265,8 @@ func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why 
 		missing.region, s.name, s.region).of("open_part", nil, nil)
 }
 
-// knowsStructures finds out whether the node can have any, so that no region is created in vain. A node that can refuses this message, as it names no region.
+// checkStructureSupport checks that the node supports structures, to avoid creating a useless region. A node that does rejects the empty probe with
+// InvalidArgument.
 func (n *node) knowsStructures(ctx context.Context) error {
 	ctx, cancel := n.grid.limited(ctx)
 	defer cancel()
@@ -284,7 +284,7 @@ func (n *node) explainOlder() error {
 	return n.failf(Unimplemented, nil, "its server is of an earlier release, which has no dictionaries, queues and logs: upgrade it").of("open_part", nil, nil)
 }
 
-// check says what is wrong if something else is there.
+// check returns an error if the region holds a different kind of structure.
 func (s *structure) check(found *pbOpenPartResult) *Error {
 	is, wanted := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
 	switch {
@@ -302,7 +302,7 @@ func (s *structure) check(found *pbOpenPartResult) *Error {
 	return nil
 }
 
-// checkNew says what is wrong with a new one.
+// checkNew validates the options of a new structure.
 func (s *structure) checkNew() *Error {
 	parts := int(s.dict.GetParts())
 	switch {
@@ -316,8 +316,8 @@ func (s *structure) checkNew() *Error {
 	return nil
 }
 
-// create creates the region of a part, or finds that of a faster program. The node depends on the name, so that structures are spread, and differs for each
-// part; if it is full, the next one is taken. Errors: errMoved: the first part is gone.
+// create creates the region of a part, or opens it if another client created it first. The node is chosen from the name and the part number, to spread
+// structures evenly; if it is full, the next node is tried. It returns errMoved if the first part was dropped.
 func (s *structure) create(ctx context.Context, number int, first *home) (region *Region, err error) {
 	if fail := s.checkNew(); fail != nil {
 		return nil, fail.of("create region", nil, nil)
@@ -333,13 +333,13 @@ func (s *structure) create(ctx context.Context, number int, first *home) (region
 		return nil, err
 	}
 	preferred := int(crc32.ChecksumIEEE([]byte(s.name))%uint32(len(g.nodes))) + number
-	for i := 0; i < 2*len(g.nodes); i++ { // two attempts at each node
+	for i := 0; i < 2*len(g.nodes); i++ { // two attempts per node
 		node := (preferred + i/2) % len(g.nodes)
 		if err = g.nodes[node].knowsStructures(ctx); err != nil {
 			return nil, err
 		}
 		wanted := NewRegion{Name: name, Length: s.lengthOfPart(d.free(node)), Alignment: partAlignment, OnNode: true, Node: node}
-		for s.size == 0 && i%2 == 0 && wanted.Alignment < partGrowth*wanted.Length { // others have such an alignment, too
+		for s.size == 0 && i%2 == 0 && wanted.Alignment < partGrowth*wanted.Length { // other parts are aligned likewise, which leaves space to grow
 			wanted.Alignment *= 2
 		}
 		if region, err = g.createRegion(ctx, wanted, first); !errors.Is(err, ResourceExhausted) {
@@ -352,7 +352,7 @@ func (s *structure) create(ctx context.Context, number int, first *home) (region
 	return region, err
 }
 
-// lengthOfPart is for a new region on a node with so many free bytes.
+// lengthOfPart returns the length of a new part on a node with `free` unused bytes.
 func (s *structure) lengthOfPart(free uint64) uint64 {
 	parts := uint64(s.dict.GetParts())
 	if parts <= 1 && s.size > 0 {
@@ -371,7 +371,7 @@ func (s *structure) lengthOfPart(free uint64) uint64 {
 	return length
 }
 
-// free is how many bytes of a node belong to no region.
+// free returns the number of bytes on a node that belong to no region.
 func (d *directory) free(node int) uint64 {
 	begin := uint64(node) * d.segment
 	end := begin + d.segment
@@ -397,7 +397,7 @@ func (d *directory) free(node int) uint64 {
 	return uint64(left)
 }
 
-// grow makes the region of a part longer by half, unless another program has done so.
+// grow extends the region of a part by half, unless another client has already done so.
 func (s *structure) grow(ctx context.Context, full *home) error {
 	length := full.part.Length
 	_, why := s.grid.GrowRegion(ctx, full.region, (length*3/2+partAlignment-1)/partAlignment*partAlignment)

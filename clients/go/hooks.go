@@ -8,35 +8,35 @@ import (
 	"time"
 )
 
-// A Hook sees what a Grid does, for metrics, traces and logs. Each field may be nil. Goroutines call it at the same time.
+// A Hook observes a Grid, for metrics, tracing and logging. Any field may be nil. The functions may be called concurrently.
 type Hook struct {
-	// Call is called in place of each call of the Grid, and makes it by calling next, with ctx or one made of it. What it returns is what the caller gets. So it
-	// measures the call, puts it into a span, or refuses it. Calls that consist of others, as those of regions and streams do, are seen as these; Watch and
-	// WatchLock are not seen.
+	// Call wraps each call of the Grid. It runs the call by invoking next with ctx or a derived context, and its result is returned to the caller. It can
+	// therefore time, trace or reject the call. Composite calls, such as those of regions and streams, appear as their underlying calls. Watch and WatchLock
+	// are not intercepted.
 	Call func(ctx context.Context, call Call, next func(context.Context) error) error
 
-	// Connected is called when a connection to a node can be used. It must not block.
+	// Connected is called when a connection to a node is ready. It must not block.
 	Connected func(node int, address string)
 
-	// Disconnected is called when such a connection is lost, or one could not be made: why tells. It must not block.
+	// Disconnected is called with the error when a connection is lost or cannot be established. It must not block.
 	Disconnected func(node int, address string, why error)
 }
 
-// A Call is what Hook.Call is told of a call.
+// A Call describes the call that Hook.Call intercepts.
 type Call struct {
 	Grid    string  // name of the grid
 	Op      string  // as in Error.Op: "read", "write", "fetch_add", "transact" …
-	Ranges  []Range // that it reads, compares or writes
-	Node    int     // that it is about, or -1: there are several
-	Address string  // "host:port" of this node
+	Ranges  []Range // ranges that the call reads, compares or writes
+	Node    int     // target node, or -1 if there are several
+	Address string  // "host:port" of the target node
 
-	wait time.Duration // that the node is to wait for the compares of a transaction, or for entries of a log
+	wait time.Duration // how long the node may wait for a transaction's compares or for log entries
 }
 
-// A Range is one of the grid.
+// A Range is a range of bytes in the grid.
 type Range struct{ Address, Length uint64 }
 
-// AddHook adds one to those of Config.Hooks. The first sees a call before the others do, and its end after them.
+// AddHook adds a hook after those in Config.Hooks. Hooks nest, with the first one outermost.
 func (g *Grid) AddHook(hook Hook) {
 	for {
 		old := g.hooks.Load()
@@ -50,10 +50,10 @@ func (g *Grid) AddHook(hook Hook) {
 	}
 }
 
-// observe makes a call through the hooks, of which there are some.
+// observe runs a call through the hooks. The grid must have at least one hook.
 func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, do func(context.Context) error) error {
 	call := Call{Grid: g.config.Grid, Op: op, Node: node}
-	first, last := uint64(math.MaxUint64), uint64(0) // nodes
+	first, last := uint64(math.MaxUint64), uint64(0) // lowest and highest node accessed
 	for i := range items {
 		address, length := items[i].address, items[i].length()
 		if items[i].kind == wait {
@@ -86,7 +86,7 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 	return do(ctx)
 }
 
-// observed makes a call that is not about ranges, through the hooks if there are some.
+// observed runs a call that has no ranges, through the hooks if there are any.
 func (g *Grid) observed(ctx context.Context, op string, node int, do func(context.Context) error) error {
 	if g.hooks.Load() == nil {
 		return do(ctx)
@@ -94,7 +94,7 @@ func (g *Grid) observed(ctx context.Context, op string, node int, do func(contex
 	return g.observe(ctx, op, node, nil, do)
 }
 
-// tell tells all hooks of a connection. why nil: it was made.
+// notifyHooks calls the Connected hooks if reason is nil, and the Disconnected hooks otherwise.
 func (n *node) tell(why *Error) {
 	hooks := n.grid.hooks.Load()
 	if hooks == nil || n.isClosed() {

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// LogHook makes a Hook that logs: at the level Debug calls that succeed and connections that are made, at Info calls that fail, at Warn connections that are
-// lost and those that cannot be made.
+// LogHook returns a Hook that logs successful calls and new connections at level Debug, failed calls at Info, and lost or failed connections at Warn.
 func LogHook(logger *slog.Logger) Hook {
 	return Hook{
 		Call: func(ctx context.Context, call Call, next func(context.Context) error) error {

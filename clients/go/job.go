@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	jobRenewals    = 3                // in a lease
-	jobRenewalMost = 10 * time.Second // after a restart, a node gives jobs of others away after 15 s
-	jobRenewalLook = time.Second      // until a renewal that failed is tried again
+	jobRenewals    = 3                // renewals per lease period
+	jobRenewalMost = 10 * time.Second // maximum renewal interval: a restarted node reassigns jobs after 15 s
+	jobRenewalLook = time.Second      // delay before retrying a failed renewal
 )
 
-// jobReturn is how long Close may take to give jobs back.
+// jobReleaseTimeout limits how long Close spends returning jobs to their queues.
 var jobReturn = closeTimeout
 
-// A Job is one of a Queue. Its lease is extended until it is done or given back, the Grid is closed, or the program has no reference to the Job any more.
+// A Job is a job taken from a Queue. Its lease is renewed until Done or Retry is called, the Grid is closed, or the Job is garbage collected.
 type Job struct {
-	Number   uint64 // from 1 on, in the order in which jobs were put
-	Attempts int    // so often was it taken, this time included
+	Number   uint64 // sequence number in the queue, starting at 1
+	Attempts int    // number of times the job was taken, including this one
 	value    *pbValue
 	hold     *hold
 }
@@ -36,22 +36,22 @@ func (q *Queue) job(from *pbJob) *Job {
 
 func (j *Job) String() string { return fmt.Sprintf("job %d of %s", j.Number, j.hold.queue.name) }
 
-// Decode stores what was put in the variable that `into` points to, as Dict.Get does.
+// Decode decodes the job's value into the variable that `into` points to, as Dict.Get does.
 func (j *Job) Decode(into any) error { return decodeValue("job_take", j.String(), j.value, into) }
 
-// Done removes the job. found false: its lease had ended, and it was given to another worker. Within Work, it is enough to return nil.
+// Done removes the job. found is false if the lease expired and another worker took the job. Within Work, returning nil is sufficient.
 func (j *Job) Done(ctx context.Context) (found bool, err error) {
 	j.hold.isDone.Store(true)
 	return j.end(func() (bool, error) { return j.hold.queue.done(ctx, j.Number, j.hold.token) })
 }
 
-// Retry gives the job back, to be taken again after this time. A failed job begins anew. found: as for Done.
+// Retry returns the job to the queue, to become available after delay. A failed job starts over. found has the same meaning as for Done.
 func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err error) {
 	j.hold.isDone.Store(false)
 	return j.end(func() (bool, error) { return j.hold.queue.retry(ctx, j.Number, j.hold.token, delay, false) })
 }
 
-// Lost is closed when the program does not have the job any more: another worker may have it, or it has ended.
+// Lost returns a channel that is closed when this program no longer holds the job, because it is finished or another worker may have taken it.
 func (j *Job) Lost() <-chan struct{} { return j.hold.life.Done() }
 
 func (j *Job) end(step func() (bool, error)) (found bool, err error) {
@@ -63,20 +63,20 @@ func (j *Job) end(step func() (bool, error)) (found bool, err error) {
 	return found, err
 }
 
-// ended is called when the program has ended it, or given it back.
+// markFinished records that the program completed or returned the job, and stops renewing its lease.
 func (j *Job) ended() {
 	j.hold.ended.Store(true)
 	j.hold.release()
 }
 
-// do calls a worker's function, with a context that ends when the job is lost.
+// runHandler calls a worker's function with a context that is cancelled if the job is lost.
 func (j *Job) do(ctx context.Context, do func(context.Context, *Job) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		select {
 		case <-j.Lost():
-			if !j.hold.ended.Load() { // else the function has ended the job itself, and may have more to do
+			if !j.hold.ended.Load() { // a function that finished the job itself may still have work to do
 				cancel()
 			}
 		case <-ctx.Done():
@@ -87,18 +87,18 @@ func (j *Job) do(ctx context.Context, do func(context.Context, *Job) error) erro
 
 // ---- leases ----
 
-// A hold extends the lease of a job. It does not refer to the Job, so that the garbage collector finds one that the program has forgotten.
+// A jobHold renews the lease of a job. It does not reference the Job, so that an abandoned Job can be garbage collected.
 type hold struct {
 	queue         *Queue
 	number, token uint64
-	life          context.Context // ends when the program does not have the job any more
+	life          context.Context // cancelled when the program no longer holds the job
 	stop          context.CancelFunc
-	ended         atomic.Bool  // the program has called Done or Retry
-	isDone        atomic.Bool  // Done was called, and may not have reached the node
-	ending        atomic.Int32 // so many of these calls, or transactions that do the same, are under way
+	ended         atomic.Bool  // Done or Retry has succeeded
+	isDone        atomic.Bool  // Done was called, but may not have reached the node
+	ending        atomic.Int32 // number of Done and Retry calls, or equivalent transactions, in flight
 }
 
-// begin reports whether the grid is still open.
+// start starts renewing the lease. It returns false if the grid is closed.
 func (h *hold) begin(job *Job) bool {
 	g := h.queue.grid
 	g.mu.Lock()
@@ -116,7 +116,7 @@ func (h *hold) begin(job *Job) bool {
 	return true
 }
 
-// release ends the extension of the lease.
+// release stops renewing the lease.
 func (h *hold) release() {
 	h.stop()
 	g := h.queue.grid
@@ -141,8 +141,8 @@ func (h *hold) keep() {
 			return
 		case <-timer.C:
 		}
-		found, err := h.queue.change(h.life, "job_keep", keep) // waits for a node that is down, and is sent as soon as that is back
-		// While the program is ending the job, a refusal does not mean that another worker has it.
+		found, err := h.queue.change(h.life, "job_keep", keep) // blocks while the node is down
+		// While Done or Retry is in flight, a refusal does not mean that another worker has the job.
 		if err == nil && !found && h.ending.Load() == 0 {
 			return
 		}
@@ -154,7 +154,7 @@ func (h *hold) keep() {
 	}
 }
 
-// giveJobsBack is for a program that ends: others need not wait for the end of the leases.
+// releaseJobs completes or returns all held jobs on Close, so that other workers need not wait for the leases to expire.
 func (g *Grid) giveJobsBack() {
 	g.mu.Lock()
 	var all []*hold
@@ -182,7 +182,7 @@ func (g *Grid) giveJobsBack() {
 
 // ---- contexts ----
 
-// outlast is a context that ends so much later than ctx.
+// withGracePeriod returns a context that is cancelled `by` after ctx is done.
 func outlast(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(valuesOf{ctx})
 	go func() {
@@ -202,7 +202,7 @@ func outlast(ctx context.Context, by time.Duration) (context.Context, context.Ca
 	return later, cancel
 }
 
-// valuesOf is a context without its end.
+// A detachedContext keeps the values of a context, but drops its deadline and cancellation.
 type valuesOf struct{ context.Context }
 
 func (valuesOf) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	jobLease   = 30 * time.Second // unless the program says otherwise
-	jobPause   = 10 * time.Second // the same
-	jobWait    = 20 * time.Second // that a node waits for a job before it is asked again
+	jobLease   = 30 * time.Second // default for JobOptions.Lease
+	jobPause   = 10 * time.Second // default for JobOptions.Pause
+	jobWait    = 20 * time.Second // maximum wait for a job in a single request
 	jobForever = time.Duration(math.MaxInt64)
 )
 
-// jobFarewell is how long a worker may take to finish or give back its job after its context has ended.
+// jobGracePeriod is how long a worker may take to complete or return its job after its context is done.
 var jobFarewell = 10 * time.Second
 
-// A Queue has jobs that are to be done once, such as mails to send. Some programs put them in, and others, the workers, take them out, in any language and on
-// any machines. Any number of goroutines may use it.
+// A Queue holds jobs that should each run once, such as emails to send. Producers add jobs and workers take them, in any language and on any machine. It is
+// safe for concurrent use.
 //
 //	mails := grid.Jobs("mails", nil)
 //	number, err := mails.Put(ctx, Mail{To: "ana"})
@@ -38,35 +38,35 @@ var jobFarewell = 10 * time.Second
 //		return send(ctx, mail)
 //	})
 //
-// No job is lost, whatever is killed. A job may run twice if its worker dies or loses its connection for longer than the lease, but only one worker can end it.
-// Jobs have the values of a Dict, up to 1 MiB.
+// No job is lost if a process is killed. A job may run twice if its worker dies or is disconnected for longer than the lease, but only one worker can complete
+// it. A job's value has the same types as in a Dict, and is limited to 1 MiB.
 type Queue struct {
 	structure
 	lease, pause time.Duration
 	failed       func(*Job, error)
 }
 
-// JobOptions are settings of a queue. Zeros are the usual.
+// JobOptions configures a queue. Zero values select the defaults.
 type JobOptions struct {
-	Attempts uint32        // after so many, a job has failed; only for a new queue. 0: 5
-	Lease    time.Duration // after which a job is free when its worker has died, 1 s to 24 h. 0: 30 s
-	Pause    time.Duration // before a job is tried again after an error. 0: 10 s; negative: none
-	Size     uint64        // bytes of a new queue. 0: as for a Dict
+	Attempts uint32        // attempts before a job is marked as failed; applies only to a new queue. Default 5
+	Lease    time.Duration // time until a dead worker's job is released, 1 s to 24 h. Default 30 s
+	Pause    time.Duration // delay before a job is retried after an error. Default 10 s; negative for no delay
+	Size     uint64        // size of a new queue in bytes. Default as for a Dict
 
-	// Failed is called by Work with each error of a worker's function, and when another worker may do a job again that was done. nil: it is logged with package
-	// log.
+	// Failed is called by Work for each error from the worker's function, and when another worker may repeat a completed job. If it is nil, the errors are
+	// logged with package log.
 	Failed func(job *Job, err error)
 }
 
-// JobCounts says how many jobs a queue has.
+// JobCounts holds the number of jobs in each state.
 type JobCounts struct {
-	Waiting uint64 // can be taken now
-	Delayed uint64 // later
-	Taken   uint64 // a worker has them
-	Failed  uint64 // were taken as often as allowed
+	Waiting uint64 // available now
+	Delayed uint64 // available later
+	Taken   uint64 // held by a worker
+	Failed  uint64 // out of attempts
 }
 
-// Jobs is the queue of this name, which is made when it is first used. options may be nil.
+// Jobs returns the named queue, which is created on first use. options may be nil.
 func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 	if options == nil {
 		options = new(JobOptions)
@@ -92,7 +92,7 @@ func (q *Queue) Put(ctx context.Context, value any) (number uint64, err error) {
 	return q.PutAfter(ctx, 0, value)
 }
 
-// PutAfter adds a job that can be taken after this time.
+// PutAfter adds a job that becomes available after delay, and returns its number.
 func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (number uint64, err error) {
 	encoded, fail := encodeValue(value)
 	if fail != nil {
@@ -102,14 +102,14 @@ func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (n
 	return result.GetNumber(), err
 }
 
-// Counts says how many jobs there are.
+// Counts returns the number of jobs in each state.
 func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 	found, err := q.open(ctx, true)
 	state := found.GetJobs()
 	return JobCounts{state.GetWaiting(), state.GetDelayed(), state.GetTaken(), state.GetFailed()}, err
 }
 
-// Failed returns the jobs that have failed, in the order in which they were put. Retry lets one begin anew, and Done removes it.
+// Failed returns the failed jobs, oldest first. Call Retry to restart one, or Done to remove it.
 func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 	for from, more := uint64(0), true; more; more = from > 0 {
 		response, err := q.ask(ctx, "job_scan", spot{}, func(part *pbPart) *pbRequest {
@@ -131,8 +131,8 @@ func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 	return failed, nil
 }
 
-// Take returns the next job, and waits for one for so long. NotFound: there was none. End it with Done or Retry; until then, its lease is extended. Most
-// workers need only Work. A node that is down is waited for during that time, also beyond Config.Timeout.
+// Take returns the next job, waiting up to `wait` for one, or fails with NotFound. The job's lease is renewed until Done or Retry is called. If the node is
+// down, Take keeps trying for the whole wait, even beyond Config.Timeout. Most workers should use Work instead.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
 	if taking, end, ok := q.grid.beginTake(ctx); ok {
 		defer end()
@@ -180,21 +180,21 @@ func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
 	}
 }
 
-// giveBack is for a job that was taken when the program did not wait for it any more.
+// requeue returns a job to the queue that arrived after the caller had stopped waiting.
 func (q *Queue) giveBack(taken *pbStepResult) {
 	ctx, cancel := context.WithTimeout(q.grid.life, jobFarewell)
 	defer cancel()
 	for _, one := range taken.Jobs {
-		q.retry(ctx, one.Number, one.Token, 0, true) // if that fails, it is free when its lease ends
+		q.retry(ctx, one.Number, one.Token, 0, true) // on failure, the job is released when its lease expires
 	}
 }
 
-// Work takes one job after the other, and calls `do` with it, until ctx ends or the queue cannot be used; the error says why. It waits for a node that is
-// down. To do several jobs at a time, call it in several goroutines.
+// Work takes jobs one at a time and calls `do` for each. It returns an error when ctx is done or the queue becomes unusable, but waits for a node that is down.
+// To process jobs in parallel, call it from several goroutines.
 //
-// When `do` returns nil, the job is done. After an error, it is tried again after JobOptions.Pause, or has failed. The context of `do` ends with ctx, and when
-// the job is lost, but not when `do` ends the job itself. If `do` returns an error after ctx has ended, the job is given back at once, and this attempt does
-// not count.
+// If `do` returns nil, the job is done. If it returns an error, the job is retried after JobOptions.Pause, or fails if it is out of attempts. The context
+// passed to `do` is cancelled with ctx and when the job is lost, but not when `do` finishes the job itself. If `do` returns an error after ctx is done, the job
+// is requeued immediately and the attempt does not count.
 func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
 	for {
 		job, err := q.Take(ctx, jobForever)
@@ -213,7 +213,7 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 	if why == nil {
 		why = job.do(ctx, do)
 	}
-	if job.hold.ended.Load() { // by the function
+	if job.hold.ended.Load() { // the function called Done or Retry itself
 		if why != nil {
 			q.failed(job, why)
 		}
@@ -249,9 +249,9 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 	return err
 }
 
-// ---- steps of workers ----
+// ---- worker steps ----
 
-// change reports whether the job is still the worker's.
+// change executes a step on a job, and reports whether the worker still held the job.
 func (q *Queue) change(ctx context.Context, op string, step *pbStep) (found bool, err error) {
 	_, err = q.step(ctx, op, spot{}, step, nil)
 	var why refused
@@ -273,7 +273,7 @@ func (q *Queue) retry(ctx context.Context, number, token uint64, delay time.Dura
 func (q *Queue) leaseMs() (uint32, *Error) {
 	ms, fail := milliseconds(q.lease)
 	if ms > math.MaxUint32 {
-		ms = math.MaxUint32 // the node refuses it
+		ms = math.MaxUint32 // the node will reject this value
 	}
 	return uint32(ms), fail
 }

@@ -12,34 +12,34 @@ import (
 )
 
 const (
-	leaseUsual = 10 * time.Second // until the node tells
-	renewals   = 3                // in a lease
+	leaseUsual = 10 * time.Second // assumed until the node reports the actual lease
+	renewals   = 3                // renewals per lease period
 	keepAgain  = 100 * time.Millisecond
 )
 
-// A keeper has the locks of a client at one node: an owner in the sense of docs/protocol.md, section Locks. It has a connection of its own, so that the node
-// hears of it whatever else is under way. On a new one, all that is held is claimed before anything else is sent.
+// A lockOwner holds a client's locks on one node; see section Locks of docs/protocol.md. It has a dedicated connection, so that other traffic cannot delay
+// lease renewals. After reconnecting, it reclaims all held locks before it sends anything else.
 type keeper struct {
 	node  *node
 	owner [16]byte
-	wake  chan struct{} // has room for one: run has something new to look at
+	wake  chan struct{} // wakes run after a state change; capacity 1
 
 	mu      sync.Mutex
-	conn    *conn // on which the node knows the owner
+	conn    *conn // connection on which the node knows this owner
 	locks   map[*Lock]bool
-	asks    int    // who waits for a lock
-	ticket  uint64 // the last
+	asks    int    // number of callers waiting for a lock
+	ticket  uint64 // last ticket issued
 	running bool
 	lease   time.Duration
-	wanted  uint32 // the lease that was asked for last, by this ticket, in ms; 0: none was. A new server learns it from each Take
+	wanted  uint32 // last requested lease in ms, or 0; sent with each Take so that a new server learns it
 	leaser  uint64
-	end     time.Duration // of the lease as far as we know, by sinceBoot
-	renewal time.Duration // when the node is to hear of us, by the same clock
+	end     time.Duration // lease expiry as far as we know, on the sinceBoot clock
+	renewal time.Duration // time of the next renewal, on the sinceBoot clock
 }
 
 var started = time.Now()
 
-// locks is what the client has at the node.
+// lockOwner returns the client's lock owner for this node, creating it on first use.
 func (n *node) locks() *keeper {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,7 +51,7 @@ func (n *node) locks() *keeper {
 	return n.keeper
 }
 
-// connect returns the connection. The caller sends at once.
+// connect returns the connection, first reclaiming the held locks if it is new. The caller must send its request immediately.
 func (k *keeper) connect(ctx context.Context) (*conn, *Error) {
 	c, fail := k.node.connect(ctx)
 	if fail != nil {
@@ -68,7 +68,7 @@ func (k *keeper) connect(ctx context.Context) (*conn, *Error) {
 	return c, nil
 }
 
-// A sending is a request, and when it was sent.
+// A timedRequest is a request together with the time at which it was sent.
 type sending struct {
 	request
 	at time.Duration
@@ -79,14 +79,14 @@ func newSending(message *pbRequest, accept func(*pbResponse) bool) *sending {
 	return &sending{request{op: op, accept: accept, done: make(chan struct{}, 1)}, sinceBoot()}
 }
 
-// heard notes that the node has answered. It needs k.mu.
+// extendLease extends the lease after the node has responded to s. The caller must hold k.mu.
 func (k *keeper) heard(s *sending) {
-	if end := s.at + k.lease; end > k.end { // it may have waited for a lock meanwhile
+	if end := s.at + k.lease; end > k.end { // s may be old if it waited for a lock
 		k.end, k.renewal = end, s.at+k.lease/renewals
 	}
 }
 
-// setLease is for one that the node may have from now on. It needs k.mu.
+// setLease adopts a lease duration that the node may be using from now on. The caller must hold k.mu.
 func (k *keeper) setLease(lease time.Duration) {
 	if lease == k.lease {
 		return
@@ -102,7 +102,7 @@ func (k *keeper) setLease(lease time.Duration) {
 	k.look()
 }
 
-// look has run see what is new.
+// wakeRenewer makes run re-examine the owner's state.
 func (k *keeper) look() {
 	select {
 	case k.wake <- struct{}{}:
@@ -110,7 +110,7 @@ func (k *keeper) look() {
 	}
 }
 
-// ---- taking ----
+// ---- acquiring ----
 
 func isTake(r *pbResponse) bool { return r.GetTake() != nil }
 
@@ -135,13 +135,13 @@ func (k *keeper) take(ctx context.Context, take *pbTake) (*Lock, *Error) {
 		switch {
 		case s.outcome == Done && k.taken(l, s):
 			return l, nil
-		case s.outcome == Done && take.WaitMs > 0 && ctx.Err() == nil: // the lease was over
+		case s.outcome == Done && take.WaitMs > 0 && ctx.Err() == nil: // the lease expired while waiting
 			k.asked()
 			k.begin(l, 0)
 			sent = false
 		case s.outcome == Done:
 			return nil, k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", l.address)
-		case ctx.Err() != nil && sent: // it was waiting for it
+		case ctx.Err() != nil && sent: // the request was waiting for the lock
 			k.release(l)
 			return nil, k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", l.address)
 		case !s.again || ctx.Err() != nil:
@@ -153,7 +153,7 @@ func (k *keeper) take(ctx context.Context, take *pbTake) (*Lock, *Error) {
 	}
 }
 
-// begin gives the lock a new ticket, and sees to it that the node hears of who waits, until asked. leaseMs: of the user, or 0.
+// beginWait assigns a new ticket to the lock, and keeps the lease renewed until endWait. leaseMs is the lease that the user requested, or 0.
 func (k *keeper) begin(l *Lock, leaseMs uint32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -164,7 +164,7 @@ func (k *keeper) begin(l *Lock, leaseMs uint32) {
 	}
 	l.take.Owner, l.take.Ticket, l.take.LeaseMs = k.owner[:], k.ticket, k.wanted
 	lease := time.Duration(k.wanted) * time.Millisecond
-	if lease == 0 || lease > k.lease { // a longer one counts when the node has answered
+	if lease == 0 || lease > k.lease { // a longer lease applies only once the node has confirmed it
 		lease = k.lease
 	}
 	if !k.running {
@@ -195,7 +195,7 @@ func (k *keeper) taken(l *Lock, s *sending) bool {
 	return result.Taken
 }
 
-// claim tells the node that a lock is held, on a new connection. It needs k.mu.
+// claim reclaims a held lock on a new connection. The caller must hold k.mu.
 func (k *keeper) claim(c *conn, l *Lock) {
 	take := proto.Clone(l.take).(*pbTake)
 	take.Value, take.Memory, take.LeaseMs = l.value, l.memory, k.wanted
@@ -210,7 +210,7 @@ func (k *keeper) claim(c *conn, l *Lock) {
 			k.heard(s)
 		case s.outcome == Done, !s.again && k.node.grid.life.Err() == nil:
 			k.lose(l)
-		case s.refused: // as long as a restore is under way
+		case s.refused: // a restore is in progress
 			time.AfterFunc(keepAgain, k.claimAgain)
 		}
 	}()
@@ -223,7 +223,7 @@ func (k *keeper) claimAgain() {
 	k.look()
 }
 
-// lose needs k.mu.
+// markLost marks a held lock as lost and closes its Lost channel. The caller must hold k.mu.
 func (k *keeper) lose(l *Lock) {
 	if l.held {
 		l.held = false
@@ -234,7 +234,7 @@ func (k *keeper) lose(l *Lock) {
 
 // ---- releasing ----
 
-// release sends it again until the node answers.
+// release releases a lock, resending the request in the background until the node responds.
 func (k *keeper) release(l *Lock) {
 	message := &pbRequest{Op: &pbRequest_Release{Release: &pbRelease{Address: l.address, Owner: k.owner[:], Ticket: l.take.Ticket, Value: l.value,
 		Memory: l.memory}}}
@@ -247,7 +247,7 @@ func (k *keeper) release(l *Lock) {
 	l.released, l.held = true, false
 	delete(k.locks, l)
 	s, c := newSending(message, accept), k.conn
-	if c != nil { // right now: a Take that comes after it finds the lock free
+	if c != nil { // send now, so that a subsequent Take finds the lock free
 		c.begin(&s.request)
 	}
 	life := k.node.grid.life
@@ -276,9 +276,9 @@ func (k *keeper) release(l *Lock) {
 	}()
 }
 
-// ---- keeping ----
+// ---- lease renewal ----
 
-// run tells the node that the owner is alive, and makes lost connections anew, as long as there is something to keep.
+// run renews the lease and reconnects as needed, for as long as any lock is held or awaited.
 func (k *keeper) run() {
 	for k.isNeeded() {
 		k.keep()
@@ -298,12 +298,12 @@ func (k *keeper) isNeeded() bool {
 	return k.running
 }
 
-// keep waits until the lease is to be renewed, and does that. It ends early when there is something else to look at.
+// renew waits until the lease is due for renewal, and renews it. It returns early if the state changes.
 func (k *keeper) keep() {
 	k.mu.Lock()
 	now := sinceBoot()
 	left, renew := k.end-now, k.renewal-now
-	if len(k.locks) == 0 { // nothing ends with the lease
+	if len(k.locks) == 0 { // no lock can expire
 		left = k.lease
 	}
 	k.mu.Unlock()
@@ -320,7 +320,7 @@ func (k *keeper) keep() {
 	case <-timer.C:
 	case <-k.wake:
 		return
-	case <-c.wrote: // it is lost
+	case <-c.wrote: // the connection was lost
 		return
 	case <-ctx.Done():
 		return
@@ -338,7 +338,7 @@ func (k *keeper) keep() {
 	defer k.mu.Unlock()
 	k.heard(s)
 	if !s.response.GetKeepOwner().Known {
-		k.conn = nil // so all is claimed
+		k.conn = nil // makes connect reclaim all locks
 	}
 	for _, ticket := range s.response.GetKeepOwner().Lost {
 		for l := range k.locks {
@@ -349,7 +349,7 @@ func (k *keeper) keep() {
 	}
 }
 
-// close gives all back.
+// close releases all locks and closes the connection.
 func (k *keeper) close() {
 	k.mu.Lock()
 	c := k.conn

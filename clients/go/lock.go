@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	lockBytes     = 64  // of its region: a whole line, so that no transaction meets it by chance
-	lockNameBytes = 256 // of a holder's name, at most
+	lockBytes     = 64  // size of a lock's region: a full line, to avoid false conflicts with transactions
+	lockNameBytes = 256 // maximum length of a holder's name
 	lockAlone     = 0xffff
 	leaseMin      = time.Second
 	leaseMax      = 30 * time.Second
-	lockLook      = 10 * time.Second // how long a node waits for a change before it says that there is none
+	lockLook      = 10 * time.Second // maximum wait for a change in a single WatchLock request
 )
 
-// A Lock is one that was taken, until Release. When its program is gone, the node frees it: after a second if the process was killed, after the
-// lease if the machine was cut off. A program that stood still for so long may believe that it still has it; so each transaction that changes what the lock
-// protects has its Fence.
+// A Lock is a distributed lock, held until Release. If the holder disappears, the node frees the lock: after one second if the process was killed, or after the
+// lease if its machine is unreachable. A program that stalled for that long may wrongly believe that it still holds the lock, so include Fence in every
+// transaction that changes the protected data.
 type Lock struct {
 	keeper        *keeper
 	address       uint64
@@ -34,19 +34,19 @@ type Lock struct {
 	id            uint64
 	lost          chan struct{}
 
-	held, released bool // guarded by the keeper's mu
+	held, released bool // guarded by owner.mu
 }
 
-// LockOptions say how a lock is taken. Zeros are the usual.
+// LockOptions configures how a lock is acquired. Zero values select the defaults.
 type LockOptions struct {
-	Shared bool          // with others that share it. Who wants it alone waits for all of them, and later ones wait for him
-	NoWait bool          // do not wait while others have it: DeadlineExceeded
-	Name   string        // what others are told of the holder, at most 256 bytes; "": host and process
-	Lease  time.Duration // how long a node waits for a holder that was cut off, 1 s to 30 s; 0: 10 s. The last one counts, for all locks of the Grid there
+	Shared bool          // acquire in shared mode. An exclusive request waits for all shared holders, and later requests queue after it
+	NoWait bool          // fail with DeadlineExceeded instead of waiting if the lock is held
+	Name   string        // holder name shown to other clients, at most 256 bytes. Default: host name and process id
+	Lease  time.Duration // how long a node waits for an unreachable holder, 1 s to 30 s. Default 10 s. The latest value applies to all the Grid's locks there
 }
 
-// Lock takes the lock of a name, such as "billing", and waits for it in line. Regions have the names: one that does not exist is created. "jobs+64" is a lock
-// within a region, "0x1000" one at an address; zeros are a free lock. options may be nil. The caller ends it with Release.
+// Lock acquires a named lock, such as "billing", waiting in FIFO order. The name is that of a region, which is created if necessary. "jobs+64" denotes a lock
+// within a region, and "0x1000" a lock at an address; zero bytes are a free lock. options may be nil. The caller must call Release.
 func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
 	for {
 		address, err := g.FindLock(ctx, place)
@@ -54,13 +54,13 @@ func (g *Grid) Lock(ctx context.Context, place string, options *LockOptions) (*L
 			return nil, err
 		}
 		lock, err := g.LockAt(ctx, address, options)
-		if !errors.Is(err, NotFound) || place[0] >= '0' && place[0] <= '9' { // else the name may lead elsewhere now
+		if !errors.Is(err, NotFound) || place[0] >= '0' && place[0] <= '9' { // on NotFound, the name may now resolve to another address
 			return lock, err
 		}
 	}
 }
 
-// LockAt is Lock for an address, as FindLock tells it: who takes a lock often need not look it up each time.
+// LockAt is like Lock, but takes an address from FindLock. This saves the lookup for a frequently used lock.
 func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions) (*Lock, error) {
 	if fail := g.checkLock(address); fail != nil {
 		return nil, fail.of("lock", nil, nil)
@@ -97,12 +97,12 @@ func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions)
 	return lock, nil
 }
 
-// Election waits until this program leads: who holds the lock of the place does, until Release, or until it is Lost. WatchLock tells who leads.
+// Election blocks until this program is the leader, that is, holds the lock. It leads until it calls Release or the lock is lost. WatchLock reports the leader.
 func (g *Grid) Election(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
 	return g.Lock(ctx, place, options)
 }
 
-// Membership joins a group, until Release, or until it is Lost: who shares the lock of the place is a member. WatchLock tells who is.
+// Membership joins a group by acquiring its lock in shared mode. Membership lasts until Release or until the lock is lost. WatchLock reports the members.
 func (g *Grid) Membership(ctx context.Context, place string, options *LockOptions) (*Lock, error) {
 	shared := LockOptions{}
 	if options != nil {
@@ -112,7 +112,7 @@ func (g *Grid) Membership(ctx context.Context, place string, options *LockOption
 	return g.Lock(ctx, place, &shared)
 }
 
-// FindLock is the address of a lock's 8 bytes, for a place as Lock takes it.
+// FindLock resolves a lock name, in the syntax of Lock, to the address of the lock's 8 bytes.
 func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 	name, offset, inRegion := strings.Cut(place, "+")
 	if !regionName.MatchString(name) {
@@ -130,14 +130,14 @@ func (g *Grid) FindLock(ctx context.Context, place string) (uint64, error) {
 			return 0, failf(InvalidArgument, "a lock cannot be at %s: its address must be a multiple of %d", place, wordBytes).of("lock", nil, nil)
 		}
 		region, err := g.Region(ctx, name)
-		if errors.Is(err, NotFound) && address <= lockBytes-wordBytes { // else in a region that should exist
-			// On the node that has the names: a lock that outlived its name would be held when another client creates one of this name.
+		if errors.Is(err, NotFound) && address <= lockBytes-wordBytes { // a larger offset requires an existing region
+			// Prefer the node that stores the directory: a lock that outlived its name would still be held when another client recreates the name.
 			region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes, OnNode: true, Node: len(g.nodes) - 1})
 			if errors.Is(err, ResourceExhausted) || errors.Is(err, PermissionDenied) {
 				region, err = g.CreateRegion(ctx, NewRegion{Name: name, Length: lockBytes})
 			}
 		}
-		if errors.Is(err, AlreadyExists) { // meanwhile
+		if errors.Is(err, AlreadyExists) { // another client created it concurrently
 			region, err = g.Region(ctx, name)
 		}
 		if err == nil && !inRegion && (region.Length != lockBytes || region.Type != "") {
@@ -167,59 +167,59 @@ func (g *Grid) checkLock(address uint64) *Error {
 	return nil
 }
 
-// Release gives the lock back. The next in line has it at once; nobody waits for that here.
+// Release releases the lock, which passes to the next waiter. It does not wait for the node's response.
 func (l *Lock) Release() { l.keeper.release(l) }
 
-// Fence lets a transaction fail with a CompareError if the lock is lost.
+// Fence returns an item that makes a transaction fail with a CompareError if the lock has been lost.
 func (l *Lock) Fence() Item {
 	word, skip := binary.LittleEndian.AppendUint64(nil, l.value), 0
-	if l.shared { // how many share it may change
+	if l.shared { // skip the holder count, which may change
 		skip = 2
 	}
 	return Item{kind: compare, address: l.address + uint64(skip), data: word[skip:], fixed: true}
 }
 
-// Lost is closed when the lock is known to be lost. The node may know it earlier: only Fence makes sure.
+// Lost returns a channel that is closed when the client learns that the lock is lost. The node may free the lock earlier, so only Fence is safe.
 func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
-// Held says whether the lock is neither lost nor released, and its lease not over, as far as is known here.
+// Held reports whether, as far as the client knows, the lock is still held and its lease has not expired.
 func (l *Lock) Held() bool {
 	l.keeper.mu.Lock()
 	defer l.keeper.mu.Unlock()
 	return l.held && sinceBoot() < l.keeper.end
 }
 
-// Address is that of the lock's 8 bytes.
+// Address returns the address of the lock's 8 bytes.
 func (l *Lock) Address() uint64 { return l.address }
 
-// Number grows whenever a free lock is taken. With it, systems outside of the grid can tell a late holder from the present one.
+// Number returns a fencing token that increases each time the free lock is acquired. External systems can use it to reject a stale holder.
 func (l *Lock) Number() uint64 { return l.value >> 16 }
 
-// HolderID is LockHolder.ID of this holder.
+// HolderID returns this holder's LockHolder.ID.
 func (l *Lock) HolderID() uint64 { return l.id }
 
-// ---- who has it ----
+// ---- observing holders ----
 
-// A LockState is what a node tells of a lock.
+// A LockState is the state of a lock as reported by its node.
 type LockState struct {
-	Number    uint64       // Lock.Number of the last that took the free lock
-	Shared    bool         // it is held, and shared
-	Holders   []LockHolder // the longest first; at most 1000
-	Total     int          // of holders
-	Waiting   int          // that wait for it
-	Unclaimed int          // holders that have not come back since the node's server started; it waits for them for up to 5 s
+	Number    uint64       // Lock.Number of the latest acquisition of the free lock
+	Shared    bool         // the lock is held in shared mode
+	Holders   []LockHolder // oldest first; at most 1000
+	Total     int          // total number of holders
+	Waiting   int          // number of waiters
+	Unclaimed int          // holders that have not reconnected since the server started; it waits up to 5 s for them
 }
 
-// A LockHolder has a lock, or a share of it.
+// A LockHolder describes an exclusive or shared holder of a lock.
 type LockHolder struct {
-	Name string        // as it gave it
-	ID   uint64        // tells it from others, and stays the same as long as it holds the lock
-	Held time.Duration // how long it has the lock, or the server runs
-	User string        // of a secured grid, "user ana"; "" if you may not see what others do
+	Name string        // name given by the holder
+	ID   uint64        // unique identifier, stable while the lock is held
+	Held time.Duration // time held, at most the server's uptime
+	User string        // such as "user ana" in a secured grid; "" if you may not see other users' activity
 }
 
-// WatchLock tells who has a lock, whose place is as for Lock: at once, and then whenever somebody has taken or released it, as an iterator like that of Watch.
-// Changes that come close together are told as one.
+// WatchLock returns an iterator, like that of Watch, that yields the state of a lock immediately and after each acquisition or release. place is as for Lock.
+// Changes in quick succession are coalesced.
 func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*LockState, error) bool) {
 	return func(yield func(*LockState, error) bool) {
 		address, err := g.FindLock(ctx, place)
@@ -243,7 +243,7 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 			if found.Total > 0 {
 				continue
 			}
-			if address, err = g.FindLock(ctx, place); err != nil { // after a restore, the name may lead elsewhere
+			if address, err = g.FindLock(ctx, place); err != nil { // after a restore, the name may resolve to another address
 				yield(nil, err)
 				return
 			}

@@ -4,7 +4,7 @@ package mcomp
 
 import "encoding/json"
 
-// MarshalJSON has all that the error tells: the whole text as Message, what Error has by name, and Err and Cause as text.
+// MarshalJSON encodes the error's fields, with the full text as Message, and Err and Cause as strings.
 func (e *Error) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Message    string
@@ -21,7 +21,7 @@ func (e *Error) MarshalJSON() ([]byte, error) {
 	}{e.Error(), e.Op, e.Status, e.Status.Error(), e.Node, e.address, e.Text, e.Spans, e.Unchanged(), textOf(e.Err), textOf(e.Cause)})
 }
 
-// MarshalJSON has the text, too, with the whole address: many programs round numbers beyond 2^53.
+// MarshalJSON includes the span as text, which preserves the exact address for readers that round numbers beyond 2^53.
 func (s Span) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Address, Length uint64
@@ -30,7 +30,7 @@ func (s Span) MarshalJSON() ([]byte, error) {
 	}{s.Address, s.Length, s.Outcome, s.String()})
 }
 
-// MarshalJSON has the text of the error as Message.
+// MarshalJSON encodes the failed compares, with the error text as Message.
 func (e *CompareError) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Message string
@@ -38,7 +38,7 @@ func (e *CompareError) MarshalJSON() ([]byte, error) {
 	}{e.Error(), e.Failed})
 }
 
-// textOf is what can be said of any error, which need not be one that JSON has a form for.
+// textOf returns the text of err, or nil. Arbitrary errors have no JSON encoding.
 func textOf(err error) any {
 	if err == nil {
 		return nil

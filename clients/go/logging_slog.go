@@ -6,8 +6,8 @@ package mcomp
 
 import "log/slog"
 
-// LogValue is the text, whatever the handler makes of errors that have a form in JSON.
+// LogValue returns the error text, so that slog handlers do not use MarshalJSON.
 func (e *Error) LogValue() slog.Value { return slog.StringValue(e.Error()) }
 
-// LogValue is the text, as of Error.
+// LogValue returns the error text, so that slog handlers do not use MarshalJSON.
 func (e *CompareError) LogValue() slog.Value { return slog.StringValue(e.Error()) }

@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-const logWait = 20 * time.Second // that a node waits for an entry before it is asked again
+const logWait = 20 * time.Second // maximum wait for an entry in a single request
 
-// A Log has events in the order in which they happened, such as orders. Programs in all languages append to it, and each reader gets all entries. Any number of
-// goroutines may use it.
+// A Log is an append-only sequence of events, such as orders. Clients in all languages can append to it, and every reader receives all entries. It is safe for
+// concurrent use.
 //
 //	orders := grid.Log("orders")
 //	number, err := orders.Append(ctx, Order{Who: "ana", Apples: 3})
 //
-// A reader, which goes on after the entry that it has seen last, and waits for new ones:
+// A reader that resumes after the last entry it saw, and waits for new ones:
 //
 //	for entry, err := range orders.Follow(ctx, seen) {
 //		if err != nil {
@@ -30,10 +30,10 @@ const logWait = 20 * time.Second // that a node waits for an entry before it is 
 //		}
 //	}
 //
-// When a log is full, its oldest entries make room. Entries have the values of a Dict, up to 60000 bytes.
+// When a log is full, its oldest entries are overwritten. An entry's value has the same types as in a Dict, and is limited to 60000 bytes.
 type Log struct {
 	structure
-	last *atomic.Pointer[logPosition] // of the latest reader, so that a later read from there is checked, too
+	last *atomic.Pointer[logPosition] // position of the latest read, used to validate a read that resumes there
 }
 
 // A logPosition is the entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored.
@@ -41,28 +41,28 @@ type logPosition struct {
 	number, timeMs uint64 // timeMs is 0 if it is unknown
 }
 
-// A LogEntry is one of a Log.
+// A LogEntry is an entry read from a Log.
 type LogEntry struct {
-	Number uint64    // from 1 on, without gaps
+	Number uint64    // sequence number, starting at 1, without gaps
 	Time   time.Time // when it was appended, by the node's clock
 	log    string
 	value  *pbValue
 }
 
-// LogState says what a log has.
+// LogState describes the contents of a log.
 type LogState struct {
-	First, Last uint64    // numbers of the oldest entry that is there, and of the newest. Last is First - 1 if there is none
-	FirstTime   time.Time // when the oldest was appended; zero if there is none
-	Used, Room  uint64    // bytes that the entries take, and that there are for them
+	First, Last uint64    // numbers of the oldest and newest entries. Last is First - 1 if the log is empty
+	FirstTime   time.Time // when the oldest entry was appended; zero if the log is empty
+	Used, Room  uint64    // bytes used by entries, and capacity in bytes
 }
 
-// A LogOption changes what Log does by default.
+// A LogOption overrides a default of Grid.Log.
 type LogOption struct{ size uint64 }
 
-// LogSize gives a new log so many bytes. By default it gets a sixteenth of the free memory of its node, from 1 to 256 MiB.
+// LogSize sets the size of a new log in bytes. The default is a sixteenth of its node's free memory, between 1 and 256 MiB.
 func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
 
-// Log is the log of this name, which is made when it is first used.
+// Log returns the named log, which is created on first use.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
 	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), known: new(homes)}, new(atomic.Pointer[logPosition])}
 	for _, option := range options {
@@ -83,9 +83,9 @@ func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) 
 	return result.GetNumber(), err
 }
 
-// Read returns the next entries after the one with this number, the oldest first, as many as one answer has; 0: from the oldest on. If there are none yet, it
-// waits for so long, and then returns none. If the first is not after + 1, those between were overwritten. OutOfRange: the log was dropped or restored, and
-// does not have the entry that was read last. A node that is down is waited for, during the wait also beyond Config.Timeout.
+// Read returns the entries that follow entry number `after`, oldest first, as many as fit in one response. Pass 0 to start at the oldest entry. If there are
+// none, Read waits up to `wait` and may return an empty slice. If the first entry is not after + 1, the missing ones were overwritten. OutOfRange means that
+// the log was dropped or restored and no longer has the last entry read. If the node is down, Read keeps trying for the whole wait, even beyond Config.Timeout.
 func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*LogEntry, error) {
 	entries, err := l.read(ctx, l.position(after), wait)
 	if len(entries) > 0 {
@@ -94,7 +94,7 @@ func (l *Log) Read(ctx context.Context, after uint64, wait time.Duration) ([]*Lo
 	return entries, err
 }
 
-// position returns what is known of the entry with this number.
+// position returns the position of an entry, including its time if it was the last entry read.
 func (l *Log) position(number uint64) logPosition {
 	if last := l.last.Load(); last != nil && last.number == number {
 		return *last
@@ -102,7 +102,7 @@ func (l *Log) position(number uint64) logPosition {
 	return logPosition{number: number}
 }
 
-// advance records that the program has got this entry, and returns its position.
+// advance records entry as the last one delivered, and returns its position.
 func (l *Log) advance(entry *LogEntry) logPosition {
 	at := logPosition{entry.Number, uint64(entry.Time.UnixMilli())}
 	l.last.Store(&at)
@@ -110,7 +110,7 @@ func (l *Log) advance(entry *LogEntry) logPosition {
 }
 
 func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*LogEntry, error) {
-	needsTime := at.number > 0 && at.timeMs == 0 // only a request that does not wait returns it
+	needsTime := at.number > 0 && at.timeMs == 0 // only a non-blocking request returns the time
 	for begin := time.Now(); ; {
 		left := wait - time.Since(begin)
 		part := left
@@ -124,7 +124,7 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			read := &pbLogRead{Part: place, After: at.number, AfterTimeMs: at.timeMs, WaitMs: uint32(delayMs(part))}
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
-		if errors.Is(err, OutOfRange) { // the program is told, and may then read the new log from anywhere
+		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position
 			l.last.Store(nil)
 		}
 		if err != nil && time.Since(begin) < wait && awaitRetry(ctx, err) {
@@ -147,8 +147,8 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 	}
 }
 
-// Follow returns an iterator over the entries after this number, and then over new ones as they come, until the loop is left, ctx ends, or the log cannot be
-// read; the error says why. With Go before 1.23, call what it returns with a function that returns false to end.
+// Follow returns an iterator over the entries after number `after`, including new ones as they arrive. It yields an error and stops when ctx is done or the log
+// cannot be read. Before Go 1.23, call the returned function with a callback that returns false to stop.
 func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntry, error) bool) {
 	return func(yield func(*LogEntry, error) bool) {
 		for last := l.position(after); ; {
@@ -170,7 +170,7 @@ func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntr
 	}
 }
 
-// State says which entries there are, and how much room they take.
+// State returns the range of entries in the log and the space that they use.
 func (l *Log) State(ctx context.Context) (LogState, error) {
 	found, err := l.open(ctx, true)
 	if err != nil {
@@ -185,5 +185,5 @@ func (l *Log) State(ctx context.Context) (LogState, error) {
 
 func (e *LogEntry) String() string { return fmt.Sprintf("entry %d of %s", e.Number, e.log) }
 
-// Decode stores what was appended in the variable that `into` points to, as Dict.Get does.
+// Decode decodes the entry's value into the variable that `into` points to, as Dict.Get does.
 func (e *LogEntry) Decode(into any) error { return decodeValue("log_read", e.String(), e.value, into) }

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-const cellsMax = 65536 // of one MapQuery
+const cellsMax = 65536 // maximum number of cells in a MapQuery
 
-// ---- what was written ----
+// ---- write map ----
 
-// A MapCell is a part of the grid, and how it was written to. The numbers outlive the servers, as the bytes do.
+// A MapCell holds the write statistics of a range of the grid. Like the data, they survive server restarts.
 type MapCell struct {
-	Writes       uint64    // that touched a page of 4096 bytes of it; one that touched several counts for each
-	LastWrite    time.Time // by the node's clock, in whole seconds; the zero Time: never
-	PagesWritten uint32    // that were ever written to
-	PagesChanged uint32    // that were written to since the snapshot of sinceRound
+	Writes       uint64    // number of writes, counted once for each 4096-byte page touched
+	LastWrite    time.Time // by the node's clock, in whole seconds; zero if never written
+	PagesWritten uint32    // pages ever written
+	PagesChanged uint32    // pages written since the snapshot of sinceRound
 }
 
-// Map tells which memory was written to, one cell for each cellBytes bytes from address on; the last may be shorter. All three are multiples of 4096, and the
-// range lies on one node. sinceRound is the round of a snapshot, as its header has it, or 0. now is the time by the node's clock.
+// Map returns write statistics for a range, with one cell per cellBytes bytes; the last cell may be shorter. address, length and cellBytes must be multiples of
+// 4096, and the range must be on one node. sinceRound is the round from a snapshot's header, or 0. now is the node's current time.
 func (g *Grid) Map(ctx context.Context, address, length, cellBytes uint64, sinceRound uint32) (cells []MapCell, now time.Time, err error) {
 	fail := g.checkMap(address, length, cellBytes)
 	if fail != nil {
@@ -61,31 +61,31 @@ func (g *Grid) checkMap(address, length, cellBytes uint64) *Error {
 	return nil
 }
 
-// ---- how long requests take ----
+// ---- request statistics ----
 
-// OperationStats is what a node's server has done of one kind since it started.
+// OperationStats holds a node's counters for one operation since its server started.
 type OperationStats struct {
 	Operation string // "read", "write", "add", "cas", "execute" … as in the operation log
-	Count     uint64 // requests that were answered
-	Errors    uint64 // of these, with another status than OK
-	Bytes     uint64 // moved by the others
+	Count     uint64 // requests completed
+	Errors    uint64 // requests completed with a status other than OK
+	Bytes     uint64 // bytes transferred by successful requests
 	Latency   Latency
 }
 
-// A Latency is a histogram: how long requests took at the node, from their arrival until the answer was given to the socket or, where a worker made it, was
-// ready.
+// A Latency is a histogram of request durations on the node, measured from arrival until the response was written to the socket or, if a worker thread built
+// it, was ready.
 type Latency struct {
 	Sum     time.Duration
-	Buckets []LatencyBucket // none is empty, and Below grows
+	Buckets []LatencyBucket // non-empty buckets, in ascending order of Below
 }
 
-// A LatencyBucket counts requests that took less than Below, and not less than the bucket before says.
+// A LatencyBucket counts requests that took less than Below, and at least as long as the previous bucket's Below.
 type LatencyBucket struct {
 	Below time.Duration
 	Count uint64
 }
 
-// Stats asks a node what it has done.
+// Stats returns a node's statistics for each operation.
 func (g *Grid) Stats(ctx context.Context, node int) ([]OperationStats, error) {
 	query := &pbRequest{Op: &pbRequest_Stats{Stats: &pbStatsQuery{}}}
 	response, err := g.askNode(ctx, "stats", node, query, func(r *pbResponse) bool {
@@ -111,14 +111,14 @@ func (g *Grid) Stats(ctx context.Context, node int) ([]OperationStats, error) {
 	return all, nil
 }
 
-// Add is the histogram of both: of several nodes, or several operations.
+// Add returns the sum of two histograms, for example to aggregate nodes or operations.
 func (l Latency) Add(other Latency) Latency {
 	sum, _ := l.combine(other, func(a, b uint64) uint64 { return a + b })
 	sum.Sum = l.Sum + other.Sum
 	return sum
 }
 
-// Since is what came after `before`, the same histogram as it was earlier. If the server was started anew meanwhile, all of it did.
+// Since returns the difference from an earlier reading of the same histogram. If the server has restarted in between, it returns l.
 func (l Latency) Since(before Latency) Latency {
 	rest, fits := l.combine(before, func(a, b uint64) uint64 { return a - b })
 	if !fits {
@@ -128,7 +128,7 @@ func (l Latency) Since(before Latency) Latency {
 	return rest
 }
 
-// combine merges the buckets in order. fits: no bucket of other has more than that of l.
+// combine merges the buckets of two histograms. fits is true if no bucket of other has a higher count than the same bucket of l.
 func (l Latency) combine(other Latency, with func(a, b uint64) uint64) (result Latency, fits bool) {
 	fits = true
 	for a, b := l.Buckets, other.Buckets; len(a) > 0 || len(b) > 0; {
@@ -153,7 +153,7 @@ func (l Latency) combine(other Latency, with func(a, b uint64) uint64) (result L
 	return result, fits
 }
 
-// Percentile is the time within which so many percent of the requests were done, at most an eighth more than the truth; 0 if there were none.
+// Percentile returns the given latency percentile, overestimated by at most an eighth, or 0 if the histogram is empty.
 func (l Latency) Percentile(percent float64) time.Duration {
 	total, seen := uint64(0), uint64(0)
 	for _, b := range l.Buckets {
@@ -167,27 +167,27 @@ func (l Latency) Percentile(percent float64) time.Duration {
 	return 0
 }
 
-// ---- what usually goes wrong ----
+// ---- diagnosis ----
 
-// A Diagnosis is what a node says of itself and of its way to the others.
+// A Diagnosis is a node's report on its environment and its connectivity to the other nodes.
 type Diagnosis struct {
-	ConfigHash            uint32 // of all settings: nodes with the same ones have the same
+	ConfigHash            uint32 // hash of all settings, equal on identically configured nodes
 	Time                  time.Time
 	SharedMemoryBytes     uint64 // size of /dev/shm
 	SharedMemoryFreeBytes uint64
-	HugePages             string // what the kernel gives to shared memory: "never", "advise", "always" …; "": it does not say
-	FilesMax              uint64 // descriptors that the server may have open
+	HugePages             string // kernel huge page mode for shared memory, such as "never", "advise" or "always"; "" if unknown
+	FilesMax              uint64 // the server's limit on open file descriptors
 	Peers                 []PeerState
 }
 
-// A PeerState is how a node reaches another one.
+// A PeerState is the result of a node's attempt to connect to another node.
 type PeerState struct {
 	Node      int
-	RoundTrip time.Duration // of connecting; 0: it was not reached
-	Problem   string        // why not
+	RoundTrip time.Duration // time taken to connect, or 0 if the peer is unreachable
+	Problem   string        // why the peer is unreachable
 }
 
-// Diagnose asks a node, which tries to reach all others, and needs a second for that if one is away.
+// Diagnose asks a node to check itself and connect to all other nodes. It takes a second if one of them is down.
 func (g *Grid) Diagnose(ctx context.Context, node int) (*Diagnosis, error) {
 	query := &pbRequest{Op: &pbRequest_Diagnose{Diagnose: &pbDiagnose{}}}
 	response, err := g.askNode(ctx, "diagnose", node, query, func(r *pbResponse) bool { return r.GetDiagnose() != nil })

@@ -4,7 +4,7 @@ package mcomp
 
 import "google.golang.org/protobuf/reflect/protoregistry"
 
-// The messages in *.pb.go are registered here, and not with those of the program, which may have its own of the same names.
+// Private registries for the messages in *.pb.go. The global registries may hold the application's own messages with the same names.
 var (
 	ownFiles = new(protoregistry.Files)
 	ownTypes = new(protoregistry.Types)

@@ -10,20 +10,20 @@ import (
 	"runtime"
 )
 
-// wantsUnix says whether nodes on this machine are to be asked through their Unix sockets.
+// unixSocketsEnabled reports whether local nodes should be reached through their Unix sockets.
 func wantsUnix() bool {
 	wanted := os.Getenv("MCOMP_UNIX")
 	return runtime.GOOS == "linux" && (wanted == "yes" || (wanted != "no" && os.Getenv("MCOMP_LOCAL") != "no"))
 }
 
-// nearer makes a connection to the Unix socket of a node on this machine, which takes less work than TCP. The node has told of it over TCP, in its answer to
-// Hello. nil: there is none here, or it is of no use.
+// upgradeToUnix replaces a TCP connection to a local node with a cheaper one to the Unix socket named in the node's Hello response. It returns nil if that
+// socket is unavailable or must not be used.
 func (c *conn) nearer(ctx context.Context) *conn {
-	if c.sealed != nil { // whoever is at the other end: we do not go on without TLS
+	if c.sealed != nil { // never downgrade from TLS
 		return nil
 	}
 	own, _ := c.socket.LocalAddr().(*net.TCPAddr)
-	if c.theirs.UnixSocket == 0 || own == nil || uint32(own.Port) != c.theirs.ClientPort || !wantsUnix() { // another port: a proxy, which is not to be bypassed
+	if c.theirs.UnixSocket == 0 || own == nil || uint32(own.Port) != c.theirs.ClientPort || !wantsUnix() { // a different port means a proxy: do not bypass it
 		return nil
 	}
 	var dialer net.Dialer
@@ -34,7 +34,7 @@ func (c *conn) nearer(ctx context.Context) *conn {
 	near := newConn(c.node, socket.(*net.UnixConn))
 	stop := near.interrupt(ctx)
 	defer stop()
-	if hasEnded(c.socket) || near.hello(c.theirs.UnixKey) != nil { // if the node has ended, anybody may have taken the name of its socket
+	if hasEnded(c.socket) || near.hello(c.theirs.UnixKey) != nil { // if the node has exited, any process may have taken its socket name
 		socket.Close()
 		return nil
 	}

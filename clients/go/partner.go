@@ -14,24 +14,24 @@ import (
 )
 
 const (
-	silentFor     = 400 * time.Millisecond // without an answer: then a node is asked for a sign of life; after as long again, its other process whether it serves
-	headStart     = 100 * time.Millisecond // of the process that served last, before the other one is tried, too
-	searchPause   = 100 * time.Millisecond // between two attempts, for as long as the other process may be taking over
+	silentFor     = 400 * time.Millisecond // idle time before pinging a node, and again before probing its other process
+	headStart     = 100 * time.Millisecond // head start of the last serving process before the other is tried too
+	searchPause   = 100 * time.Millisecond // delay between probes while the other process may be taking over
 	searchRounds  = 64
-	searchAttempt = 500 * time.Millisecond // for the first; each has so much more. One that is lost on the way must not cost seconds
-	lastWords     = 10 * time.Millisecond  // for what a replaced process said before the other took over
+	searchAttempt = 500 * time.Millisecond // timeout of the first probe, and increment for each retry; short, in case a packet is lost
+	lastWords     = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
 )
 
-// A pair is where the two server processes of a node listen, whose bytes have two copies. One of them serves the node, the other one refuses.
+// A pair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
 type pair struct {
 	addresses [2]string
-	serving   atomic.Int32 // as far as we know
-	first     sync.Once    // names are looked up
+	serving   atomic.Int32 // index of the process believed to be serving
+	first     sync.Once    // guards the initial DNS lookup
 
 	mu    sync.Mutex
-	found [2][]string // "ip:port" that each address stood for last
-	away  [2]bool     // nobody was there at the last attempt
-	last  [2]*Error   // why that failed
+	found [2][]string // cached "ip:port" resolutions of each address
+	away  [2]bool     // the last connection attempt failed
+	last  [2]*Error   // error from the last attempt
 }
 
 func newPair(home, second string) *pair {
@@ -41,7 +41,8 @@ func newPair(home, second string) *pair {
 	return &pair{addresses: [2]string{home, second}}
 }
 
-// lookUp tells what an address stands for. It asks nobody as long as one of the processes is there: a name server may be away together with the other.
+// resolve resolves the address of a process. It uses the cached result while either process is reachable, because the DNS server may have failed together with
+// the other one.
 func (p *pair) lookUp(ctx context.Context, at int) []string {
 	p.mu.Lock()
 	found, lost := p.found[at], p.away[0] && p.away[1]
@@ -55,7 +56,7 @@ func (p *pair) lookUp(ctx context.Context, at int) []string {
 		return found
 	}
 	if err != nil {
-		return p.addresses[at : at+1] // connecting will tell the same
+		return p.addresses[at : at+1] // dialling will report the same error
 	}
 	found = nil
 	for _, ip := range ips {
@@ -67,7 +68,7 @@ func (p *pair) lookUp(ctx context.Context, at int) []string {
 	return found
 }
 
-// open connects to a process.
+// open connects to one of the two processes.
 func (p *pair) open(ctx context.Context, at int) (socket net.Conn, err error) {
 	found := p.lookUp(ctx, at)
 	for i, address := range found {
@@ -94,7 +95,7 @@ func (p *pair) note(at int, fail *Error) {
 	p.last[at] = fail
 }
 
-// explain says why none of the processes serves.
+// explain describes why neither process is serving.
 func (p *pair) explain() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,7 +113,8 @@ func (p *pair) explain() string {
 	return text
 }
 
-// find connects to whichever process serves. Each is tried once, the one that served last first; as long as one of them is silent, the other again and again.
+// connectServing connects to whichever process is serving. It tries both, starting with the one that served last. While one attempt hangs, it keeps retrying
+// the other process.
 func (n *node) find(ctx context.Context) (*conn, *Error) {
 	type result struct {
 		conn *conn
@@ -122,7 +124,7 @@ func (n *node) find(ctx context.Context) (*conn, *Error) {
 	defer cancel()
 	p, first := n.pair, int(n.pair.serving.Load())
 	p.first.Do(func() {
-		n.grid.work.Add(1) // beside that of the attempt
+		n.grid.work.Add(1) // safe: the connection attempt already holds a count
 		go func() {
 			defer n.grid.work.Done()
 			p.lookUp(n.grid.life, 1-first)
@@ -178,25 +180,25 @@ func (n *node) find(ctx context.Context) (*conn, *Error) {
 	return found.conn, found.fail
 }
 
-// ---- silence ----
+// ---- failover detection ----
 
-// A guard watches over a connection as long as answers are awaited there. When none comes, or none but refusals, it asks the node's other process whether that
-// serves, until it does or the first one speaks again. Of the two at most one serves, so what the other has not said by then does not matter any more.
+// A watchdog monitors a connection that has requests in flight. If no responses arrive, or only rejections, it probes the node's other process until that one
+// serves or the first responds again. At most one process serves at a time, so the connection can be dropped once the other has taken over.
 type guard struct {
 	conn  *conn
-	heard atomic.Int64 // when something came, Unix nanoseconds
-	moved atomic.Bool  // the other process serves
+	heard atomic.Int64 // time of the last input, in Unix nanoseconds
+	moved atomic.Bool  // the other process has taken over
 
-	// These belong to conn.mu.
+	// The remaining fields are guarded by conn.mu.
 	timer     *time.Timer // nil before the first request
-	since     time.Time   // an answer is awaited, or the node was asked for a sign
-	armed     bool        // the timer runs, or search
+	since     time.Time   // when the wait for a response or ping started
+	armed     bool        // the timer or a probe is running
 	asked     bool
 	searching bool
-	refused   bool // since the last look
+	refused   bool // a request was rejected since the last check
 }
 
-// An ear notes when something comes.
+// An activityReader records the time of each successful read in its watchdog.
 type ear struct {
 	io.Reader
 	guard *guard
@@ -210,7 +212,7 @@ func (e ear) Read(into []byte) (int, error) {
 	return n, err
 }
 
-// ears is where the connection reads from.
+// trackActivity wraps the connection's input so that its watchdog, if any, sees incoming data.
 func (c *conn) ears(from io.Reader) io.Reader {
 	if c.guard == nil {
 		return from
@@ -218,13 +220,13 @@ func (c *conn) ears(from io.Reader) io.Reader {
 	return ear{from, c.guard}
 }
 
-// listen is called with each request. It needs conn.mu.
+// arm starts the watchdog if it is idle. It is called for each request, with conn.mu held.
 func (g *guard) listen() {
 	if g.armed {
 		return
 	}
 	g.armed, g.asked, g.since = true, false, time.Now()
-	if int(g.conn.node.pair.serving.Load()) != g.conn.at { // another connection has found out
+	if int(g.conn.node.pair.serving.Load()) != g.conn.at { // another connection has detected a failover
 		g.search()
 	} else if g.timer == nil {
 		g.timer = time.AfterFunc(silentFor, g.look)
@@ -261,21 +263,21 @@ func (g *guard) look() {
 	}
 }
 
-// refuse notes that the node would not work, and that its other process may. It needs conn.mu.
+// recordRefusal records that the process rejected a request, and starts probing the other one. The caller must hold conn.mu.
 func (g *guard) refuse() {
 	if g.refused = true; !g.searching && !g.conn.closing {
 		g.search()
 	}
 }
 
-// search needs conn.mu.
+// startProbe starts probing the other process in the background. The caller must hold conn.mu.
 func (g *guard) search() {
 	g.armed, g.searching = true, true
-	g.conn.node.grid.work.Add(1) // beside that of the connection
+	g.conn.node.grid.work.Add(1) // safe: the connection already holds a count
 	go g.ask()
 }
 
-// ask asks the other process.
+// probe polls the other process, and closes the connection if that process has taken over.
 func (g *guard) ask() {
 	c, n := g.conn, g.conn.node
 	defer n.grid.work.Done()
@@ -302,7 +304,7 @@ func (g *guard) ask() {
 	}
 }
 
-// isOver says whether nobody needs to know any more. idle: for how many looks nobody has waited for anything.
+// finishProbe ends the probe and returns true if it is no longer needed. idle counts consecutive checks with no requests in flight.
 func (g *guard) isOver(since time.Time, idle *int) bool {
 	c := g.conn
 	c.mu.Lock()

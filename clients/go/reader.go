@@ -9,31 +9,31 @@ import (
 )
 
 const (
-	aheadPieces = 4        // under way, or waiting to be taken
-	aheadFirst  = 64 << 10 // bytes of the first piece: who reads only a little does not get much. The next ones double
+	aheadPieces = 4        // maximum number of pieces in flight or buffered
+	aheadFirst  = 64 << 10 // size of the first piece, small to keep short reads cheap; later pieces double
 	aheadLast   = 1 << 20
 )
 
-// A Reader is an io.Reader over a range of the grid that has the next pieces under way while the last ones are used, and an io.WriterTo for io.Copy. Each piece
-// shows a moment of its own. One goroutine at a time uses it.
+// A Reader is an io.Reader and io.WriterTo over a range of the grid, with read-ahead. Each piece is read at a different time, so the data is not a consistent
+// snapshot. A Reader is not safe for concurrent use.
 type Reader struct {
-	bytes   mover // the grid, or a region of it
+	bytes   mover // the grid or a region
 	ctx     context.Context
 	stop    context.CancelFunc
-	at, end uint64 // what was not asked for
-	length  uint64 // of the next piece
+	at, end uint64 // range not requested yet
+	length  uint64 // length of the next piece
 	pieces  []*aheadPiece
 	free    []byte
-	err     error // that ended it
+	err     error // sticky error
 }
 
 type aheadPiece struct {
 	room []byte
-	left []byte     // not taken yet
-	came chan error // nil: it is here
+	left []byte     // data not consumed yet
+	came chan error // delivers the result of the read; nil once it was received
 }
 
-// Reader reads size bytes from address on, as long as ctx lasts. Close it unless it is read to its end.
+// Reader returns a Reader for size bytes starting at address, valid until ctx is done. Close it unless it is read to the end.
 func (g *Grid) Reader(ctx context.Context, address, size uint64) *Reader {
 	r := &Reader{bytes: g, at: address, end: address + size, length: aheadFirst}
 	r.ctx, r.stop = context.WithCancel(ctx)
@@ -43,14 +43,14 @@ func (g *Grid) Reader(ctx context.Context, address, size uint64) *Reader {
 	return r
 }
 
-// Reader reads the whole region, as that of Grid does.
+// Reader returns a Reader for the entire region. See Grid.Reader.
 func (r *Region) Reader(ctx context.Context) *Reader {
 	reader := r.grid.Reader(ctx, r.Address, r.Length)
 	reader.bytes = regionBytes{r}
 	return reader
 }
 
-// Read is that of io.Reader.
+// Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -63,7 +63,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo is that of io.WriterTo.
+// WriteTo implements io.WriterTo.
 func (r *Reader) WriteTo(w io.Writer) (int64, error) {
 	for written := int64(0); ; {
 		data, err := r.next()
@@ -85,13 +85,13 @@ func (r *Reader) WriteTo(w io.Writer) (int64, error) {
 	}
 }
 
-// Close ends what is under way.
+// Close cancels the reads in flight.
 func (r *Reader) Close() error {
 	r.fail(fs.ErrClosed)
 	return nil
 }
 
-// next returns bytes that are there, at the beginning of the first piece. It waits for them.
+// next waits for the first piece, and returns its unconsumed bytes.
 func (r *Reader) next() ([]byte, error) {
 	for r.err == nil {
 		r.ask()
@@ -117,7 +117,7 @@ func (r *Reader) next() ([]byte, error) {
 	return nil, r.err
 }
 
-// ask has the next pieces come.
+// prefetch starts reading further pieces, up to the read-ahead limit.
 func (r *Reader) ask() {
 	for r.at < r.end && len(r.pieces) < aheadPieces {
 		length := r.length
@@ -138,7 +138,7 @@ func (r *Reader) ask() {
 	}
 }
 
-// fail ends it, and waits until nobody uses its memory.
+// fail records err, cancels the reads in flight, and waits until they have stopped using their buffers.
 func (r *Reader) fail(err error) {
 	if r.err == nil {
 		r.err = err

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-const waitMargin = 400 * time.Millisecond // so long before the caller's time is over a node says that the bytes are still others, at most
+const waitMargin = 400 * time.Millisecond // a wait on the node times out up to this long before the caller's deadline
 
-// Transact is as that of Grid, but the items have offsets into the region instead of addresses:
+// Transact is like Grid.Transact, but the items use offsets into the region instead of addresses:
 //
 //	err := region.Transact(ctx, mcomp.Compare(0, old), mcomp.Add(8, 1, nil))
 //
-// Those of Lock.Fence and of another region's Fence may be among them.
+// The items may include Lock.Fence and the Fence of another region.
 func (r *Region) Transact(ctx context.Context, items ...Item) error {
 	return r.transact(ctx, "transact", items)
 }
@@ -48,7 +48,7 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 	}
 }
 
-// guard sees that the region has these ranges, and tells the epochs of their nodes, and of no others.
+// confirmItems checks that the region contains the items' ranges, and returns the epochs of only the nodes that they touch.
 func (r *Region) guard(ctx context.Context, own []*Item) (epochs, error) {
 	seen := make(epochs, len(r.epochs))
 	for _, item := range own {
@@ -63,13 +63,13 @@ func (r *Region) guard(ctx context.Context, own []*Item) (epochs, error) {
 	return seen, nil
 }
 
-// FetchAdd is as that of Grid, with an offset into the region.
+// FetchAdd is like Grid.FetchAdd, but takes an offset into the region.
 func (r *Region) FetchAdd(ctx context.Context, offset, delta uint64) (before uint64, err error) {
 	err = r.transact(ctx, "fetch_add", []Item{Add(offset, delta, &before)})
 	return before, err
 }
 
-// CompareAndSwap is as that of Grid, with an offset into the region.
+// CompareAndSwap is like Grid.CompareAndSwap, but takes an offset into the region.
 func (r *Region) CompareAndSwap(ctx context.Context, offset, expected, desired uint64) (found uint64, swapped bool, err error) {
 	var words [2 * wordBytes]byte
 	binary.LittleEndian.PutUint64(words[:], expected)
@@ -78,7 +78,7 @@ func (r *Region) CompareAndSwap(ctx context.Context, offset, expected, desired u
 	if err != nil {
 		return 0, false, err
 	}
-	if fail := r.grid.check([]Item{Add(address, 0, nil)}); fail != nil { // it has to be on one node
+	if fail := r.grid.check([]Item{Add(address, 0, nil)}); fail != nil { // the word must be on one node
 		return 0, false, fail.of("compare_and_swap", nil, nil)
 	}
 	for {
@@ -89,12 +89,12 @@ func (r *Region) CompareAndSwap(ctx context.Context, offset, expected, desired u
 		}
 		if len(other.Failed[0].Found) == wordBytes {
 			return binary.LittleEndian.Uint64(other.Failed[0].Found), false, nil
-		} // a repeated answer does not tell what was found: ask again
+		} // a replayed response omits the value found, so retry
 	}
 }
 
-// Wait returns nil as soon as the bytes from this offset on, which have to be on one node, are the expected ones, and DeadlineExceeded if they are others when
-// ctx ends. Writers are not slowed down.
+// Wait blocks until the bytes at offset equal expected, or fails with DeadlineExceeded if they still differ when ctx expires. The bytes must be on one node.
+// Waiting does not slow down writers.
 func (r *Region) Wait(ctx context.Context, offset uint64, expected []byte) error {
 	for {
 		most, isLast := time.Duration(waitMost), false

@@ -10,34 +10,33 @@ import (
 	"time"
 )
 
-const lookBytes = 1 << 20 // read at once to see what is in use
+const lookBytes = 1 << 20 // read size when scanning for bytes in use
 
-// A Region is a range of the grid with a name, which refuses what lies beyond it, with the status OutOfRange. When it was dropped, or an older snapshot was
-// restored that does not have it, calls fail with NotFound and change nothing: its bytes may belong to another region by then. An address that At has told
-// notices nothing.
+// A Region is a named range of the grid. Accesses beyond its end fail with OutOfRange. If the region is dropped, or an older snapshot without it is restored,
+// calls fail with NotFound and change nothing, since its bytes may belong to another region. Addresses returned by At do not have this protection.
 type Region struct {
 	RegionInfo
-	bytes  atomic.Uint64 // fewer than Length if an older snapshot was restored, in which it is shorter
+	bytes  atomic.Uint64 // current length; less than Length if a restored snapshot had a shorter region
 	grid   *Grid
-	place  uint32 // of its entry in the directory
-	epochs epochs // when the directory was seen to have it (epochs.go)
+	place  uint32 // slot of the region's directory entry
+	epochs epochs // node epochs when the region was last seen in the directory (see epochs.go)
 }
 
-// A NewRegion is one to be created.
+// A NewRegion specifies a region to create.
 type NewRegion struct {
 	Name      string
-	Length    uint64   // bytes; with a Type, 0 or what the array takes
-	Type      string   // of the elements of an array, as numpy names it: "<f8", "f8" or "float64"
-	Shape     []uint64 // of the array
-	Alignment uint64   // a power of 2; 0: 64, from 4096 bytes on 4096
-	OnNode    bool     // keep it on Node; else it goes to any one where it fits, or else across nodes
+	Length    uint64   // length in bytes; with a Type, either 0 or the size of the array
+	Type      string   // array element type in numpy notation: "<f8", "f8" or "float64"
+	Shape     []uint64 // array dimensions
+	Alignment uint64   // a power of 2. Default 64, or 4096 for regions of at least 4096 bytes
+	OnNode    bool     // confine the region to Node; otherwise any node with space is used, or several if necessary
 	Node      int
-	InPlace   bool // give the name to the bytes at At, whatever they are; they stay, also when the region is dropped
+	InPlace   bool // name the existing bytes at At; they are preserved, even when the region is dropped
 	At        uint64
-	OrOpen    bool // if there is such a region, with the same length, type and shape, that is the one
+	OrOpen    bool // open an existing region of this name if its length, type and shape match
 }
 
-// Region finds one by its name. The error NotFound has the nearest name there is.
+// Region opens the named region. A NotFound error suggests the closest existing name.
 func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
 	d, err := g.directory(ctx)
 	if err != nil {
@@ -50,14 +49,14 @@ func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
 	return g.regionOf(e), nil
 }
 
-// regionOf opens one that was found.
+// regionOf returns a Region for a directory entry.
 func (g *Grid) regionOf(e *entry) *Region {
 	r := &Region{RegionInfo: e.RegionInfo, grid: g, place: e.place, epochs: make(epochs, len(g.nodes))}
 	r.bytes.Store(r.Length)
 	return r
 }
 
-// Regions are all there are, in the order of their addresses.
+// Regions returns all regions, sorted by address.
 func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 	d, err := g.directory(ctx)
 	if errors.Is(err, NotFound) {
@@ -74,12 +73,12 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 	return all, nil
 }
 
-// CreateRegion gives a name to bytes that are zero and have none. Errors: AlreadyExists; ResourceExhausted if there is no room; InvalidArgument.
+// CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space.
 func (g *Grid) CreateRegion(ctx context.Context, wanted NewRegion) (*Region, error) {
 	return g.createRegion(ctx, wanted, nil)
 }
 
-// createRegion is for a later part of a dictionary whose first part is known; nil: for another region. Errors: errMoved: that part is gone.
+// createRegion implements CreateRegion. For a later part of a dictionary, first is the first part, and errMoved is returned if that was dropped.
 func (g *Grid) createRegion(ctx context.Context, wanted NewRegion, first *home) (*Region, error) {
 	e, fail := g.wish(&wanted)
 	if fail != nil {
@@ -113,7 +112,7 @@ func (g *Grid) createRegion(ctx context.Context, wanted NewRegion, first *home) 
 	}
 }
 
-// tryCreate makes one attempt with the directory as it is.
+// tryCreate makes one attempt to create the region, based on directory d.
 func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e *entry, used *[][2]uint64) (done bool, err error) {
 	place, found := d.freePlace()
 	e.place = place
@@ -153,7 +152,7 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e
 		if err != nil {
 			return false, err
 		}
-		if at < e.end() { // somebody's, without a name
+		if at < e.end() { // the range has unnamed data
 			to, err := g.findUnused(ctx, at+1, d.begin(), e.Length)
 			*used = append(*used, [2]uint64{at / dirPage * dirPage, to})
 			return false, err
@@ -163,7 +162,7 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e
 	return g.store(ctx, d, e)
 }
 
-// wish checks what is wanted.
+// newEntry validates a region's specification and builds its directory entry.
 func (g *Grid) wish(wanted *NewRegion) (*entry, *Error) {
 	e := &entry{state: regionInUse, RegionInfo: RegionInfo{Name: wanted.Name, Address: wanted.At, Length: wanted.Length, Type: wanted.Type,
 		Shape: append([]uint64(nil), wanted.Shape...), Alignment: wanted.Alignment, Created: time.Now(), InPlace: wanted.InPlace, OneNode: wanted.OnNode}}
@@ -202,8 +201,8 @@ func (g *Grid) wish(wanted *NewRegion) (*entry, *Error) {
 	return e, nil
 }
 
-// GrowRegion makes a region longer, to so many bytes in all, if those behind it are free: else the error ResourceExhausted says how long it can be. What it
-// holds stays where it is, and can be used meanwhile. Of an array, the first dimension grows.
+// GrowRegion extends a region to length bytes. If the bytes after it are not free, it fails with ResourceExhausted and reports the maximum length. The data
+// does not move and remains usable throughout. An array grows along its first dimension.
 func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Region, error) {
 	for {
 		d, err := g.directory(ctx)
@@ -235,7 +234,7 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 		}
 		if border := (e.Address/d.segment + 1) * d.segment; border < limit {
 			stays, head := e.OneNode, make([]byte, 5)
-			if !stays && e.end() <= border && holdsStructure(e.Name) && e.Type == "" { // or data of a program that has chosen such a name
+			if !stays && e.end() <= border && holdsStructure(e.Name) && e.Type == "" { // the name alone could also be application data
 				if err = g.Read(ctx, e.Address, head); err != nil {
 					return nil, err
 				}
@@ -274,8 +273,8 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 	}
 }
 
-// DropRegion removes a region, whose name is free at once, and overwrites its bytes with zeros, unless it was created InPlace. With "dict/NAME", the regions
-// that a dictionary has on other nodes go, too.
+// DropRegion removes a region and zeroes its bytes, unless it was created InPlace. The name can be reused immediately. Dropping "dict/NAME" also drops the
+// dictionary's regions on other nodes.
 func (g *Grid) DropRegion(ctx context.Context, name string) error {
 	for {
 		d, err := g.directory(ctx)
@@ -303,7 +302,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 	}
 }
 
-// dropped are the entries that go with a region, as they are then.
+// markDropped marks the entries of a region and of its other parts as dropped, and returns them.
 func (d *directory) dropped(name string) (all []*entry, fail *Error) {
 	found, fail := d.find(name)
 	if fail != nil {
@@ -325,9 +324,9 @@ func (d *directory) dropped(name string) (all []*entry, fail *Error) {
 	return all, nil
 }
 
-// ---- using one ----
+// ---- accessing a region ----
 
-// At is the address of a part of the region, for calls that take addresses, such as a transaction on several regions, which should have the Fence of each.
+// At returns the grid address of a range within the region, for calls that take addresses. A transaction that spans regions should include the Fence of each.
 func (r *Region) At(offset, length uint64) (uint64, error) {
 	if has := r.bytes.Load(); offset > has || length > has-offset {
 		return 0, failf(OutOfRange, "%d bytes from byte %d on do not lie in region %s, which has %d bytes", length, offset, r.Name, has).of("region", nil, nil)
@@ -335,7 +334,7 @@ func (r *Region) At(offset, length uint64) (uint64, error) {
 	return r.Address + offset, nil
 }
 
-// Read fills into with the bytes from this byte of the region on.
+// Read fills into with the region's bytes starting at offset.
 func (r *Region) Read(ctx context.Context, offset uint64, into []byte) error {
 	address, err := r.At(offset, uint64(len(into)))
 	if err != nil {
@@ -344,7 +343,7 @@ func (r *Region) Read(ctx context.Context, offset uint64, into []byte) error {
 	return r.move(ctx, "read", Read(address, into))
 }
 
-// Write stores data from this byte of the region on.
+// Write writes data to the region starting at offset.
 func (r *Region) Write(ctx context.Context, offset uint64, data []byte) error {
 	address, err := r.At(offset, uint64(len(data)))
 	if err != nil {
@@ -353,7 +352,7 @@ func (r *Region) Write(ctx context.Context, offset uint64, data []byte) error {
 	return r.move(ctx, "write", Write(address, data))
 }
 
-// Watch tells how a part of the region changes, as that of Grid does. It ends with NotFound as soon as the region is gone.
+// Watch is like Grid.Watch for a range within the region. It stops with NotFound as soon as the region no longer exists.
 func (r *Region) Watch(ctx context.Context, offset, length uint64) func(yield func(Change, error) bool) {
 	address, err := r.At(offset, length)
 	if err != nil {
@@ -362,16 +361,16 @@ func (r *Region) Watch(ctx context.Context, offset, length uint64) func(yield fu
 	return r.grid.watch(ctx, address, length, r)
 }
 
-// Section is the region as an io.ReaderAt and io.WriterAt.
+// Section returns the region as an io.ReaderAt and io.WriterAt.
 func (r *Region) Section(ctx context.Context) *Section {
 	section := r.grid.Section(ctx, r.Address, int64(r.Length))
 	section.bytes = regionBytes{r}
 	return section
 }
 
-// ---- the directory in the grid ----
+// ---- directory I/O ----
 
-// directory reads it as it was at one instant.
+// directory reads a consistent copy of the region directory.
 func (g *Grid) directory(ctx context.Context) (*directory, error) {
 	header, again := make([]byte, dirHeader), make([]byte, dirHeader)
 	read := func(address uint64, into []byte) error {
@@ -391,7 +390,7 @@ func (g *Grid) directory(ctx context.Context) (*directory, error) {
 			return nil, fail.of("region", nil, nil)
 		}
 		data := make([]byte, int(d.used)*dirEntry)
-		piece := int(g.config.MaxMessage / dirEntry * dirEntry) // each entry in one request
+		piece := int(g.config.MaxMessage / dirEntry * dirEntry) // never split an entry across requests
 		for at := 0; at < len(data); at += piece {
 			end := at + piece
 			if end > len(data) {
@@ -414,14 +413,14 @@ func (g *Grid) directory(ctx context.Context) (*directory, error) {
 	}
 }
 
-// What the last bytes of the grid are used for, as far as a Grid has looked.
+// Values of Grid.end: what the end of the grid is known to be used for.
 const (
 	endUnknown = iota
-	endKnown   // names are there, or the last node does not answer
-	endOwn     // a Section has them, and nodes let no names of regions and locks be put there. Only a restore can bring some
+	endKnown   // the directory is there, or the last node is not responding
+	endOwn     // a Section uses it, so nodes refuse to create a directory there; only a restore can add one
 )
 
-// writeEnd is called before a Section is written to that has bytes where the names of regions and locks are, or would be.
+// writeEnd is called before a Section write that may overlap the directory area. It protects an existing directory, or else reserves the area for the Section.
 func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error {
 	reaches, end := address+uint64(len(data)) > g.namesBegin(), g.end.Load()
 	if end != endUnknown && !reaches {
@@ -429,11 +428,11 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 	}
 	d, err := g.directory(ctx)
 	if errors.Is(err, NotFound) {
-		if end == endOwn || len(bytes.Trim(data, "\x00")) == 0 { // zeros may be to make room
+		if end == endOwn || len(bytes.Trim(data, "\x00")) == 0 { // writing zeros may be meant to clear space for a directory
 			return nil
 		}
 		g.end.Store(endOwn)
-		own := newGrid(g.config, g.identity) // the node is told when a connection is made
+		own := newGrid(g.config, g.identity) // the reservation is sent in the handshake
 		own.end.Store(endOwn)
 		defer own.Close()
 		ctx, cancel := g.limited(ctx)
@@ -441,7 +440,7 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 		return own.Read(ctx, g.namesBegin(), make([]byte, 1))
 	}
 	g.end.Store(endKnown)
-	if err != nil || !reaches { // perhaps the last node does not answer: the others can be written to
+	if err != nil || !reaches { // if the last node is down, the others are still writable
 		return nil
 	}
 	for i := range d.entries {
@@ -453,12 +452,12 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 	return nil
 }
 
-// namesBegin is where the directory begins, or would begin.
+// directoryStart returns the address at which a new directory starts.
 func (g *Grid) namesBegin() uint64 {
 	return g.Size() - dirPage - uint64(newPlaces(g.config.SegmentSize))*dirEntry
 }
 
-// commit says whether the compares of the items held.
+// commit runs a transaction, and reports whether its compares succeeded.
 func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
 	err := g.Transact(ctx, items...)
 	if failedCompares(err) != nil {
@@ -467,7 +466,7 @@ func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
 	return err == nil, err
 }
 
-// store puts entries into their places, at one instant. false: another client was faster, and nothing was done.
+// store atomically writes entries to their slots. It returns false, and changes nothing, if the directory was modified since d was read.
 func (g *Grid) store(ctx context.Context, d *directory, entries ...*entry) (bool, error) {
 	next := *d
 	next.generation++
@@ -484,7 +483,7 @@ func (g *Grid) store(ctx context.Context, d *directory, entries ...*entry) (bool
 	return g.commit(ctx, append([]Item{Compare(d.top(), d.header), Write(d.top(), next.encodeHeader())}, items...)...)
 }
 
-// makeDirectory makes one where there is none. Somebody else may do so at the same time.
+// createDirectory creates an empty directory if there is none. Other clients may do so concurrently.
 func (g *Grid) makeDirectory(ctx context.Context) error {
 	places := newPlaces(g.config.SegmentSize)
 	if g.config.SegmentSize < uint64(places)*dirEntry+dirPage {
@@ -516,7 +515,7 @@ func (d *directory) hasDropped() bool {
 	return false
 }
 
-// clearDropped finishes what somebody began: it overwrites the bytes of dropped regions, or of the one with this id, with zeros, and frees their places.
+// clearDropped completes pending drops: it zeroes the dropped region with this id, or all of them if id is 0, and frees their slots.
 func (g *Grid) clearDropped(ctx context.Context, d *directory, id uint64) error {
 	most := g.config.MaxMessage / 2
 	if most > lookBytes {
@@ -573,12 +572,12 @@ func (g *Grid) removeEntry(ctx context.Context, id uint64) error {
 	}
 }
 
-// findUsed gives the first byte that is not zero, or the end.
+// findUsed returns the address of the first non-zero byte in [at, end), or end.
 func (g *Grid) findUsed(ctx context.Context, at, end uint64) (uint64, error) {
 	return g.look(ctx, at, end, func(data []byte) int { return len(data) - len(bytes.TrimLeft(data, "\x00")) })
 }
 
-// findUnused gives the first of as many pages of zeros in a row as so many bytes fill, or the end. Shorter gaps are of no use to who needs these bytes.
+// findUnused returns the start of the first run of zero pages that is long enough for length bytes, or end.
 func (g *Grid) findUnused(ctx context.Context, at, end, length uint64) (uint64, error) {
 	zeros := make([]byte, dirPage)
 	at = (at + dirPage - 1) / dirPage * dirPage
@@ -600,7 +599,7 @@ func (g *Grid) findUnused(ctx context.Context, at, end, length uint64) (uint64, 
 	return first, nil
 }
 
-// look reads the range until find gives less than the length of what was read.
+// scanRange reads the range in chunks until find returns an offset within a chunk. It returns the corresponding address, or end.
 func (g *Grid) look(ctx context.Context, at, end uint64, find func([]byte) int) (uint64, error) {
 	buffer := make([]byte, lookBytes)
 	for at < end {

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	restoreParts  = 6        // under way to a node
-	restoreStarts = 32       // of a node's part
-	zerosMax      = 16 << 20 // of one message
+	restoreParts  = 6        // maximum requests in flight per node
+	restoreStarts = 32       // maximum attempts to load one node
+	zerosMax      = 16 << 20 // maximum bytes zeroed by one message
 )
 
-// Restored is what RestoreSnapshot has done.
+// Restored is the result of RestoreSnapshot.
 type Restored struct {
-	StoredBytes        uint64 // that were sent
-	ZeroedBytes        uint64 // that were made zero without being sent
-	FinishedEarlierRun bool   // an earlier call had brought each node its bytes, and this one told them to serve
-	RegionsLost        string // why regions of a grid of another shape have lost their names; "": they have not
+	StoredBytes        uint64 // bytes sent
+	ZeroedBytes        uint64 // bytes zeroed without being sent
+	FinishedEarlierRun bool   // an earlier call had loaded all nodes, and this one only made them resume serving
+	RegionsLost        string // why the regions lost their names when restored into a grid of another shape, or ""
 }
 
-// RestoreSnapshot replaces all bytes of the grid by those of a snapshot, which is verified first. It may be one of another grid, if it fits; the rest of a
-// larger grid becomes zero.
+// RestoreSnapshot verifies a snapshot and replaces the entire contents of the grid with it. The snapshot may come from another grid if it fits; the remainder
+// of a larger grid is zeroed.
 //
-// All nodes must be up. Until it is done they answer others with Unavailable, and take no snapshots. If it fails in the middle, the error says so, and they go
-// on refusing until it is called again.
+// All nodes must be up. During the restore they reject other clients with Unavailable and take no snapshots. If the restore fails partway, the error says so,
+// and the nodes keep rejecting requests until it is run again.
 func (g *Grid) RestoreSnapshot(ctx context.Context, snapshot *Snapshot) (*Restored, error) {
 	r := &restore{snapshot: snapshot}
 	if err := g.observed(ctx, "restore_snapshot", -1, func(ctx context.Context) error { return r.explain(ctx, g, r.run(ctx, g)) }); err != nil {
@@ -38,7 +38,7 @@ func (g *Grid) RestoreSnapshot(ctx context.Context, snapshot *Snapshot) (*Restor
 	return &r.result, nil
 }
 
-// explain says what the nodes are left with.
+// explain adds the resulting state of the nodes to a restore error.
 func (r *restore) explain(ctx context.Context, g *Grid, fail *Error) error {
 	if fail == nil {
 		return nil
@@ -56,18 +56,18 @@ func (r *restore) explain(ctx context.Context, g *Grid, fail *Error) error {
 	return whole
 }
 
-// A restore is one under way. docs/protocol.md tells what holds between its steps.
+// A restore is the state of a restore in progress. docs/protocol.md describes the invariants between its phases.
 type restore struct {
 	snapshot *Snapshot
 	id       uint64
-	begun    bool // bytes may have been changed
-	serving  int  // nodes
+	begun    bool // data may have been modified
+	serving  int  // number of nodes that have resumed serving
 	result   Restored
-	former   []uint64 // by node: the restore before this one
-	moved    []patch  // in the order of their addresses
+	former   []uint64 // id of each node's previous restore
+	moved    []patch  // patches that relocate the directory, sorted by address
 
 	mu   sync.Mutex
-	fail *Error // the first one
+	fail *Error // first error
 }
 
 func (r *restore) run(ctx context.Context, g *Grid) *Error {
@@ -89,7 +89,7 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 	if fail = r.moveRegions(g); fail != nil {
 		return fail
 	}
-	own := newGrid(g.config, g.identity) // its connections end with it, which opens nodes that were only closed
+	own := newGrid(g.config, g.identity) // closing its connections reopens nodes whose data was not yet modified
 	own.hooks.Store(g.hooks.Load())
 	defer own.Close()
 	if r.id != 0 {
@@ -101,7 +101,7 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 		rand.Read(random[:])
 		r.id = binary.LittleEndian.Uint64(random[:])
 	}
-	// The first is asked alone: of two restores that begin at once one is refused there, and has closed no other.
+	// Start with the first node alone, so that one of two concurrent restores is rejected there before it blocks any other node.
 	if fail = r.begin(ctx, own.nodes[:1]); fail == nil {
 		fail = r.begin(ctx, own.nodes[1:])
 	}
@@ -115,7 +115,7 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 	return fail
 }
 
-// moveRegions lets the regions of a grid of another shape keep their names.
+// moveRegions relocates the region directory if the snapshot comes from a grid of another shape.
 func (r *restore) moveRegions(g *Grid) *Error {
 	old := r.snapshot.header
 	if r.id != 0 || (old.SegmentSize == g.config.SegmentSize && int(old.Nodes) == len(g.nodes)) {
@@ -142,7 +142,7 @@ func (r *restore) moveRegions(g *Grid) *Error {
 	return nil
 }
 
-// parts tells all that a node gets, like Snapshot.parts.
+// parts is like Snapshot.parts, but applies the directory patches.
 func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
 	for _, p := range r.moved {
 		end := p.address + p.length
@@ -170,8 +170,8 @@ func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, z
 	return r.snapshot.parts(from, to, put)
 }
 
-// look finds a restore of this file that only waits for nodes to be told to serve. A node is told that only after all are complete: so where each is complete
-// or serves, all were.
+// findResumable detects an earlier restore of this file that lacks only the final serve phase. That phase starts only when all nodes are complete, so if each
+// node is complete or serving, all were loaded.
 func (r *restore) look(ctx context.Context, g *Grid) *Error {
 	id, waiting, same := uint64(0), false, true
 	for i, n := range g.nodes {
@@ -195,7 +195,7 @@ func (r *restore) look(ctx context.Context, g *Grid) *Error {
 	return nil
 }
 
-// each does something with all nodes at once, until one fails.
+// each runs do for all nodes concurrently, and cancels the rest on the first error.
 func (r *restore) each(ctx context.Context, nodes []*node, do func(context.Context, *node) *Error) *Error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -243,8 +243,8 @@ func (r *restore) endOne(ctx context.Context, n *node, phase pbRestoreEnd_Phase)
 	return fail
 }
 
-// fill brings a node all its bytes. A node is complete only if one server process has stored all of them: if another one serves it before that, because the
-// server was restarted or the node's second process has taken over, its part starts over.
+// fill loads a node and marks it complete. A single server process must store all the data, so the transfer starts over if the server restarts or the node
+// fails over.
 func (r *restore) fill(ctx context.Context, n *node) *Error {
 	for starts := 1; ; starts++ {
 		fail := r.bring(ctx, n)
@@ -260,7 +260,7 @@ func (r *restore) fill(ctx context.Context, n *node) *Error {
 	}
 }
 
-// beginAgain has the present server take the restore, unless something else was restored meanwhile.
+// beginAgain restarts the restore on the node's current server, unless another snapshot was restored in the meantime.
 func (r *restore) beginAgain(ctx context.Context, n *node) *Error {
 	response, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}}, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
 	if fail != nil {
@@ -275,7 +275,7 @@ func (r *restore) beginAgain(ctx context.Context, n *node) *Error {
 	return r.beginOne(ctx, n)
 }
 
-// bring sends a node all its bytes.
+// sendSegment sends a node all its data.
 func (r *restore) bring(ctx context.Context, n *node) *Error {
 	c, fail := n.connect(ctx)
 	if fail != nil {
@@ -313,7 +313,7 @@ func (r *restore) bring(ctx context.Context, n *node) *Error {
 		}
 		return send(address, data, zeros)
 	})
-	for i := 0; i < restoreParts; i++ { // until all have ended
+	for i := 0; i < restoreParts; i++ { // wait for all requests to finish
 		room <- struct{}{}
 	}
 	select {
@@ -348,7 +348,7 @@ func (r *restore) send(ctx context.Context, n *node, address uint64, data []byte
 	return fail
 }
 
-// parts tells what the array has from one address up to another, in order: pages that are not zero, each time with the zeros behind them.
+// parts calls put, in address order, for each run of non-zero pages in [from, to), with the number of zero bytes that follow the run.
 func (s *Snapshot) parts(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
 	at := from
 	zerosUpTo := func(end uint64) error {
@@ -397,7 +397,7 @@ func (s *Snapshot) parts(from, to uint64, put func(address uint64, data []byte, 
 	return zerosUpTo(to)
 }
 
-// run is what a window has from one page on: those that are stored, and how many zeros are behind them.
+// run returns the consecutive stored pages starting at `at`, and the number of zero bytes that follow them.
 func (w *window) run(at, end uint64) (data []byte, zeros uint64) {
 	page, last := (at-w.address)/pageBytes, (end-w.address)/pageBytes
 	first := w.stored(page)

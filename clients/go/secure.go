@@ -21,21 +21,21 @@ import (
 )
 
 const (
-	sealedBytes = 256 << 10 // encrypted ahead of what the socket takes
+	sealedBytes = 256 << 10 // maximum bytes encrypted per flush
 	userRemedy  = "make one with 'mcomp cert user NAME'"
 	clockForm   = "2006-01-02 15:04 UTC"
 )
 
-// An identity is what a client shows to the nodes of a secured grid, and whom it believes. Files are read again when they have changed.
+// An identity holds the client certificate and the trusted CAs for a secured grid. The files are reloaded when they change.
 type identity struct {
 	grid          string
 	ca, cert, key string
-	authorities   *x509.CertPool   // "ca" holds them
-	certificate   *tls.Certificate // "cert" and "key" hold it
+	authorities   *x509.CertPool   // if set, used instead of the file ca
+	certificate   *tls.Certificate // if set, used instead of the files cert and key
 
 	mu    sync.Mutex
 	files [3]fileState
-	now   *credentials // from the files as they were then
+	now   *credentials // credentials last loaded from the files
 }
 
 type credentials struct {
@@ -51,7 +51,7 @@ type fileState struct {
 
 func distrust(format string, args ...any) *Error { return failf(Unauthenticated, format, args...) }
 
-// identity finds the files. nil: the grid is not secured.
+// identity locates and loads the certificate files. It returns nil if the grid is not secured.
 func (c *Config) identity() (*identity, *Error) {
 	if c.CA == "" && c.Authorities == nil && c.Certificate == nil {
 		return nil, nil
@@ -84,8 +84,8 @@ func (c *Config) identity() (*identity, *Error) {
 	return id, fail
 }
 
-// credentials are those of the files as they are now. While new ones cannot be used, since they are just being written, those before do as long as they are
-// valid.
+// credentials returns the current credentials, reloading changed files. If the new files are unusable, for example half written, it keeps the previous
+// credentials until they expire.
 func (id *identity) credentials() (*credentials, *Error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -175,7 +175,7 @@ func (id *identity) loadPair() (*tls.Certificate, *Error) {
 	return nil, distrust("%s: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with 'openssl pkey'", id.key)
 }
 
-// isCertificate says whether the first certificate of a file can be read.
+// isCertificate reports whether the first certificate in a PEM file can be parsed.
 func isCertificate(text []byte) bool {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {
@@ -198,10 +198,10 @@ func readPEM(path, what, remedy string) ([]byte, *Error) {
 		fail.Err = err
 		return nil, fail
 	}
-	return bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")), nil // a byte order mark, as some editors write it
+	return bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")), nil // some editors add a byte order mark
 }
 
-// namesOf has the URIs that say who a certificate is for.
+// namesOf returns the mcomp URIs that identify a certificate's subject.
 func namesOf(leaf *x509.Certificate) (names []string) {
 	for _, uri := range leaf.URIs {
 		if uri.Scheme == "mcomp" {
@@ -218,10 +218,10 @@ func list(names []string) string {
 	return strings.Join(names, " and ")
 }
 
-// judge tells what is wrong with the certificates that the node has shown; nil: it is the right one.
+// verifyCertificate checks that a certificate chain is valid and belongs to this node.
 func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Error {
 	leaf, now, number := shown[0], time.Now(), n.number
-	if number < 0 { // any node of the grid will do
+	if number < 0 { // accept any node of the grid
 		number = 0
 		fmt.Sscanf(strings.Join(namesOf(leaf), " "), "mcomp://"+n.grid.config.Grid+"/node/%d", &number)
 	}
@@ -234,7 +234,7 @@ func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Err
 	case now.After(leaf.NotAfter):
 		return wrong("the certificate of node %d expired at %s, %s: %s, unless the clock is wrong", number, leaf.NotAfter.UTC().Format(clockForm), clock, remedy)
 	}
-	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now} // and for a server
+	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now} // requires serverAuth by default
 	var invalid x509.CertificateInvalidError
 	for _, one := range shown[1:] {
 		options.Intermediates.AddCert(one)
@@ -255,7 +255,7 @@ func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Err
 	return nil
 }
 
-// secure shakes hands with the node, if the grid is secured. Then all goes through TLS.
+// startTLS performs the TLS handshake if the grid is secured. All later traffic is encrypted.
 func (c *conn) secure(ctx context.Context) *Error {
 	id := c.node.grid.identity
 	if id == nil {
@@ -267,7 +267,7 @@ func (c *conn) secure(ctx context.Context) *Error {
 	}
 	socket := &sealed{TCPConn: c.socket.(*net.TCPConn)}
 	socket.tls = tls.Client(socket, &tls.Config{
-		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, DynamicRecordSizingDisabled: true, // judge() looks at the certificates: nodes move, so no host counts
+		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, DynamicRecordSizingDisabled: true, // verifyCertificate replaces the host name check
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.certificate, nil },
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if fail := c.node.judge(state.PeerCertificates, own.authorities); fail != nil {
@@ -285,7 +285,7 @@ func (c *conn) secure(ctx context.Context) *Error {
 	return nil
 }
 
-// explainTLS is explainEnd for what TLS says; nil: it is something else.
+// explainTLS is like explainEnd for TLS errors. It returns nil for other errors.
 func (n *node) explainTLS(err error) *Error {
 	var known *Error
 	var plain tls.RecordHeaderError
@@ -312,18 +312,18 @@ func (n *node) explainTLS(err error) *Error {
 	return n.failf(Unauthenticated, err, "TLS failed: %s", alert)
 }
 
-// A sealed is a socket with TLS on it. What TLS has encrypted is held until flush, so that many records leave with one system call, and so that whoever
-// waits for the socket can be interrupted, which TLS itself does not survive.
+// A tlsSocket is a TLS connection that buffers encrypted records until flush. This sends many records in one system call, and lets a blocked write be
+// interrupted, which would break a tls.Conn.
 type sealed struct {
 	*net.TCPConn
 	tls     *tls.Conn
-	holding bool // after the handshake
+	holding bool // buffer writes; set after the handshake
 
-	mu  sync.Mutex // TLS also writes by itself
+	mu  sync.Mutex // guards out: tls.Conn also writes on its own
 	out []byte
 }
 
-// Write is for TLS.
+// Write receives encrypted records from tls.Conn, and buffers them after the handshake.
 func (s *sealed) Write(b []byte) (int, error) {
 	if !s.holding {
 		return s.TCPConn.Write(b)
@@ -334,10 +334,10 @@ func (s *sealed) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// SetWriteDeadline is for TLS, which is in no hurry: it waits for nothing.
+// SetWriteDeadline ignores deadlines set by tls.Conn, since buffered writes never block.
 func (s *sealed) SetWriteDeadline(time.Time) error { return nil }
 
-// flush sends what is held. What it could not send is still held.
+// flush sends the buffered records. Unsent bytes stay in the buffer.
 func (s *sealed) flush() error {
 	s.mu.Lock()
 	out := s.out
@@ -354,7 +354,7 @@ func (s *sealed) flush() error {
 	return err
 }
 
-// send is like WriteTo of net.Buffers. What is written may still be held when there is an error.
+// send encrypts and sends frames, like net.Buffers.WriteTo. After an error, bytes counted as written may still be buffered.
 func (s *sealed) send(frames *net.Buffers) (written int64, err error) {
 	for {
 		for sealing := 0; len(*frames) > 0 && sealing < sealedBytes; {
@@ -378,7 +378,7 @@ func (s *sealed) send(frames *net.Buffers) (written int64, err error) {
 	}
 }
 
-// CloseWrite tells the node that no more comes.
+// CloseWrite sends the TLS close alert and shuts down the sending side.
 func (s *sealed) CloseWrite() error {
 	s.tls.CloseWrite()
 	s.flush()

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A single is the first request about a transaction on one node. Its answer mostly settles the transaction, so it needs no ballot.
+// A singleNodeTxn is the first request of a single-node transaction. Its response usually decides the transaction, so no ballot is allocated.
 type single struct {
 	request request
 	voter   voter
@@ -21,7 +21,7 @@ var singles = sync.Pool{New: func() any {
 	return s
 }}
 
-// free lets it be used again. The memory of a usual message stays with it.
+// free returns s to the pool, keeping its message buffer unless that is unusually large.
 func (s *single) free() {
 	vote := s.voter.vote[:0]
 	if cap(vote) > inlineBytes {
@@ -32,7 +32,7 @@ func (s *single) free() {
 	singles.Put(s)
 }
 
-// ballotOfOne is a ballot where only one node takes part.
+// executeOnOneNode runs a single-node transaction. It falls back to a ballot unless the first request commits.
 func (g *Grid) ballotOfOne(ctx context.Context, t *transaction) (verdict, *Error) {
 	n := t.shares[0].node
 	c, fail := n.connect(ctx)
@@ -64,7 +64,7 @@ func (g *Grid) ballotOfOne(ctx context.Context, t *transaction) (verdict, *Error
 	return b.settle(ctx, g), nil
 }
 
-// encodeExecute makes the message that asks the only node to do it.
+// encodeExecute encodes the Execute request of a single-node transaction.
 func (v *voter) encodeExecute(t *transaction) {
 	if v.step != nil {
 		v.vote = appendSteps(v.vote[:0], v.id, v.step, t.waitMs)
@@ -75,8 +75,8 @@ func (v *voter) encodeExecute(t *transaction) {
 	if len(v.steps) > 0 {
 		request.Op = &pbRequest_ExecuteSteps{ExecuteSteps: execute}
 	}
-	v.vote, _ = proto.MarshalOptions{}.MarshalAppend(v.vote[:0], request) // only wrong text makes it fail
+	v.vote, _ = proto.MarshalOptions{}.MarshalAppend(v.vote[:0], request) // can fail only on invalid UTF-8
 }
 
-// hasSteps says whether dictionaries, queues or logs are changed.
+// hasSteps reports whether the share modifies a dictionary, queue or log.
 func (s *share) hasSteps() bool { return s.step != nil || len(s.steps) > 0 }

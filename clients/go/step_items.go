@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A StepError says that a transaction was not done because a dictionary or queue refused an item. Nothing was changed. It matches Aborted and its Status.
+// A StepError reports that a transaction was aborted because a dictionary or queue rejected an item. Nothing was changed. It matches Aborted and its Status.
 type StepError struct {
-	Item   int    // its number among the items of the call, from 0
-	Status Status // AlreadyExists, NotFound: there is such a key, or none, or the job is another worker's by now. Else as the text says
+	Item   int    // zero-based index of the rejected item
+	Status Status // such as AlreadyExists if the key exists, or NotFound if the key is missing or another worker has the job
 	text   string
 }
 
@@ -28,27 +28,27 @@ func (e *StepError) Error() string {
 // Is makes errors.Is(err, mcomp.NotFound) work.
 func (e *StepError) Is(target error) bool { return target == Aborted || target == e.Status }
 
-// A stepItem changes a dictionary or queue.
+// A stepItem is a transaction item that modifies a dictionary, queue or log.
 type stepItem struct {
 	at   *structure
 	spot spot
-	step *pbStep // its part is known when the region was found:
-	in   *home   // here
-	fail *Error  // it makes no sense
-	text string  // what it is about, for errors
+	step *pbStep // Part is set once the region has been looked up
+	in   *home   // region of the part, once looked up
+	fail *Error  // set if the item is invalid
+	text string  // key or name, for error messages
 	take func(*pbStepResult)
-	job  *Job // that it ends, or gives back
+	job  *Job // job that the item completes or requeues, if any
 }
 
 func (s *stepItem) item() Item { return Item{kind: step, step: s} }
 
-// PutEntry is Dict.Put as an item of Transact. If its condition does not hold, nothing of the transaction happens, and the result is a StepError.
+// PutEntry is Dict.Put as an item of Transact. If its condition does not hold, the transaction aborts with a StepError.
 func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
 	put, fail := d.putOf(key, value, options)
 	return (&stepItem{at: &d.structure, spot: spot{key: key}, step: put, fail: fail, text: key}).item()
 }
 
-// AddToEntry is Dict.Add, or AddFloat, as an item of Transact. The sum goes to *sum, unless that is nil.
+// AddToEntry is Dict.Add or Dict.AddFloat as an item of Transact. The result is stored in *sum unless sum is nil.
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
 	s := &stepItem{at: &d.structure, spot: spot{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
@@ -76,7 +76,7 @@ func DeleteEntry(d *Dict, key string) Item {
 	return (&stepItem{at: &d.structure, spot: spot{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
 }
 
-// PutJob is Queue.PutAfter as an item of Transact. delay 0: it can be taken at once.
+// PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
 	encoded, fail := encodeValue(value)
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
@@ -90,13 +90,13 @@ func AppendToLog(l *Log, value any) Item {
 	return (&stepItem{at: &l.structure, step: &pbStep{Step: &pbStep_LogAppend{LogAppend: entry}}, fail: fail, text: l.name}).item()
 }
 
-// EndJob is Job.Done as an item of Transact: the job ends together with what the transaction changes. If it is another worker's by now, nothing happens, and
-// the result is a StepError.
+// EndJob is Job.Done as an item of Transact: the job completes atomically with the other changes. If another worker now holds the job, the transaction aborts
+// with a StepError.
 func EndJob(job *Job) Item {
 	return job.item(&pbStep{Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: job.Number, Token: job.hold.token}}})
 }
 
-// RetryJob is Job.Retry as an item of Transact, under the same condition.
+// RetryJob is Job.Retry as an item of Transact. Like EndJob, it fails if another worker now holds the job.
 func RetryJob(job *Job, delay time.Duration) Item {
 	return job.item(&pbStep{Step: &pbStep_JobRetry{JobRetry: &pbJobRetry{Number: job.Number, Token: job.hold.token, DelayMs: delayMs(delay)}}})
 }
@@ -105,17 +105,17 @@ func (j *Job) item(step *pbStep) Item {
 	return (&stepItem{at: &j.hold.queue.structure, step: step, text: j.String(), job: j}).item()
 }
 
-// ---- what a node is asked, and answers ----
+// ---- requests and responses ----
 
-// A numberedStep is one of a node's share.
+// A numberedStep is a step in a node's share of a transaction.
 type numberedStep struct {
-	item int    // its number in the call
-	turn uint64 // a byte of the region that stands for the key
+	item int    // index among the call's items
+	turn uint64 // address that represents the key in lineLocks
 	step *pbStep
 	take func(*pbStepResult)
 }
 
-// results are what was read, and what the steps have brought: as such, or in the answer to a Resolve. ok false: it makes no sense.
+// results extracts the data read and the step results, either directly or from a Resolve response. ok is false if the result is malformed.
 func (s *share) results(result *pbTransactionResult) (answer []byte, steps []*pbStepResult, ok bool) {
 	if len(s.steps) == 0 || len(result.Steps) > 0 {
 		return result.Answer, result.Steps, len(result.Steps) == len(s.steps)
@@ -141,9 +141,9 @@ func (s *share) results(result *pbTransactionResult) (answer []byte, steps []*pb
 	return result.Answer[:length], steps, true
 }
 
-// ---- Transact with such items ----
+// ---- transactions with steps ----
 
-// A refusedStep says which item of a transaction a node has not done.
+// A refusedStep identifies the transaction item that a node rejected.
 type refusedStep struct {
 	item    int
 	refusal pbRefusal
@@ -151,7 +151,7 @@ type refusedStep struct {
 
 func (r refusedStep) Error() string { return r.refusal.String() }
 
-// lacksPlaces says whether there are steps whose regions are to be found first.
+// hasUnresolvedSteps reports whether the region of any step still has to be looked up.
 func lacksPlaces(items []Item) bool {
 	for i := range items {
 		if items[i].kind == step && items[i].step.step.Part == nil {
@@ -166,7 +166,7 @@ func (g *Grid) isSameGrid(other *Grid) bool {
 	return g == other || g.config.Grid == other.config.Grid && reflect.DeepEqual(g.config.Nodes, other.config.Nodes)
 }
 
-// findPlaces finds the regions of steps. The items of the caller stay as they are.
+// resolveSteps returns a copy of items in which the region of each step has been looked up.
 func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 	placed := append([]Item(nil), items...)
 	for i := range placed {
@@ -191,7 +191,7 @@ func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 	return placed, nil
 }
 
-// transactSteps is Transact with steps. Full regions grow, if they can.
+// transactSteps implements Transact for items that include steps. It grows full regions if possible.
 func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epochs epochs) error {
 	for i := range items {
 		if s := items[i].step; s != nil && s.job != nil {
@@ -216,7 +216,7 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 			s.at.forget(s.in)
 		case refused:
 			return placed[why.item].step.explain(why)
-		case errors.Is(err, NotFound): // a region is longer, or another one, since it was found
+		case errors.Is(err, NotFound): // a region has grown or was replaced since the lookup
 			for i := range placed {
 				if s := placed[i].step; s != nil {
 					s.at.forget(s.in)
@@ -233,12 +233,12 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 	}
 }
 
-// turn is a byte of its region that depends on the key, or the job. So transactions of this client on the same one take turns.
+// lockAddress hashes the key or job to an address in its region, so that this client's transactions on the same key are serialized.
 func (s *stepItem) turn() uint64 {
 	return s.in.part.Address + uint64(crc32.ChecksumIEEE([]byte(s.text)))%s.in.part.Length
 }
 
-// explain is what the caller is told.
+// explain converts a refusal to a StepError.
 func (s *stepItem) explain(why refusedStep) error {
 	if why.refusal == pbRefusal_REFUSAL_JOB_LOST {
 		return &StepError{why.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended"}
@@ -247,7 +247,7 @@ func (s *stepItem) explain(why refusedStep) error {
 	return &StepError{why.item, fail.Status, fail.Text}
 }
 
-// addSteps gives each node its steps.
+// addSteps adds each step to the share of its node.
 func (g *Grid) addSteps(shares []share, items []Item) []share {
 	for i := range items {
 		if s := items[i].step; s != nil {

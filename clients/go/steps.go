@@ -7,15 +7,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// What dictionaries send most is encoded here: generated code takes ten times as long.
+// Hand-written encoders for the most common dictionary requests. The generated code is ten times slower.
 
-const stepBytes = 512 // of a usual one, which then needs no memory of its own on its way into the request
+const stepBytes = 512 // size of the stack buffers in which a typical step is encoded
 
 func appendBytes(b []byte, number protowire.Number, data []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), data)
 }
 
-// appendNumber leaves out 0.
+// appendNumber appends a varint field, unless its value is 0.
 func appendNumber(b []byte, number protowire.Number, value uint64) []byte {
 	if value == 0 {
 		return b
@@ -60,7 +60,7 @@ func appendStep(b []byte, step *pbStep) []byte {
 		var inner [stepBytes]byte
 		return appendBytes(b, 2, appendPut(inner[:0], put.DictPut))
 	}
-	rest, _ := proto.Marshal(&pbStep{Step: step.Step}) // only wrong text makes it fail
+	rest, _ := proto.Marshal(&pbStep{Step: step.Step}) // can fail only on invalid UTF-8
 	return append(b, rest...)
 }
 
@@ -78,7 +78,7 @@ func appendPut(b []byte, put *pbDictPut) []byte {
 	case *pbValue_Json:
 		tag, data = 5, v.Json
 	}
-	if tag == 0 { // a number
+	if tag == 0 { // numeric value
 		data, _ = proto.Marshal(put.Value)
 		b = appendBytes(b, 2, data)
 	} else {

@@ -12,18 +12,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// refused says why a node has not done a step.
+// A refusalError is the reason why a node rejected a step.
 type refused pbRefusal
 
 func (r refused) Error() string { return pbRefusal(r).String() }
 
-// A waiting is for a step that waits at the node until it can be done.
+// A stepWait configures a step that blocks on the node until it can be executed.
 type waiting struct {
 	until time.Time
-	late  func(*pbStepResult) // gets the result if the step was done after the caller had left
+	late  func(*pbStepResult) // receives the result if the step commits after the caller has returned
 }
 
-// ms is for Execute.wait_ms.
+// ms returns the remaining time, for Execute.wait_ms.
 func (w *waiting) ms() uint32 {
 	if w == nil {
 		return 0
@@ -38,7 +38,8 @@ func (w *waiting) ms() uint32 {
 	return uint32((left + time.Millisecond - 1) / time.Millisecond)
 }
 
-// step changes something, wherever the structure is by now. A full one grows, if it can. w nil: it does not wait. Errors: refused.
+// step executes a step, reopening the structure if it has moved and growing it if it is full. If w is nil, the step does not wait. A rejected step returns a
+// refusalError.
 func (s *structure) step(ctx context.Context, op string, at spot, wanted *pbStep, w *waiting) (*pbStepResult, error) {
 	if n, most := valueBytes(wanted.GetDictPut().GetValue())+valueBytes(wanted.GetJobPut().GetValue()), s.grid.config.MaxMessage; uint64(n) > most {
 		return nil, failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Use 2MiB or more", n, most).of(op, nil, nil)
@@ -66,7 +67,7 @@ func (s *structure) step(ctx context.Context, op string, at spot, wanted *pbStep
 	}
 }
 
-// ask asks something of the structure, wherever it is by now.
+// query sends a read-only request to the structure, reopening it if it has moved.
 func (s *structure) ask(ctx context.Context, op string, at spot, query func(*pbPart) *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
 	for {
 		home, err := s.home(ctx, at)
@@ -99,7 +100,7 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *waiting) (*
 	noJob := false
 	err := g.observe(ctx, op, t.one[0].node.number, nil, func(ctx context.Context) error {
 		err := g.attemptStep(ctx, op, &t.transaction)
-		if noJob = err == refused(pbRefusal_REFUSAL_NO_JOB); noJob { // for hooks, an idle worker is no failure
+		if noJob = err == refused(pbRefusal_REFUSAL_NO_JOB); noJob { // do not report an empty queue to hooks as a failure
 			return nil
 		}
 		return err
@@ -118,7 +119,7 @@ func (g *Grid) attemptStep(ctx context.Context, op string, t *transaction) error
 	})
 }
 
-// stepResult is what a committed step has brought: as such, or in the answer to a Resolve. nil: it makes no sense.
+// stepResult extracts the result of a committed step, either directly or from a Resolve response. It returns nil if the result is malformed.
 func stepResult(result *pbTransactionResult) *pbStepResult {
 	if len(result.Steps) > 0 {
 		return result.Steps[0]
@@ -133,7 +134,7 @@ func stepResult(result *pbTransactionResult) *pbStepResult {
 	return found
 }
 
-// fitsStep says whether a result can be one of a step.
+// fitsStep reports whether result is a valid response to a step.
 func (v *voter) fitsStep(result *pbTransactionResult, withAnswer bool) bool {
 	switch result.GetOutcome() {
 	case pbTransactionResult_OUTCOME_UNSPECIFIED, pbTransactionResult_OUTCOME_PREPARED:

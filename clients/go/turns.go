@@ -10,36 +10,36 @@ import (
 )
 
 const (
-	lineBytes   = 64          // what nodes lock for a transaction
-	endLines    = 32          // of a long range only so many count, at each end
-	turnLongest = time.Second // then the next ones go on, too: a node that has died must not stop who does not need it
+	lineBytes   = 64          // granularity at which nodes lock memory for a transaction
+	endLines    = 32          // for a long range, lock only this many lines at each end
+	turnLongest = time.Second // release the locks after this time, so that a dead node cannot block unrelated transactions
 )
 
-// Transactions on several nodes abort each other where they meet, which is fine for a few. When many want the same words, hardly one would get through: so
-// those of one client that touch the same lines take turns, in the order in which they came. Those of other clients they meet as ever.
+// lineLocks serializes this client's transactions that touch the same lines, in FIFO order. Conflicting multi-node transactions abort each other, so under
+// heavy contention few would commit otherwise. Conflicts with other clients are not affected.
 type turns struct {
 	mu    sync.Mutex
-	lines map[uint64][]claim // who wants a line, or has it: in the order of arrival
+	lines map[uint64][]claim // holders and waiters of each line, in arrival order
 }
 
-// A claim is that of a transaction to a line.
+// A claim is a transaction's request to lock one line.
 type claim struct {
 	*place
 	line   uint64
-	shared bool // it only reads or compares there
+	shared bool // the transaction only reads or compares the line
 }
 
 func (c claim) excludes(other claim) bool { return !c.shared || !other.shared }
 
-// A place is that of a transaction in all queues of its lines.
+// A lineTicket is a transaction's position in the queues of all its lines.
 type place struct {
 	claims []claim
-	before int           // how many claims of others must go first
-	ready  chan struct{} // closed when none must
-	late   *time.Timer   // ends the turn
+	before int           // number of conflicting claims ahead of this ticket
+	ready  chan struct{} // closed when before reaches 0
+	late   *time.Timer   // releases the locks after lineHoldMax
 }
 
-// take waits until it is the transaction's turn. The caller calls end afterwards.
+// acquire waits until the transaction holds all its lines. The caller must call release.
 func (t *turns) take(ctx context.Context, shares []share) (*place, *Error) {
 	mine := newPlace(shares)
 	t.mu.Lock()
@@ -69,7 +69,7 @@ func (t *turns) take(ctx context.Context, shares []share) (*place, *Error) {
 	}
 }
 
-// end lets the next ones go on, if they do not yet.
+// release removes the ticket's claims and wakes the waiters that they blocked. It is idempotent.
 func (t *turns) end(mine *place) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

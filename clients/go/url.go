@@ -14,15 +14,15 @@ import (
 	"unicode/utf8"
 )
 
-const urlTime = 24 * time.Hour // the longest one
+const urlTime = 24 * time.Hour // maximum timeout in a connection string
 
-// urlFiles are those that a connection string names. They come before the environment.
+// urlFiles holds the certificate files named in a connection string. They take precedence over the environment.
 type urlFiles struct {
 	isURL         bool
 	ca, cert, key string
 }
 
-// urlOptions are the options of connection strings, and how many bytes they have at most; 0: a time.
+// urlOptions lists the connection string options and their maximum lengths. A length of 0 denotes a duration.
 var urlOptions = []struct {
 	name  string
 	bytes int
@@ -49,7 +49,7 @@ func trimURL(text string) string {
 	return text
 }
 
-// dropLast removes last from the end of a text that has more than that.
+// dropLast removes the suffix `last`, unless it is the entire text.
 func dropLast(text, last string) string {
 	if text == last {
 		return text
@@ -57,7 +57,7 @@ func dropLast(text, last string) string {
 	return strings.TrimSuffix(text, last)
 }
 
-// find returns the configuration that Open means: a connection string, $MCOMP_URL, or a file.
+// loadConfig returns the configuration for Open, from a connection string, $MCOMP_URL or a file.
 func find(path string) (*Config, error) {
 	if variable := os.Getenv("MCOMP_URL"); path == "" && variable != "" {
 		return parseURL(variable, "MCOMP_URL")
@@ -68,7 +68,7 @@ func find(path string) (*Config, error) {
 	return ReadConfig(path)
 }
 
-// parseURL reads a connection string. Errors never quote it, since it may have a password by mistake. name tells where it comes from.
+// parseURL parses a connection string. Errors never quote it, since it may contain a password by mistake. name identifies its source in errors.
 func parseURL(text, name string) (*Config, error) {
 	c := new(Config)
 	if wrong := c.takeURL(text); wrong != "" {
@@ -80,7 +80,7 @@ func parseURL(text, name string) (*Config, error) {
 	return c, nil
 }
 
-// takeURL returns what is wrong.
+// applyURL fills in the configuration from a connection string. It returns a description of the problem, or "".
 func (c *Config) takeURL(text string) (wrong string) {
 	text = trimURL(text)
 	scheme := urlScheme.FindStringIndex(text)
@@ -126,7 +126,7 @@ func (c *Config) takeURL(text string) (wrong string) {
 	return ""
 }
 
-// checkURL returns what is wrong with the characters.
+// checkURL validates the characters of a connection string. It returns a description of the problem, or "".
 func checkURL(text string) (wrong string) {
 	if strings.Contains(text, "@") {
 		return "it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40"
@@ -146,7 +146,7 @@ func checkURL(text string) (wrong string) {
 	return ""
 }
 
-// unescape is for what checkURL has found valid.
+// unescape decodes percent escapes in a text that checkURL has accepted.
 func unescape(text string) string {
 	plain, _ := url.PathUnescape(text)
 	return plain
@@ -202,7 +202,7 @@ func (c *Config) setURL(name, value string, given map[string]bool) (wrong string
 	return name + " is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min"
 }
 
-// urlRemedy is for an unknown option: the nearest one, if that is near enough.
+// urlRemedy returns a hint for an unknown option: the closest valid name, or else the list of options.
 func urlRemedy(name string) string {
 	nearest, least := "", (len(name)+2)/3+1
 	if least < 2 {
@@ -219,9 +219,9 @@ func urlRemedy(name string) string {
 	return "did you mean " + nearest + "?"
 }
 
-// ---- time-outs ----
+// ---- timeouts ----
 
-// connectTimeout is for one attempt, Hello included.
+// connectTimeout returns the timeout for one connection attempt, including the handshake.
 func (g *Grid) connectTimeout() time.Duration {
 	if g.config.ConnectTimeout > 0 {
 		return g.config.ConnectTimeout
@@ -229,10 +229,10 @@ func (g *Grid) connectTimeout() time.Duration {
 	return connectUsual
 }
 
-// withoutLimit are calls that wait for others, or move files.
+// withoutLimit lists the calls exempt from Config.Timeout, because they wait for other clients or transfer files.
 var withoutLimit = map[string]bool{"lock": true, "job_take": true, "take_snapshot": true, "fetch_snapshot": true, "restore_snapshot": true}
 
-// limited applies Config.Timeout to a request that is no call of its own, so that hooks do not see it.
+// withTimeout applies Config.Timeout to an internal request, which does not pass through the hooks.
 func (g *Grid) limited(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, limited := ctx.Deadline(); limited || g.config.Timeout <= 0 {
 		return ctx, func() {}
@@ -240,7 +240,7 @@ func (g *Grid) limited(ctx context.Context) (context.Context, context.CancelFunc
 	return context.WithTimeout(ctx, g.config.Timeout)
 }
 
-// limit makes the Hook for Config.Timeout.
+// timeoutHook returns the Hook that enforces Config.Timeout.
 func limit(timeout time.Duration) Hook {
 	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if _, limited := ctx.Deadline(); limited || withoutLimit[call.Op] {

@@ -11,8 +11,8 @@ import (
 // outagePause is the time before a worker or a log reader repeats a request during an outage.
 const outagePause = 200 * time.Millisecond
 
-// awaitRetry reports whether a request that failed with err is to be repeated, and pauses first if so. That is the case if its node was away and ctx has not
-// ended. DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the data while it waits for another node.
+// awaitRetry reports whether a request that failed with err should be retried, and pauses first if so. It retries if a node was down and ctx is not done.
+// DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the data while it waits for another node.
 func awaitRetry(ctx context.Context, err error) bool {
 	if ctx.Err() != nil || errors.Is(err, Cancelled) || !(errors.Is(err, Unavailable) || errors.Is(err, DeadlineExceeded) || errors.Is(err, Aborted)) {
 		return false
@@ -48,7 +48,7 @@ func (g *Grid) beginTake(ctx context.Context) (_ context.Context, end func(), ok
 	}, true
 }
 
-// cancelTakes ends all calls of Take while the connections are still open, so that a job that is on its way to one of them can be given back.
+// cancelTakes cancels all calls of Take while the connections are still open, so that a job already in flight can be requeued.
 func (g *Grid) cancelTakes() {
 	g.mu.Lock()
 	g.refusesJobs = true

@@ -10,63 +10,63 @@ import (
 	"time"
 )
 
-// WatchMax is how many bytes one Watch can have.
+// WatchMax is the maximum number of bytes that one Watch can cover.
 const WatchMax = 16 << 20
 
 const (
-	watchPages     = 1024 // of one request, at most
-	watchConnPages = 8192 // of all that a connection has waiting
-	gapBytes       = 8    // that are equal do not end a difference,
-	differencesMax = 4    // unless a page has more of them: then the last is all the rest
+	watchPages     = 1024 // maximum pages per request
+	watchConnPages = 8192 // maximum pages watched per connection
+	gapBytes       = 8    // differences separated by at most this many equal bytes are merged
+	differencesMax = 4    // maximum differences per page; the last one covers the remainder
 )
 
-// Without an answer for so long a node is lost. When nothing changes, it says so after a third of that.
+// watchTimeout is how long a node may be unresponsive before it is reported as lost. An idle node responds after a third of this time.
 var watchPatience = 3 * time.Second
 
-// A ChangeKind is what a Change tells.
+// A ChangeKind is the type of a Change.
 type ChangeKind int
 
 const (
-	ChangeBegin ChangeKind = iota + 1 // the bytes of a part of the range have come; from now on its changes are told
-	ChangeBytes                       // bytes are others than before
-	ChangeLost                        // the part's node does not answer. What changes meanwhile is told when it does, the last state of it
-	ChangeBack                        // it answers again
+	ChangeBegin ChangeKind = iota + 1 // initial contents of a part of the range; its changes are reported from now on
+	ChangeBytes                       // bytes have changed
+	ChangeLost                        // the part's node is not responding; the net changes are reported when it returns
+	ChangeBack                        // the node is responding again
 )
 
 func (k ChangeKind) String() string { return [...]string{"", "begin", "bytes", "lost", "back"}[k] }
 
-// A Change is what Watch has to tell. Its slices are the caller's.
+// A Change is an event reported by Watch. The caller owns its slices.
 type Change struct {
 	Kind            ChangeKind
 	Node            int
-	Address, Length uint64 // ChangeBytes: where Before and After differ, and at most 8 equal bytes in between. Else the part
-	Before          []byte // ChangeBytes
-	After           []byte // ChangeBytes, ChangeBegin: what is there now
+	Address, Length uint64 // for ChangeBytes, the changed range, which may include gaps of up to 8 equal bytes; otherwise the part
+	Before          []byte // old contents, for ChangeBytes
+	After           []byte // new contents, for ChangeBytes and ChangeBegin
 
-	// ChangeBytes: how many writes there were to the page since the last look, or 0: not known. More than 1: states in between were not seen, or the writes
-	// were elsewhere in the page.
+	// Writes is, for ChangeBytes, the number of writes to the page since the last poll, or 0 if unknown. More than 1 means that intermediate states were
+	// missed, or that other bytes of the page were written.
 	Writes uint64
 
-	Err error // ChangeLost: why
+	Err error // the cause, for ChangeLost
 }
 
-// Watch tells how a range changes, on however many nodes it lies, until the loop is left or ctx ends:
+// Watch reports changes to a range, which may span nodes, until the loop exits or ctx is done:
 //
 //	for change, err := range grid.Watch(ctx, address, length) {
 //		if err != nil {
-//			return err // ctx has ended, or you may not read that
+//			return err // ctx is done, or permission was denied
 //		}
-//		copy(known[change.Address-address:], change.After) // always what the range has, once each part has begun
+//		copy(known[change.Address-address:], change.After) // mirrors the range once each part has sent ChangeBegin
 //	}
 //
-// With Go before 1.23, call what it returns with a function that returns false to end. Nodes that are lost end nothing: it goes on when they are back, whatever
-// happened to their memory. Changes that are closer together than 200 ms may be told as one, and one that is undone within that time may not be told. Nothing
-// piles up while the loop's body is busy, and watching does not slow writers.
+// Before Go 1.23, call the returned function with a callback that returns false to stop. Losing a node does not stop the watch: it resumes when the node
+// returns, even if its memory was lost. Changes less than 200 ms apart may be coalesced, and a change undone within that time may be missed. Events do not
+// accumulate while the loop body runs, and watching does not slow down writers.
 func (g *Grid) Watch(ctx context.Context, address, length uint64) func(yield func(Change, error) bool) {
 	return g.watch(ctx, address, length, nil)
 }
 
-// watch is for a part of a region; nil: for addresses.
+// watch implements Watch. region is the region that contains the range, or nil for raw addresses.
 func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region) func(yield func(Change, error) bool) {
 	return func(yield func(Change, error) bool) {
 		if fail := g.checkWatch(address, length); fail != nil {
@@ -112,24 +112,24 @@ func (g *Grid) checkWatch(address, length uint64) *Error {
 	return nil
 }
 
-// news is a change, or the end.
+// A watchEvent is a change, or the error that stops the watch.
 type news struct {
 	Change
 	err error
 }
 
-// A watchedPart is as much of a range as one request can watch. That is under way all the time, save while its answer is being told: the next one has the
-// versions seen by then, so a lost connection loses nothing.
+// A watchedPart is the portion of a range that one request can watch. A request is always in flight, except while its response is being delivered. Each request
+// carries the page versions seen so far, so a lost connection loses no changes.
 type watchedPart struct {
 	node   *node
-	region *Region // that it lies in, or nil
+	region *Region // region that contains the part, or nil
 	wanted pbWatch
-	bytes  []byte // as they were told
-	begun  bool   // all had come once
+	bytes  []byte // contents as last reported
+	begun  bool   // the initial contents have been received
 	lost   bool
 }
 
-// watchPart makes one of the beginning of a range.
+// watchPart returns a part that covers as much of the start of the range as possible.
 func (g *Grid) watchPart(address, length uint64) *watchedPart {
 	for _, limit := range []uint64{g.config.SegmentSize - address%g.config.SegmentSize, watchPages*pageBytes - address%pageBytes} {
 		if length > limit {
@@ -142,7 +142,7 @@ func (g *Grid) watchPart(address, length uint64) *watchedPart {
 	return p
 }
 
-// share is where a page's bytes lie in the part.
+// pageRange returns the offsets of a page's bytes within the part.
 func (p *watchedPart) share(page uint32) (from, to uint64) {
 	before := p.wanted.Address % pageBytes
 	if page > 0 {
@@ -154,7 +154,7 @@ func (p *watchedPart) share(page uint32) (from, to uint64) {
 	return from, to
 }
 
-// fits says whether an answer makes sense.
+// isValidResponse reports whether a Watch response is well formed.
 func (p *watchedPart) fits(response *pbResponse) bool {
 	for _, page := range response.GetWatch().GetPages() {
 		if int(page.Index) >= len(p.wanted.Seen) || page.Version == 0 {
@@ -167,7 +167,7 @@ func (p *watchedPart) fits(response *pbResponse) bool {
 	return response.GetWatch() != nil
 }
 
-// follow tells all about the part until ctx ends, or there is no hope.
+// follow sends the part's events until ctx is done or a permanent error occurs.
 func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
 	w := p.node.watch(len(p.wanted.Seen))
 	defer p.node.unwatch(w, len(p.wanted.Seen))
@@ -201,8 +201,8 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
 				begin.After = append([]byte(nil), p.bytes...)
 				going = tell(begin)
 			}
-		case fail.Status == Aborted && p.region != nil: // see again whether it is there
-		case fail.Status != Unavailable && fail.Status != DeadlineExceeded && fail.Status != ResourceExhausted: // it does not pass by itself
+		case fail.Status == Aborted && p.region != nil: // the next poll rechecks that the region exists
+		case fail.Status != Unavailable && fail.Status != DeadlineExceeded && fail.Status != ResourceExhausted: // permanent error
 			going = tell(news{err: fail.of("watch", nil, nil)})
 		case !p.lost:
 			p.lost = true
@@ -213,7 +213,7 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
 	}
 }
 
-// ask waits for changes, as long as the region is there that the part lies in.
+// poll waits for changes. It fails if the part's region no longer exists.
 func (p *watchedPart) ask(ctx context.Context, n *node) (response *pbResponse, fail *Error) {
 	request := &pbRequest{Op: &pbRequest_Watch{Watch: &p.wanted}}
 	if p.region != nil {
@@ -234,9 +234,9 @@ func (p *watchedPart) complete() bool {
 	return true
 }
 
-// take tells what an answer has that is new. false: nobody listens any more.
+// applyResult reports the changes in a response. It returns false if the consumer has stopped.
 func (p *watchedPart) take(result *pbWatchResult, tell func(news) bool) bool {
-	if result.SegmentId != p.wanted.SegmentId { // other memory: what was seen of the former says nothing
+	if result.SegmentId != p.wanted.SegmentId { // the segment was replaced, so the old versions are meaningless
 		p.wanted.SegmentId = result.SegmentId
 		p.wanted.Seen = make([]uint64, len(p.wanted.Seen))
 	}
@@ -268,7 +268,7 @@ func (p *watchedPart) take(result *pbWatchResult, tell func(news) bool) bool {
 	return true
 }
 
-// nextDifference finds the next stretch of bytes that differ. Equal ones belong to it where there are no more than `gap` of them between others.
+// nextDifference finds the next run of differing bytes, merging runs separated by at most `gap` equal bytes.
 func nextDifference(before, after []byte, at, gap int) (begin, end int) {
 	if bytes.Equal(before[at:], after[at:]) {
 		return at, at
@@ -286,13 +286,13 @@ func nextDifference(before, after []byte, at, gap int) (begin, end int) {
 
 // ---- connections ----
 
-// A watcher is a connection to a node on which some pages are watched. The first one is the node's usual one.
+// A watcher is a connection to a node, with the number of pages watched on it. The first watcher uses the node's main connection.
 type watcher struct {
 	node  *node
 	pages int
 }
 
-// watch finds a connection for so many more pages. The caller ends that with unwatch.
+// watch returns a connection with capacity for `pages` more pages. The caller must call unwatch.
 func (n *node) watch(pages int) *watcher {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -8,17 +8,17 @@ import (
 	"io/fs"
 )
 
-// A Writer is an io.Writer over a range of the grid that has the last pieces under way while the next ones come, and an io.ReaderFrom for io.Copy. Only when
-// Close returns nil is all written. One goroutine at a time uses it.
+// A Writer is an io.Writer and io.ReaderFrom over a range of the grid that pipelines its writes. The data is completely written only when Close returns nil. A
+// Writer is not safe for concurrent use.
 type Writer struct {
-	bytes   mover // the grid, or a region of it
+	bytes   mover // the grid or a region
 	ctx     context.Context
 	at, end uint64
-	room    []byte // of the next piece, of which `filled` bytes are there
+	room    []byte // buffer of the next piece; the first `filled` bytes are valid
 	filled  int
-	pieces  []writtenPiece // under way
+	pieces  []writtenPiece // writes in flight
 	free    [][]byte
-	err     error // that ended it
+	err     error // sticky error
 }
 
 type writtenPiece struct {
@@ -26,8 +26,8 @@ type writtenPiece struct {
 	done chan error
 }
 
-// Writer writes up to size bytes from address on, as long as ctx lasts. What does not fit is left out, with the error io.ErrShortWrite. The caller ends it with
-// Close.
+// Writer returns a Writer for up to size bytes starting at address, valid until ctx is done. Excess data is rejected with io.ErrShortWrite. The caller must
+// call Close.
 func (g *Grid) Writer(ctx context.Context, address, size uint64) *Writer {
 	w := &Writer{bytes: g, ctx: ctx, at: address, end: address + size}
 	if !g.holds(address, size) {
@@ -36,14 +36,14 @@ func (g *Grid) Writer(ctx context.Context, address, size uint64) *Writer {
 	return w
 }
 
-// Writer writes the region from its beginning, as that of Grid does.
+// Writer returns a Writer for the entire region. See Grid.Writer.
 func (r *Region) Writer(ctx context.Context) *Writer {
 	w := r.grid.Writer(ctx, r.Address, r.Length)
 	w.bytes = regionBytes{r}
 	return w
 }
 
-// Write is that of io.Writer. Errors may be those of earlier calls.
+// Write implements io.Writer. It may return an error from an earlier write.
 func (w *Writer) Write(p []byte) (int, error) {
 	taken := 0
 	for len(p) > taken {
@@ -58,7 +58,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return taken, nil
 }
 
-// ReadFrom is that of io.ReaderFrom. At the end of the range it looks whether more comes.
+// ReadFrom implements io.ReaderFrom. When the range is full, it reads one more byte to detect excess data.
 func (w *Writer) ReadFrom(r io.Reader) (int64, error) {
 	for taken := int64(0); ; {
 		room, err := w.next()
@@ -82,7 +82,7 @@ func (w *Writer) ReadFrom(r io.Reader) (int64, error) {
 	}
 }
 
-// Close writes what is left, and tells what has gone wrong.
+// Close flushes the remaining data, waits for all writes, and returns the first error.
 func (w *Writer) Close() error {
 	if w.err == fs.ErrClosed {
 		return w.err
@@ -98,7 +98,7 @@ func (w *Writer) Close() error {
 	return err
 }
 
-// next returns room for the bytes that come next.
+// next returns the free space in the current buffer, starting a new piece if necessary.
 func (w *Writer) next() ([]byte, error) {
 	if w.filled == len(w.room) {
 		w.send()
@@ -121,7 +121,7 @@ func (w *Writer) next() ([]byte, error) {
 	return w.room[w.filled:], nil
 }
 
-// send has the piece written, if there is one, when there are not too many under way.
+// send starts writing the current piece, if any. It first waits if too many writes are in flight.
 func (w *Writer) send() {
 	if w.filled == 0 || w.err != nil {
 		return
@@ -139,7 +139,7 @@ func (w *Writer) send() {
 	w.room, w.filled = nil, 0
 }
 
-// await waits for the first piece under way.
+// await waits for the oldest write in flight.
 func (w *Writer) await() {
 	if err := <-w.pieces[0].done; err != nil && w.err == nil {
 		w.err = err
