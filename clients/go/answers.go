@@ -11,7 +11,7 @@ import (
 // Hand-written decoders for the most common dictionary responses. The generated code is several times slower and allocates more.
 
 // A stepResponse holds all messages of the response to a committed step, so that they need only one allocation.
-type doneStep struct {
+type stepResponse struct {
 	response pbResponse
 	has      pbResponse_Transaction
 	result   pbTransactionResult
@@ -20,7 +20,7 @@ type doneStep struct {
 }
 
 // An entryResponse holds all messages of a DictGet response that contains a value, so that they need only one allocation.
-type foundEntry struct {
+type entryResponse struct {
 	response pbResponse
 	has      pbResponse_DictGet
 	result   pbDictGetResult
@@ -29,14 +29,14 @@ type foundEntry struct {
 }
 
 // A fieldReader iterates over the fields of an encoded protobuf message.
-type fields struct {
+type fieldReader struct {
 	rest []byte
 	last protowire.Number // number of the last field consumed
 }
 
 // next consumes a varint or length-delimited field. It returns field 0 at the end of the message, and for input that is left to the generated decoder, such as
 // fields that are out of order.
-func (f *fields) next() (field protowire.Number, number uint64, data []byte) {
+func (f *fieldReader) next() (field protowire.Number, number uint64, data []byte) {
 	tag, n := binary.Uvarint(f.rest)
 	field = protowire.Number(tag >> 3)
 	if n <= 0 || tag>>3 > uint64(protowire.MaxValidNumber) || field <= f.last {
@@ -62,16 +62,16 @@ func (f *fields) next() (field protowire.Number, number uint64, data []byte) {
 }
 
 // inner consumes the next field, and reports whether it is the expected submessage and the last field.
-func (f *fields) inner(wanted protowire.Number) (fields, bool) {
+func (f *fieldReader) inner(expected protowire.Number) (fieldReader, bool) {
 	field, _, data := f.next()
-	return fields{rest: data}, field == wanted && data != nil && len(f.rest) == 0
+	return fieldReader{rest: data}, field == expected && data != nil && len(f.rest) == 0
 }
 
 // number consumes and returns the next field if it is the expected varint field. Otherwise it returns 0.
-func (f *fields) number(wanted protowire.Number) uint64 {
+func (f *fieldReader) number(expected protowire.Number) uint64 {
 	before := *f
 	field, number, data := f.next()
-	if field != wanted || data != nil {
+	if field != expected || data != nil {
 		*f = before
 		return 0
 	}
@@ -79,8 +79,8 @@ func (f *fields) number(wanted protowire.Number) uint64 {
 }
 
 // fastDecodeResponse decodes a response, or returns nil if the generated decoder must handle it.
-func usualAnswer(body []byte) *pbResponse {
-	f := fields{rest: body}
+func fastDecodeResponse(body []byte) *pbResponse {
+	f := fieldReader{rest: body}
 	id, status := f.number(1), f.number(2)
 	if id == 0 || status != uint64(pbStatus_STATUS_OK) {
 		return nil
@@ -88,14 +88,14 @@ func usualAnswer(body []byte) *pbResponse {
 	switch field, _, data := f.next(); {
 	case len(f.rest) > 0 || data == nil:
 	case field == 26:
-		return usualDoneStep(id, fields{rest: data})
+		return fastDecodeStep(id, fieldReader{rest: data})
 	case field == 64:
-		return usualFoundEntry(id, fields{rest: data})
+		return fastDecodeEntry(id, fieldReader{rest: data})
 	}
 	return nil
 }
 
-func usualDoneStep(id uint64, f fields) *pbResponse {
+func fastDecodeStep(id uint64, f fieldReader) *pbResponse {
 	if f.number(1) != uint64(pbTransactionResult_OUTCOME_COMMITTED) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func usualDoneStep(id uint64, f fields) *pbResponse {
 	if len(step.rest) > 0 {
 		return nil
 	}
-	a := new(doneStep)
+	a := new(stepResponse)
 	a.step.Found, a.step.Version, a.step.Number = found != 0, version, number
 	a.steps[0] = &a.step
 	a.result.Outcome, a.result.Steps = pbTransactionResult_OUTCOME_COMMITTED, a.steps[:]
@@ -116,7 +116,7 @@ func usualDoneStep(id uint64, f fields) *pbResponse {
 	return &a.response
 }
 
-func usualFoundEntry(id uint64, f fields) *pbResponse {
+func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	entry, ok := f.inner(1)
 	if !ok {
 		return nil
@@ -125,9 +125,9 @@ func usualFoundEntry(id uint64, f fields) *pbResponse {
 	if field != 2 || value == nil {
 		return nil
 	}
-	a := new(foundEntry)
+	a := new(entryResponse)
 	a.entry.Version, a.entry.LeftMs = entry.number(3), entry.number(4)
-	inner := fields{rest: value}
+	inner := fieldReader{rest: value}
 	field, _, data := inner.next()
 	if data == nil || len(inner.rest) > 0 || len(entry.rest) > 0 {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// What is decoded by hand is what generated code finds, also in damaged messages.
-func TestAnswersAreDecodedAsGeneratedCodeDoes(t *testing.T) {
+// The fast decoder agrees with the generated code, even on corrupt messages.
+func TestFastDecoderMatchesGeneratedCode(t *testing.T) {
 	done := func(result *pbTransactionResult) *pbResponse {
 		return &pbResponse{Id: 7, Status: pbStatus_STATUS_OK, Result: &pbResponse_Transaction{Transaction: result}}
 	}
@@ -42,7 +42,7 @@ func TestAnswersAreDecodedAsGeneratedCodeDoes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if own := usualAnswer(body); (own != nil) != (i < len(usual)) || own != nil && !proto.Equal(own, response) {
+		if own := fastDecodeResponse(body); (own != nil) != (i < len(usual)) || own != nil && !proto.Equal(own, response) {
 			t.Errorf("%v: %v", response, own)
 		}
 		for n := 0; n < 20000 && len(body) > 0; n++ {
@@ -50,7 +50,7 @@ func TestAnswersAreDecodedAsGeneratedCodeDoes(t *testing.T) {
 			for changes := random.Intn(4); changes > 0 && len(damaged) > 0; changes-- {
 				damaged[random.Intn(len(damaged))] = byte(random.Intn(256))
 			}
-			own, other := usualAnswer(damaged), new(pbResponse)
+			own, other := fastDecodeResponse(damaged), new(pbResponse)
 			if own != nil && (proto.Unmarshal(damaged, other) != nil || !proto.Equal(own, other)) {
 				t.Fatalf("%x: %v instead of %v", damaged, own, other)
 			}

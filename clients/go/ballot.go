@@ -83,7 +83,7 @@ type ballot struct {
 // ballot makes an attempt. When the caller can be told what became of it, it goes on without him.
 func (g *Grid) ballot(ctx context.Context, t *transaction) (verdict, *Error) {
 	if len(t.shares) == 1 {
-		return g.ballotOfOne(ctx, t)
+		return g.executeOnOneNode(ctx, t)
 	}
 	conns := make([]*conn, len(t.shares))
 	for i, s := range t.shares { // no transaction holds lanes while it waits for a node
@@ -472,7 +472,7 @@ func (v *voter) wantsAnswer() bool {
 		return true
 	}
 	for _, s := range v.steps {
-		if s.take != nil {
+		if s.onResult != nil {
 			return true
 		}
 	}

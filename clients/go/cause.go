@@ -8,8 +8,8 @@ import "context"
 
 // cause returns the cause with which ctx was cancelled, or nil if none was given.
 func cause(ctx context.Context) error {
-	if why := context.Cause(ctx); why != ctx.Err() {
-		return why
+	if reason := context.Cause(ctx); reason != ctx.Err() {
+		return reason
 	}
 	return nil
 }

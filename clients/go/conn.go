@@ -55,10 +55,10 @@ func (r *request) moved() bool {
 // A conn is a connection to a node, from Hello to its end. It does not come back: the node makes another one.
 type conn struct {
 	node       *node
-	at         int    // which of the node's server processes it leads to
-	guard      *guard // where there are two; else nil
+	at         int       // which of the node's server processes it leads to
+	watchdog   *watchdog // where there are two; else nil
 	socket     stream
-	sealed     *sealed // the same with TLS; nil: without
+	tls        *tlsSocket // the same with TLS; nil: without
 	in         *bufio.Reader
 	maxMessage uint64 // bytes of data in one request, at most
 	theirs     *pbHelloResult
@@ -94,9 +94,9 @@ type stream interface {
 func newConn(n *node, socket stream) *conn {
 	c := &conn{node: n, socket: socket, since: time.Now()}
 	if n.pair != nil {
-		c.guard = &guard{conn: c}
+		c.watchdog = &watchdog{conn: c}
 	}
-	c.in = bufio.NewReaderSize(c.ears(socket), inputBytes)
+	c.in = bufio.NewReaderSize(c.trackActivity(socket), inputBytes)
 	c.wrote, c.underWay, c.sending = make(chan struct{}), map[uint64]*request{}, true // until write has begun
 	c.wake.L, c.freed.L = &c.mu, &c.mu
 	c.sender.start(socket)
@@ -135,10 +135,10 @@ func (c *conn) begin(r *request) {
 		c.finish(r, NotDone)
 		return
 	}
-	if c.guard != nil {
-		c.guard.listen()
+	if c.watchdog != nil {
+		c.watchdog.arm()
 	}
-	if c.sending || len(c.queue)+len(c.underWay) > 0 || len(r.op)+len(r.data) > inlineBytes || c.sealed != nil || !c.sendAlone(r) {
+	if c.sending || len(c.queue)+len(c.underWay) > 0 || len(r.op)+len(r.data) > inlineBytes || c.tls != nil || !c.sendAlone(r) {
 		c.queue = append(c.queue, r)
 	}
 	if len(c.queue) > 0 || c.closing {
@@ -228,7 +228,7 @@ func (c *conn) run() *Error {
 		c.write()
 	}()
 	fail := c.read()
-	if c.guard != nil && c.guard.moved.Load() {
+	if c.watchdog != nil && c.watchdog.moved.Load() {
 		fail = c.node.failf(Unavailable, nil, "the node's other server has taken over")
 	}
 	return fail
@@ -373,15 +373,15 @@ func (c *conn) send(frames net.Buffers) (int64, error) {
 
 // pass hands frames to the socket until it has taken them, or its deadline has passed.
 func (c *conn) pass(frames *net.Buffers) (int64, error) {
-	if c.sealed != nil {
-		return c.sealed.send(frames)
+	if c.tls != nil {
+		return c.tls.send(frames)
 	}
 	return frames.WriteTo(c.socket)
 }
 
 func (c *conn) closeWrite() {
-	if c.sealed != nil {
-		c.sealed.CloseWrite()
+	if c.tls != nil {
+		c.tls.CloseWrite()
 	} else {
 		c.socket.CloseWrite()
 	}
@@ -479,7 +479,7 @@ func (c *conn) answer(body []byte) *Error {
 		}
 		return fail
 	}
-	response := usualAnswer(body)
+	response := fastDecodeResponse(body)
 	if response == nil {
 		response = new(pbResponse)
 		if err := proto.Unmarshal(body, response); err != nil {
@@ -557,7 +557,7 @@ func (c *conn) settle(response *pbResponse) *Error {
 	case response.Status != pbStatus_STATUS_OK:
 		r.fail = c.node.explain(response)
 		if renewed := response.GetNewRegionEpoch(); renewed != nil {
-			c.node.grid.epochs.learn(c.node.number, renewed.RegionEpoch)
+			c.node.grid.epochs.record(c.node.number, renewed.RegionEpoch)
 			r.renewed = true
 		}
 		if r.fail.Status == DeadlineExceeded && !r.deadline.IsZero() { // the node gives up a moment before the context ends
@@ -565,8 +565,8 @@ func (c *conn) settle(response *pbResponse) *Error {
 		}
 		r.refused = true
 		r.again = r.fail.Status == ResourceExhausted || r.fail.Status == Unavailable
-		if r.fail.Status == Unavailable && c.guard != nil {
-			c.guard.refuse()
+		if r.fail.Status == Unavailable && c.watchdog != nil {
+			c.watchdog.recordRefusal()
 		}
 		if r.fail.Status.nothingWasDone() || r.moved() {
 			c.finish(r, NotDone)

@@ -21,13 +21,13 @@ func Connect(ctx context.Context, addresses ...string) (*Grid, error) {
 }
 
 // discover completes a configuration that has no SegmentSize by querying the nodes.
-func (c *Config) learn(ctx context.Context) *Error {
+func (c *Config) discover(ctx context.Context) *Error {
 	known := *c
 	if known.SegmentSize = pageBytes; known.Grid == "" {
 		known.Grid = "unknown"
 	}
-	if _, wrong := known.check(); wrong != "" {
-		return failf(InvalidArgument, "%s", wrong)
+	if _, problem := known.check(); problem != "" {
+		return failf(InvalidArgument, "%s", problem)
 	}
 	if known.SegmentSize, known.Grid = 0, c.Grid; c.files.isURL && c.CA == "" {
 		known.Grid = "" // on a mismatch, a node would reject us without reporting its grid's name
@@ -48,39 +48,39 @@ func (c *Config) learn(ctx context.Context) *Error {
 	if fail != nil {
 		return fail
 	}
-	theirs := first.theirs
-	if c.files.isURL && c.Grid != "" && c.Grid != theirs.Grid {
-		return failf(FailedPrecondition, "the connection string names grid %q, and the nodes belong to grid %q", c.Grid, theirs.Grid)
+	hello := first.theirs
+	if c.files.isURL && c.Grid != "" && c.Grid != hello.Grid {
+		return failf(FailedPrecondition, "the connection string names grid %q, and the nodes belong to grid %q", c.Grid, hello.Grid)
 	}
-	if c.Grid, c.SegmentSize = theirs.Grid, theirs.SegmentSize; c.MaxMessage == 0 {
-		c.MaxMessage = theirs.MaxMessage
+	if c.Grid, c.SegmentSize = hello.Grid, hello.SegmentSize; c.MaxMessage == 0 {
+		c.MaxMessage = hello.MaxMessage
 	}
-	isPair := theirs.SecondAddress != ""
-	if uint32(len(c.Nodes)) == theirs.Nodes && !isPair {
+	isPair := hello.SecondAddress != ""
+	if uint32(len(c.Nodes)) == hello.Nodes && !isPair {
 		return nil
 	}
-	if theirs.Nodes > nodesMax || theirs.Node >= theirs.Nodes {
-		return first.node.nonsense("it is node %d of %d", theirs.Node, theirs.Nodes)
+	if hello.Nodes > nodesMax || hello.Node >= hello.Nodes {
+		return first.node.nonsense("it is node %d of %d", hello.Node, hello.Nodes)
 	}
-	if uint32(len(c.Nodes)) != theirs.Nodes {
-		c.Nodes = make([]string, theirs.Nodes)
+	if uint32(len(c.Nodes)) != hello.Nodes {
+		c.Nodes = make([]string, hello.Nodes)
 	}
 	if isPair {
-		c.SecondAddresses = make([]string, theirs.Nodes)
-		c.place(int(theirs.Node), theirs.Address, theirs.SecondAddress)
+		c.SecondAddresses = make([]string, hello.Nodes)
+		c.setAddresses(int(hello.Node), hello.Address, hello.SecondAddress)
 	} else {
-		c.Nodes[theirs.Node] = first.node.address
+		c.Nodes[hello.Node] = first.node.address
 	}
 	var all sync.WaitGroup
-	fails := make([]*Error, theirs.Nodes)
+	fails := make([]*Error, hello.Nodes)
 	for i := range c.Nodes {
-		if uint32(i) != theirs.Node {
+		if uint32(i) != hello.Node {
 			all.Add(1)
 			go func(i int) {
 				defer all.Done()
 				var owner *pbWrongNode
-				if owner, fails[i] = first.node.whereIs(ctx, i, theirs.SegmentSize); owner != nil {
-					c.place(i, owner.Address, owner.SecondAddress)
+				if owner, fails[i] = first.node.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
+					c.setAddresses(i, owner.Address, owner.SecondAddress)
 				}
 			}(i)
 		}
@@ -96,7 +96,7 @@ func (c *Config) learn(ctx context.Context) *Error {
 
 // setAddresses records the addresses that the grid reports for a node. If the caller gave a different address, that one is kept and the address of the node's
 // second server stays unknown.
-func (c *Config) place(number int, address, second string) {
+func (c *Config) setAddresses(number int, address, second string) {
 	if given := c.Nodes[number]; given == "" || given == address || given == second {
 		if c.Nodes[number] = address; second != "" && c.SecondAddresses != nil {
 			c.SecondAddresses[number] = second
@@ -105,10 +105,10 @@ func (c *Config) place(number int, address, second string) {
 }
 
 // discoverPair records both server addresses of a node during discovery, when the process that we reached is not serving and redirects us.
-func (n *node) learnPair(told *pbWrongNode) {
-	home, wrong := parseAddress(told.GetAddress())
-	second, wrongToo := parseAddress(told.GetSecondAddress())
-	if n.number < 0 && n.pair == nil && wrong+wrongToo == "" {
+func (n *node) discoverPair(reported *pbWrongNode) {
+	home, problem := parseAddress(reported.GetAddress())
+	second, wrongToo := parseAddress(reported.GetSecondAddress())
+	if n.number < 0 && n.pair == nil && problem+wrongToo == "" {
 		n.mu.Lock()
 		n.pair = newPair(home, second)
 		n.mu.Unlock()
@@ -116,7 +116,7 @@ func (n *node) learnPair(told *pbWrongNode) {
 }
 
 // queryAddress asks this node for another node's address, by reading a byte that the other node owns and using the redirect.
-func (n *node) whereIs(ctx context.Context, other int, segmentSize uint64) (*pbWrongNode, *Error) {
+func (n *node) queryAddress(ctx context.Context, other int, segmentSize uint64) (*pbWrongNode, *Error) {
 	query := &pbRequest{Op: &pbRequest_Multi{Multi: &pbMulti{Reads: []*pbRead{{Address: uint64(other) * segmentSize, Length: 1}}}}}
 	_, fail := n.ask(ctx, query, func(r *pbResponse) bool { return r.GetMulti() != nil })
 	if fail == nil {

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 )
 
-// From the address of one node, or of several of which one is nobody's, or of all.
+// Connect works with one address, with several of which one is dead, and with all.
 func TestConnect(t *testing.T) {
 	want := open(t, "").Config()
 	nobody, err := net.Listen("tcp", "127.0.0.1:0")
@@ -62,7 +62,7 @@ func TestConnect(t *testing.T) {
 	}
 }
 
-// By a connection string, given or in the environment.
+// A connection string can be passed directly or through the environment.
 func TestConnectionString(t *testing.T) {
 	want := open(t, "").Config()
 	text := "mcomp://" + want.Nodes[1] + "/" + want.Grid + "?timeout=5min&connect_timeout=2min&client_name=by%20string"
@@ -105,7 +105,7 @@ func TestConnectionString(t *testing.T) {
 	}
 }
 
-// A node that ends connections: writes are repeated on request, but not where its memory is another one, if that matters.
+// When a node drops connections, writes are retried if requested, but not if its memory was replaced and that matters.
 func TestRetriedWrites(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -157,7 +157,7 @@ func TestRetriedWrites(t *testing.T) {
 	}
 }
 
-// What servers tell operators about a client: mcomp clients.
+// The handshake carries the program details that "mcomp clients" shows.
 func TestProgramInHello(t *testing.T) {
 	for _, name := range []string{"", "fill"} {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -196,7 +196,7 @@ func TestProgramInHello(t *testing.T) {
 	}
 }
 
-// The version is that of the whole project, where that is at hand.
+// The client's version matches the project's, if the source tree is available.
 func TestVersion(t *testing.T) {
 	text, err := os.ReadFile("../../CMakeLists.txt")
 	if err != nil {
@@ -207,8 +207,8 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// Config.Timeout also ends calls that ask a node something beforehand.
-func TestTimeoutOfRegions(t *testing.T) {
+// Config.Timeout also applies to the preliminary requests of a call.
+func TestRegionTimeout(t *testing.T) {
 	s, g := serve(t, 2, "8MiB")
 	twoDicts(t, g)
 	ctx, config := context.Background(), g.Config()

@@ -19,7 +19,7 @@ import (
 // Each single-key call is atomic and is applied exactly once, even if a server is killed. If a call fails and Unchanged returns false, it may have been
 // applied. Keys are 1 to 1024 bytes long; Python and JavaScript see keys that are not UTF-8 as bytes. Values are typed and limited to 1 MiB: strings, []byte,
 // integers and floats are stored natively, and everything else is encoded with encoding/json. Strings must be valid UTF-8.
-type Dict struct{ entries }
+type Dict struct{ dictBase }
 
 // A DictOption overrides a default of Dict, Cache, Put or Add.
 type DictOption struct {
@@ -54,12 +54,12 @@ var StrictLimit = DictOption{strict: true}
 
 // Dict returns the named dictionary, which is created on first use.
 func (g *Grid) Dict(name string, options ...DictOption) *Dict {
-	return &Dict{newEntries(g, name, false, 0, options)}
+	return &Dict{newDictBase(g, name, false, 0, options)}
 }
 
 // Cache returns a dictionary of size bytes that evicts rarely read entries when it is full. A size of 0 selects the default size of a Dict.
 func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
-	return &Dict{newEntries(g, name, true, size, options)}
+	return &Dict{newDictBase(g, name, true, size, options)}
 }
 
 // Get decodes the key's value into the variable that `into` points to, and reports whether the key exists. If it does not, the variable is unchanged.
@@ -68,7 +68,7 @@ func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 // *any receives a string, []byte, int64, float64, or the result of encoding/json, except that JSON integers beyond 2^53 stay exact: they become int64, uint64
 // or json.Number, whichever fits first. If into is nil, Get only checks that the key exists.
 func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err error) {
-	response, err := d.ask(ctx, "dict_get", spot{key: key}, func(part *pbPart) *pbRequest {
+	response, err := d.query(ctx, "dict_get", partSelector{key: key}, func(part *pbPart) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: part, Key: []byte(key)}}}
 	}, func(r *pbResponse) bool { return r.GetDictGet() != nil })
 	if err != nil || response.GetDictGet().Entry == nil {
@@ -79,7 +79,7 @@ func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err e
 
 // Put stores a value, replacing any existing one. Options: Expire, IfAbsent, IfPresent.
 func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOption) error {
-	put, fail := d.putOf(key, value, options)
+	put, fail := d.newPutStep(key, value, options)
 	if fail != nil {
 		return fail.of("dict_put", nil, nil)
 	}
@@ -88,11 +88,11 @@ func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOp
 }
 
 // newPutStep builds the step for Put, with one allocation for its nested messages.
-func (d *Dict) putOf(key string, value any, options []DictOption) (*pbStep, *Error) {
+func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep, *Error) {
 	encoded, fail := encodeValue(value)
-	expireMs, only, wrong := d.settings(options)
+	expireMs, only, problem := d.settings(options)
 	if fail == nil {
-		fail = wrong
+		fail = problem
 	}
 	whole := new(struct {
 		step pbStep
@@ -123,11 +123,11 @@ func (d *Dict) Pop(ctx context.Context, key string, into any) (found bool, err e
 }
 
 // change executes a step that returns the key's value, and decodes the value as Get does.
-func (d *Dict) change(ctx context.Context, op, key string, wanted *pbStep, into any) (found bool, err error) {
+func (d *Dict) change(ctx context.Context, op, key string, step *pbStep, into any) (found bool, err error) {
 	if err = checkVariable(op, into); err != nil {
 		return false, err
 	}
-	result, err := d.step(ctx, op, key, wanted)
+	result, err := d.step(ctx, op, key, step)
 	if err != nil || !result.Found {
 		return false, err
 	}
@@ -178,8 +178,8 @@ func (d *Dict) Len(ctx context.Context) (uint64, error) {
 
 // Clear removes all existing keys. Keys that other clients add concurrently may remain.
 func (d *Dict) Clear(ctx context.Context) (err error) {
-	d.scan(ctx, true, func(e DictEntry, wrong error) bool {
-		if err = wrong; err == nil {
+	d.scan(ctx, true, func(e DictEntry, problem error) bool {
+		if err = problem; err == nil {
 			_, err = d.Delete(ctx, e.Key)
 		}
 		return err == nil
@@ -208,7 +208,7 @@ func (d *Dict) All(ctx context.Context) func(yield func(DictEntry, error) bool) 
 }
 
 func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, error) bool) {
-	homes, err := d.homes(ctx)
+	homes, err := d.partRegions(ctx)
 	if err != nil {
 		yield(DictEntry{}, err)
 		return
@@ -221,7 +221,7 @@ func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, er
 // scanPart yields the entries of one part, and reports whether iteration should continue.
 func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield func(DictEntry, error) bool) bool {
 	for from, more := uint64(0), true; more; more = from > 0 {
-		response, err := d.ask(ctx, "dict_scan", spot{number: number}, func(part *pbPart) *pbRequest {
+		response, err := d.query(ctx, "dict_scan", partSelector{number: number}, func(part *pbPart) *pbRequest {
 			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: part, From: from, OnlyKeys: onlyKeys}}}
 		}, func(r *pbResponse) bool { return r.GetDictScan() != nil })
 		if err != nil {
@@ -242,7 +242,7 @@ func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield fu
 
 // A Limiter enforces a rate limit per key.
 type Limiter struct {
-	entries
+	dictBase
 	limit  uint32
 	per    time.Duration
 	strict bool
@@ -260,7 +260,7 @@ type Allowance struct {
 //
 //	answer, err := grid.Limiter("logins", 10, time.Minute).Allow(ctx, address)
 func (g *Grid) Limiter(name string, limit uint32, per time.Duration, options ...DictOption) *Limiter {
-	l := &Limiter{entries: newEntries(g, name, false, 0, options), limit: limit, per: per}
+	l := &Limiter{dictBase: newDictBase(g, name, false, 0, options), limit: limit, per: per}
 	for _, o := range options {
 		l.strict = l.strict || o.strict
 	}
@@ -291,13 +291,13 @@ func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowan
 // ---- shared by Dict and Limiter ----
 
 // A dictBase is the dictionary underlying a Dict or a Limiter.
-type entries struct {
+type dictBase struct {
 	structure
 	expire *time.Duration
 }
 
-func newEntries(g *Grid, name string, cache bool, size uint64, options []DictOption) entries {
-	e := entries{structure: structure{grid: g, name: name, region: dictPrefix + name, size: size, dict: &pbDictOptions{Cache: cache}, known: new(homes)}}
+func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOption) dictBase {
+	e := dictBase{structure: structure{grid: g, name: name, region: dictPrefix + name, size: size, dict: &pbDictOptions{Cache: cache}, cache: new(partCache)}}
 	for _, o := range options {
 		if o.expire != nil {
 			e.expire = o.expire
@@ -323,7 +323,7 @@ func milliseconds(after time.Duration) (uint64, *Error) {
 }
 
 // settings resolves the options of a call, falling back to the dictionary's defaults.
-func (e *entries) settings(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
+func (e *dictBase) settings(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
 	expire := e.expire
 	for _, o := range options {
 		if o.expire != nil {
@@ -340,7 +340,7 @@ func (e *entries) settings(options []DictOption) (expireMs uint64, only pbRefusa
 }
 
 // explain converts the refusal to an error for the caller.
-func (r refused) explain(key string) *Error {
+func (r refusalError) explain(key string) *Error {
 	switch pbRefusal(r) {
 	case pbRefusal_REFUSAL_PRESENT:
 		return failf(AlreadyExists, "there is a key %q already", key)
@@ -355,16 +355,16 @@ func (r refused) explain(key string) *Error {
 }
 
 // step executes a step on a key, and converts a refusal to an Error.
-func (e *entries) step(ctx context.Context, op, key string, wanted *pbStep) (*pbStepResult, error) {
-	result, err := e.structure.step(ctx, op, spot{key: key}, wanted, nil)
+func (e *dictBase) step(ctx context.Context, op, key string, step *pbStep) (*pbStepResult, error) {
+	result, err := e.structure.step(ctx, op, partSelector{key: key}, step, nil)
 	if err == nil {
 		return result, nil
 	}
-	var why refused
-	if errors.As(err, &why) {
-		err = why.explain(key).of(op, nil, nil)
+	var reason refusalError
+	if errors.As(err, &reason) {
+		err = reason.explain(key).of(op, nil, nil)
 	}
 	return nil, err
 }
 
-func (e *entries) String() string { return fmt.Sprintf("dictionary %s", e.name) }
+func (e *dictBase) String() string { return fmt.Sprintf("dictionary %s", e.name) }

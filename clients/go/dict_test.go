@@ -77,7 +77,7 @@ func TestDictValues(t *testing.T) {
 	}
 }
 
-// A variable that is none is refused before the key is removed, and a value that does not fit is reported as removed.
+// An invalid destination is rejected before the key is removed. A type mismatch is reported as a removal.
 func TestDictValuesThatDoNotFit(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, one := patient(t), g.Dict("one")
@@ -114,7 +114,7 @@ func TestDictCalls(t *testing.T) {
 	if found, err := one.Renew(ctx, "ana", time.Nanosecond, &value); !found || err != nil || value != "y" {
 		t.Error(found, err, value)
 	}
-	until(func() bool { // the node's clock says when
+	until(func() bool { // expiry follows the node's clock
 		found, err := one.Get(ctx, "ana", nil)
 		check(t, err)
 		return !found
@@ -199,8 +199,8 @@ func TestDictScan(t *testing.T) {
 	}
 }
 
-// A dictionary that was dropped, made anew, or has grown is found again, and a full one grows.
-func TestDictMoves(t *testing.T) {
+// A dictionary is reopened after it was dropped, recreated or grown, and a full one grows.
+func TestDictIsReopened(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, one, other := patient(t), g.Dict("one", DictSize(1<<20)), g.Dict("one")
 	for i, change := range []func() error{
@@ -221,7 +221,7 @@ func TestDictMoves(t *testing.T) {
 		}
 	}
 	cache := g.Cache("cache", 1<<20)
-	for i := 0; i < 3000; i++ { // so that each block overflows, whatever the hashes are
+	for i := 0; i < 3000; i++ { // enough to overflow every block, for any hash values
 		check(t, cache.Put(ctx, fmt.Sprint(i), make([]byte, 1000)))
 	}
 	if found, err := cache.Get(ctx, "0", nil); found || err != nil {
@@ -238,8 +238,7 @@ func TestDictMoves(t *testing.T) {
 	}
 }
 
-// Each call counts once, also when the server is killed in the middle of it.
-func TestDictRoom(t *testing.T) {
+func TestDictCapacity(t *testing.T) {
 	_, g := serve(t, 1, "64MiB")
 	ctx := patient(t)
 	for _, name := range []string{"one", "two"} {
@@ -252,7 +251,8 @@ func TestDictRoom(t *testing.T) {
 	}
 }
 
-func TestDictCounts(t *testing.T) {
+// Each call is applied once, even if the server is killed during it.
+func TestDictAddIsExactlyOnce(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	visits := g.Dict("visits")
 	const goroutines, adds = 8, 500

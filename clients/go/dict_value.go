@@ -98,7 +98,7 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 		} else if err == nil {
 			variable.Set(reflect.Zero(variable.Type()))
 		}
-		return unfit(op, key, value, into, err)
+		return typeMismatch(op, key, value, into, err)
 	}
 	fits := false
 	switch v := value.GetValue().(type) {
@@ -107,7 +107,7 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 			*raw = append((*raw)[:0], bytes.TrimSpace(v.Json)...)
 			return nil
 		}
-		return unfit(op, key, value, into, unmarshalValue(v.Json, into))
+		return typeMismatch(op, key, value, into, unmarshalValue(v.Json, into))
 	case *pbValue_Data:
 		if fits = variable.Kind() == reflect.Slice && variable.Type().Elem().Kind() == reflect.Uint8; fits {
 			variable.SetBytes(v.Data)
@@ -124,7 +124,7 @@ func decodeValue(op, key string, value *pbValue, into any) error {
 		}
 	}
 	if !fits {
-		return unfit(op, key, value, into, failf(InvalidArgument, "it does not fit"))
+		return typeMismatch(op, key, value, into, failf(InvalidArgument, "it does not fit"))
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func naturalValue(value *pbValue) (natural any, err error) {
 }
 
 // typeMismatch wraps err in an error saying that the value does not fit the variable. It returns nil if err is nil.
-func unfit(op, key string, value *pbValue, into any, err error) error {
+func typeMismatch(op, key string, value *pbValue, into any, err error) error {
 	if err == nil {
 		return nil
 	}

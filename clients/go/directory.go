@@ -21,7 +21,7 @@ const (
 	dirHeader     = 40
 	dirEntry      = 256
 	dirID         = 12 // length of an entry's id and state fields
-	dirPlacesMost = 1008
+	dirSlotsMax   = 1008
 	dirMagic      = "mcompdir"
 	dirVersion    = 1
 	dimensionsMax = 8
@@ -50,7 +50,7 @@ func partName(whole string, number int) string {
 }
 
 // firstPartName returns the region name of the first part if name is that of a later part, or "" otherwise.
-func wholeName(name string) string {
+func firstPartName(name string) string {
 	if match := laterPart.FindStringSubmatch(name); match != nil {
 		return dictPrefix + match[1]
 	}
@@ -60,14 +60,14 @@ func wholeName(name string) string {
 // partOf is like firstPartName, but also checks the region's attributes, because an application may have chosen such a name for its own data.
 func (r *RegionInfo) partOf() string {
 	if r.OneNode && !r.InPlace && r.Type == "" && r.Alignment >= partAlignment {
-		return wholeName(r.Name)
+		return firstPartName(r.Name)
 	}
 	return ""
 }
 
 // holdsStructure reports whether a region name denotes a dictionary, queue or log. Such a region is confined to one node.
 func holdsStructure(name string) bool {
-	return strings.HasPrefix(name, dictPrefix) || strings.HasPrefix(name, jobsPrefix) || strings.HasPrefix(name, logPrefix) || wholeName(name) != ""
+	return strings.HasPrefix(name, dictPrefix) || strings.HasPrefix(name, jobsPrefix) || strings.HasPrefix(name, logPrefix) || firstPartName(name) != ""
 }
 
 var (
@@ -93,12 +93,12 @@ func (r *RegionInfo) end() uint64 { return r.Address + r.Length }
 
 type entry struct {
 	RegionInfo
-	place, state uint32
+	slot, state uint32
 }
 
 type directory struct {
 	size, segment      uint64
-	places, used       uint32
+	slots, used        uint32
 	generation, nextID uint64
 	header             []byte  // raw header as read from the grid
 	entries            []entry // entries that are not free, sorted by address
@@ -182,17 +182,17 @@ func arrayBytes(name string, shape []uint64) uint64 {
 
 func (d *directory) top() uint64 { return d.size - dirPage }
 
-func (d *directory) begin() uint64 { return (d.top() - uint64(d.places)*dirEntry) / dirPage * dirPage }
+func (d *directory) start() uint64 { return (d.top() - uint64(d.slots)*dirEntry) / dirPage * dirPage }
 
 func (d *directory) entryAddress(place uint32) uint64 { return d.top() - (uint64(place)+1)*dirEntry }
 
 // initialSlots returns the number of entry slots in a new directory.
-func newPlaces(segment uint64) uint32 {
+func initialSlots(segment uint64) uint32 {
 	pages := segment / 16 / dirPage
 	if pages < 2 {
 		pages = 2
 	}
-	if most := uint64(dirPlacesMost*dirEntry/dirPage + 1); pages > most {
+	if most := uint64(dirSlotsMax*dirEntry/dirPage + 1); pages > most {
 		pages = most
 	}
 	return uint32((pages - 1) * dirPage / dirEntry)
@@ -205,30 +205,30 @@ type patch struct {
 }
 
 // relocate returns the patches that move the directory to the end of a grid with a different size or segment size.
-func (d *directory) moved(size, segment uint64) ([]patch, *Error) {
+func (d *directory) relocate(size, segment uint64) ([]patch, *Error) {
 	m := *d
-	m.size, m.segment, m.places, m.generation = size, segment, newPlaces(segment), d.generation+1
-	if m.places < d.places || m.begin() < d.begin() { // a larger directory might overlap a region
-		m.places = d.places
+	m.size, m.segment, m.slots, m.generation = size, segment, initialSlots(segment), d.generation+1
+	if m.slots < d.slots || m.start() < d.start() { // a larger directory might overlap a region
+		m.slots = d.slots
 	}
-	if fit := uint32((segment - dirPage) / dirEntry); m.places > fit {
-		m.places = fit
+	if fit := uint32((segment - dirPage) / dirEntry); m.slots > fit {
+		m.slots = fit
 	}
-	if m.places < d.used {
-		return nil, failf(FailedPrecondition, "the directory of regions has %d entries, and a node of this grid has room for only %d", d.used, m.places)
+	if m.slots < d.used {
+		return nil, failf(FailedPrecondition, "the directory of regions has %d entries, and a node of this grid has room for only %d", d.used, m.slots)
 	}
-	if size == d.size && m.places == d.places {
+	if size == d.size && m.slots == d.slots {
 		return nil, nil
 	}
-	data, end := make([]byte, size-m.begin()), d.size
+	data, end := make([]byte, size-m.start()), d.size
 	for i := range d.entries {
-		copy(data[m.entryAddress(d.entries[i].place)-m.begin():], d.entries[i].encode())
+		copy(data[m.entryAddress(d.entries[i].slot)-m.start():], d.entries[i].encode())
 	}
-	copy(data[m.top()-m.begin():], m.encodeHeader())
-	if end > m.begin() {
-		end = m.begin()
+	copy(data[m.top()-m.start():], m.encodeHeader())
+	if end > m.start() {
+		end = m.start()
 	}
-	return []patch{{d.begin(), end - d.begin(), nil}, {m.begin(), uint64(len(data)), data}}, nil
+	return []patch{{d.start(), end - d.start(), nil}, {m.start(), uint64(len(data)), data}}, nil
 }
 
 func decodeDirectory(size, segment uint64, header []byte) (*directory, *Error) {
@@ -239,9 +239,9 @@ func decodeDirectory(size, segment uint64, header []byte) (*directory, *Error) {
 	if version := le.Uint32(header[8:]); version != dirVersion {
 		return nil, failf(FailedPrecondition, "the grid's directory of regions has format %d, and this package knows only format %d: update it", version, dirVersion)
 	}
-	d := &directory{size: size, segment: segment, places: le.Uint32(header[12:]), generation: le.Uint64(header[16:]), nextID: le.Uint64(header[24:]),
+	d := &directory{size: size, segment: segment, slots: le.Uint32(header[12:]), generation: le.Uint64(header[16:]), nextID: le.Uint64(header[24:]),
 		used: le.Uint32(header[32:]), header: header}
-	if d.places == 0 || d.used > d.places || d.nextID == 0 || uint64(d.places)*dirEntry+dirPage > segment {
+	if d.slots == 0 || d.used > d.slots || d.nextID == 0 || uint64(d.slots)*dirEntry+dirPage > segment {
 		return nil, failf(DataLoss, "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid")
 	}
 	return d, nil
@@ -251,7 +251,7 @@ func (d *directory) encodeHeader() []byte {
 	le, out := binary.LittleEndian, make([]byte, dirHeader)
 	copy(out, dirMagic)
 	le.PutUint32(out[8:], dirVersion)
-	le.PutUint32(out[12:], d.places)
+	le.PutUint32(out[12:], d.slots)
 	le.PutUint64(out[16:], d.generation)
 	le.PutUint64(out[24:], d.nextID)
 	le.PutUint32(out[32:], d.used)
@@ -263,11 +263,11 @@ func (d *directory) decode(data []byte) *Error {
 	d.entries = nil
 	for place := uint32(0); place < d.used; place++ {
 		at := len(data) - (int(place)+1)*dirEntry
-		e, sound := d.decodeEntry(data[at : at+dirEntry])
-		if !sound {
+		e, valid := d.decodeEntry(data[at : at+dirEntry])
+		if !valid {
 			return failf(DataLoss, "entry %d of the directory of regions is damaged: a program wrote over it", place)
 		}
-		if e.place = place; e.state != regionFree {
+		if e.slot = place; e.state != regionFree {
 			d.entries = append(d.entries, e)
 		}
 	}
@@ -276,12 +276,12 @@ func (d *directory) decode(data []byte) *Error {
 }
 
 // decodeString returns the content of a NUL-padded field, and reports whether the padding is valid.
-func text(field []byte) (string, bool) {
+func decodeString(field []byte) (string, bool) {
 	trimmed := bytes.TrimRight(field, "\x00")
 	return string(trimmed), bytes.IndexByte(trimmed, 0) < 0
 }
 
-func (d *directory) decodeEntry(data []byte) (e entry, sound bool) {
+func (d *directory) decodeEntry(data []byte) (e entry, valid bool) {
 	le := binary.LittleEndian
 	e.ID, e.state = le.Uint64(data), le.Uint32(data[8:])
 	if e.ID == 0 && e.state == regionFree {
@@ -292,10 +292,10 @@ func (d *directory) decodeEntry(data []byte) (e entry, sound bool) {
 	e.Created = time.Unix(0, int64(le.Uint64(data[40:])))
 	e.InPlace, e.OneNode = flags&flagInPlace != 0, flags&flagOneNode != 0
 	var named, typed bool
-	e.Type, typed = text(data[48:72])
-	e.Name, named = text(data[80:144])
+	e.Type, typed = decodeString(data[48:72])
+	e.Name, named = decodeString(data[80:144])
 	if e.ID == 0 || (e.state != regionInUse && e.state != regionDropped) || !named || !typed || !regionName.MatchString(e.Name) || dimensions > dimensionsMax ||
-		e.Length == 0 || e.Address >= d.begin() || e.Length > d.begin()-e.Address {
+		e.Length == 0 || e.Address >= d.start() || e.Length > d.start()-e.Address {
 		return e, false
 	}
 	for i := 0; i < int(dimensions); i++ {
@@ -343,7 +343,7 @@ func (d *directory) find(name string) (*entry, *Error) {
 		if e.Name == name {
 			return e, nil
 		}
-		if far := distance(name, e.Name); far < least {
+		if far := editDistance(name, e.Name); far < least {
 			nearest, least = ": did you mean "+e.Name+"?", far
 		}
 	}
@@ -351,7 +351,7 @@ func (d *directory) find(name string) (*entry, *Error) {
 }
 
 // editDistance returns the number of insertions, deletions, substitutions and adjacent transpositions that turn a into b.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	rows := make([][]int, len(a)+1)
 	for i := range rows {
 		rows[i] = make([]int, len(b)+1)
@@ -381,12 +381,12 @@ func distance(a, b string) int {
 }
 
 // freeSlot returns the first unused entry slot.
-func (d *directory) freePlace() (place uint32, found bool) {
+func (d *directory) freeSlot() (place uint32, found bool) {
 	taken := map[uint32]bool{}
 	for _, e := range d.entries {
-		taken[e.place] = true
+		taken[e.slot] = true
 	}
-	for ; place < d.places; place++ {
+	for ; place < d.slots; place++ {
 		if !taken[place] {
 			return place, true
 		}
@@ -395,7 +395,7 @@ func (d *directory) freePlace() (place uint32, found bool) {
 }
 
 // firstOverlap returns the first entry that overlaps [from, to), or nil.
-func (d *directory) meets(from, to uint64) *entry {
+func (d *directory) firstOverlap(from, to uint64) *entry {
 	for i := range d.entries {
 		if d.entries[i].Address < to && d.entries[i].end() > from {
 			return &d.entries[i]
@@ -407,7 +407,7 @@ func (d *directory) meets(from, to uint64) *entry {
 // choose picks the address of a new region on the given node. If node is -1, it prefers any single node and otherwise spans nodes. used lists unnamed ranges
 // that are in use.
 func (d *directory) choose(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
-	end := d.begin()
+	end := d.start()
 	for first := uint64(0); first < end; first += d.segment {
 		border := first + d.segment
 		if border > end {

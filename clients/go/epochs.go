@@ -19,12 +19,12 @@ const noEpoch = 1 // marks an older server that does not check epochs; 0 means u
 type epochs []atomic.Uint64
 
 // record stores the epoch that a node reported.
-func (e epochs) learn(node int, told uint64) {
+func (e epochs) record(node int, reported uint64) {
 	if node >= 0 && node < len(e) {
-		if told == 0 {
-			told = noEpoch
+		if reported == 0 {
+			reported = noEpoch
 		}
-		e[node].Store(told)
+		e[node].Store(reported)
 	}
 }
 
@@ -59,8 +59,8 @@ func appendEpoch(b []byte, epoch uint64) []byte {
 
 // advanceEpochs starts a new epoch on each node of a range whose ownership changes. Call it before checking that the range is zero and assigning it to a
 // region, and after a region has lost it. Once it returns nil, no write for a dropped region can reach the range.
-func (g *Grid) renew(ctx context.Context, from, to uint64) error {
-	ctx, cancel := g.limited(ctx)
+func (g *Grid) advanceEpochs(ctx context.Context, from, to uint64) error {
+	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
 	for n := from / g.config.SegmentSize; from < to && n <= (to-1)/g.config.SegmentSize; n++ {
 		response, fail := g.nodes[n].ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: &pbNewRegionEpoch{}}},
@@ -69,7 +69,7 @@ func (g *Grid) renew(ctx context.Context, from, to uint64) error {
 			return fail.of("region", nil, nil)
 		}
 		if fail == nil {
-			g.epochs.learn(int(n), response.GetNewRegionEpoch().RegionEpoch)
+			g.epochs.record(int(n), response.GetNewRegionEpoch().RegionEpoch)
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (r *Region) isCurrent(first, last uint64) bool {
 // has made the region too short for the range.
 func (r *Region) confirm(ctx context.Context, from, length uint64) error {
 	if first, last := r.nodes(from, length); length > 0 && !r.isCurrent(first, last) {
-		if err := r.look(ctx, first, last); err != nil {
+		if err := r.revalidate(ctx, first, last); err != nil {
 			return err
 		}
 	}
@@ -106,9 +106,9 @@ func (r *Region) confirm(ctx context.Context, from, length uint64) error {
 	return err
 }
 
-func (r *Region) look(ctx context.Context, first, last uint64) error {
+func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 	g := r.grid
-	ctx, cancel := g.limited(ctx)
+	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
 	fresh := make([]uint64, last-first+1)
 	for i := range fresh {
@@ -120,16 +120,16 @@ func (r *Region) look(ctx context.Context, first, last uint64) error {
 	}
 	d := &directory{size: g.Size(), segment: g.config.SegmentSize}
 	header, data := make([]byte, dirHeader), make([]byte, dirEntry)
-	if err := g.Multi(ctx, Read(d.top(), header), Read(d.entryAddress(r.place), data)); err != nil {
+	if err := g.Multi(ctx, Read(d.top(), header), Read(d.entryAddress(r.slot), data)); err != nil {
 		return err
 	}
 	d, fail := decodeDirectory(g.Size(), g.config.SegmentSize, header)
-	if fail != nil || r.place >= d.used {
-		return r.gone(ctx)
+	if fail != nil || r.slot >= d.used {
+		return r.droppedError(ctx)
 	}
-	length := r.find(d, data)
+	length := r.currentLength(d, data)
 	if length == 0 {
-		return r.gone(ctx)
+		return r.droppedError(ctx)
 	}
 	for has := r.bytes.Load(); length < has && !r.bytes.CompareAndSwap(has, length); {
 		has = r.bytes.Load()
@@ -141,15 +141,15 @@ func (r *Region) look(ctx context.Context, first, last uint64) error {
 }
 
 // currentLength returns the length recorded in a directory entry, or 0 if the entry is not this region's. After a restore, another region may have the same id.
-func (r *Region) find(d *directory, data []byte) uint64 {
-	e, sound := d.decodeEntry(data)
-	if sound && e.state == regionInUse && e.ID == r.ID && e.Name == r.Name && e.Address == r.Address && e.Created.Equal(r.Created) {
+func (r *Region) currentLength(d *directory, data []byte) uint64 {
+	e, valid := d.decodeEntry(data)
+	if valid && e.state == regionInUse && e.ID == r.ID && e.Name == r.Name && e.Address == r.Address && e.Created.Equal(r.Created) {
 		return e.Length
 	}
 	return 0
 }
 
-func (r *Region) gone(ctx context.Context) error {
+func (r *Region) droppedError(ctx context.Context) error {
 	heir := ""
 	if _, err := r.grid.Region(ctx, r.Name); err == nil {
 		heir = "; there is another region of that name: open it"
@@ -160,7 +160,7 @@ func (r *Region) gone(ctx context.Context) error {
 }
 
 // transfer reads or writes a range of the region, retrying the parts that were rejected for a stale epoch.
-func (r *Region) move(ctx context.Context, op string, item Item) error {
+func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 	for left := []Item{item}; len(left) > 0; {
 		part := left[0]
 		if err := r.confirm(ctx, part.address, part.length()); err != nil {
@@ -193,8 +193,8 @@ func (r *Region) move(ctx context.Context, op string, item Item) error {
 // Fence returns items that make a transaction fail with a CompareError if the region no longer exists.
 func (r *Region) Fence() []Item {
 	d := &directory{size: r.grid.Size(), segment: r.grid.config.SegmentSize}
-	e := entry{RegionInfo: r.RegionInfo, state: regionInUse, place: r.place}
-	data, at := e.encode(), d.entryAddress(r.place)
+	e := entry{RegionInfo: r.RegionInfo, state: regionInUse, slot: r.slot}
+	data, at := e.encode(), d.entryAddress(r.slot)
 	const placeBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
 	return []Item{{kind: compare, address: at, data: data[:placeBytes], fixed: true},
 		{kind: compare, address: at + createdAt, data: data[createdAt : createdAt+8], fixed: true}}

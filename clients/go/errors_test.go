@@ -15,11 +15,11 @@ import (
 	"testing"
 )
 
-type reason struct{ Unmarshalled func() } // JSON has no form for it
+type reason struct{ Unmarshalled func() } // cannot be encoded as JSON
 
 func (reason) Error() string { return "the service is stopping" }
 
-// Whatever takes a context.
+// Calls that take a context.
 var calls = map[string]func(context.Context, *Grid) error{
 	"read":  func(ctx context.Context, g *Grid) error { return g.Read(ctx, 0, make([]byte, 8)) },
 	"write": func(ctx context.Context, g *Grid) error { return g.Write(ctx, 0, make([]byte, 8)) },
@@ -48,7 +48,7 @@ var calls = map[string]func(context.Context, *Grid) error{
 	},
 }
 
-// checkCancelled looks at an error of a call that was cancelled for a reason.
+// checkCancelled checks the error of a call that was cancelled with a cause.
 func checkCancelled(t *testing.T, err error) {
 	t.Helper()
 	var failure *Error
@@ -84,7 +84,7 @@ func TestCancelled(t *testing.T) {
 			go func() { ended <- do(ctx, g) }()
 			receive()
 			cancel(reason{})
-			checkCancelled(t, <-ended) // while it waits for an answer
+			checkCancelled(t, <-ended) // while waiting for a response
 			checkCancelled(t, do(ctx, g))
 			node.Close()
 			until(func() bool { return g.nodes[0].isLost() })
@@ -93,7 +93,7 @@ func TestCancelled(t *testing.T) {
 			go func() { ended <- do(ctx, g) }()
 			until(func() bool { return g.nodes[0].failed() > 1 })
 			cancel(reason{})
-			checkCancelled(t, <-ended) // while a connection is sought
+			checkCancelled(t, <-ended) // while connecting
 		})
 	}
 }
@@ -132,7 +132,7 @@ func TestOpenCancelled(t *testing.T) {
 	checkCancelled(t, err)
 }
 
-// Errors without a context have a form in JSON, too, with all of a 64-bit address.
+// Errors without a context can also be encoded as JSON, and keep the exact 64-bit address.
 func TestErrorAsJSON(t *testing.T) {
 	g, _, _ := dialFake(t)
 	address := uint64(1<<60 + 1)
@@ -147,7 +147,7 @@ func TestErrorAsJSON(t *testing.T) {
 	}
 }
 
-// A context ends because a compare of another call has failed, as in an errgroup. That is not the result of this call.
+// A context is cancelled with another call's CompareError, as in an errgroup. That error must not appear as this call's result.
 func TestCompareErrorAsCause(t *testing.T) {
 	_, g := serve(t, 1, "1MiB")
 	region, err := g.CreateRegion(patient(t), NewRegion{Name: "word", Length: 8})

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	snapdPatience  = 10 * time.Second // response timeout of a snapshot process
-	othersPatience = 2 * time.Second  // how long to wait for the remaining nodes if some have responded
-	eachPatience   = time.Second      // time for each of a node's two snapshot processes to report whether it is active
-	changing       = 4 * time.Second  // how long to wait for a node to fail over
-	movesMax       = 8                // maximum number of redirects to a new leader
-	snapdAnswerMax = 8 << 20          // maximum response size in bytes
+	snapdTimeout       = 10 * time.Second // response timeout of a snapshot process
+	stragglerTimeout   = 2 * time.Second  // how long to wait for the remaining nodes if some have responded
+	activeQueryTimeout = time.Second      // time for each of a node's two snapshot processes to report whether it is active
+	failoverTimeout    = 4 * time.Second  // how long to wait for a node to fail over
+	redirectsMax       = 8                // maximum number of redirects to a new leader
+	snapdResponseMax   = 8 << 20          // maximum response size in bytes
 )
 
-var snapdLook = time.Second // interval between liveness checks of a busy leader
+var snapdPollInterval = time.Second // interval between liveness checks of a busy leader
 
 // A SnapshotFile describes a snapshot stored on one or more nodes.
 type SnapshotFile struct {
@@ -47,10 +47,10 @@ func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
 	for moves := 0; fail == nil; moves++ {
 		var file *SnapshotFile
 		next := 0
-		if file, next, fail = g.take(ctx, leader); file != nil {
+		if file, next, fail = g.requestSnapshot(ctx, leader); file != nil {
 			return file, nil
 		}
-		if fail == nil && moves == movesMax {
+		if fail == nil && moves == redirectsMax {
 			fail = failf(Unavailable, "the snapshot processes do not agree about who leads: try again")
 		}
 		leader = next
@@ -59,8 +59,8 @@ func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
 }
 
 // requestSnapshot asks the leader to take a snapshot. If it returns neither a file nor an error, next is the new leader.
-func (g *Grid) take(ctx context.Context, leader int) (file *SnapshotFile, next int, fail *Error) {
-	order, fail := g.exchange(ctx, leader, changing)
+func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotFile, next int, fail *Error) {
+	order, fail := g.openSnapd(ctx, leader, failoverTimeout)
 	if fail != nil {
 		return nil, 0, fail
 	}
@@ -69,26 +69,26 @@ func (g *Grid) take(ctx context.Context, leader int) (file *SnapshotFile, next i
 	defer stop()
 	silent := make(chan *Error, 1)
 	go func() {
-		silent <- g.awaitSilence(waiting, leader)
+		silent <- g.monitorSnapd(waiting, leader)
 		stop()
 	}()
-	response, fail := order.ask(waiting, &snapRequest{Op: &snapRequest_TakeSnapshot{TakeSnapshot: &snapTakeSnapshot{}}})
+	response, fail := order.call(waiting, &snapRequest{Op: &snapRequest_TakeSnapshot{TakeSnapshot: &snapTakeSnapshot{}}})
 	stop()
-	if why := <-silent; why != nil {
-		return nil, 0, why
+	if reason := <-silent; reason != nil {
+		return nil, 0, reason
 	}
 	if fail != nil {
 		return nil, 0, fail
 	}
-	told := response.GetTakeSnapshot()
-	if response.Status == snapStatus_STATUS_ABORTED && told != nil && int(told.Leader) != leader && int(told.Leader) < len(g.nodes) {
-		return nil, int(told.Leader), nil
+	reported := response.GetTakeSnapshot()
+	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && int(reported.Leader) != leader && int(reported.Leader) < len(g.nodes) {
+		return nil, int(reported.Leader), nil
 	}
-	if fail = order.judge(response, told != nil); fail != nil {
+	if fail = order.checkResponse(response, reported != nil); fail != nil {
 		return nil, 0, fail
 	}
-	file = &SnapshotFile{Name: told.File, Nodes: []int{leader}, Header: told.Header}
-	if response, fail = order.ask(ctx, &snapRequest{Op: &snapRequest_List{List: &snapList{}}}); fail == nil {
+	file = &SnapshotFile{Name: reported.File, Nodes: []int{leader}, Header: reported.Header}
+	if response, fail = order.call(ctx, &snapRequest{Op: &snapRequest_List{List: &snapList{}}}); fail == nil {
 		for _, one := range response.GetList().GetFile() {
 			if one.Name == file.Name {
 				file.Bytes = one.Bytes
@@ -99,9 +99,9 @@ func (g *Grid) take(ctx context.Context, leader int) (file *SnapshotFile, next i
 }
 
 // monitorSnapd polls a node's snapshot process, and returns an error when it stops responding. It returns nil when ctx is done.
-func (g *Grid) awaitSilence(ctx context.Context, number int) *Error {
-	var x *exchange
-	timer := time.NewTimer(snapdLook)
+func (g *Grid) monitorSnapd(ctx context.Context, number int) *Error {
+	var x *snapdConn
+	timer := time.NewTimer(snapdPollInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -109,21 +109,21 @@ func (g *Grid) awaitSilence(ctx context.Context, number int) *Error {
 		case <-ctx.Done():
 			return nil
 		}
-		limited, cancel := context.WithTimeout(ctx, snapdPatience)
+		limited, cancel := context.WithTimeout(ctx, snapdTimeout)
 		var fail *Error
 		if x == nil {
-			if x, fail = g.exchange(limited, number, changing); fail == nil {
+			if x, fail = g.openSnapd(limited, number, failoverTimeout); fail == nil {
 				defer x.close()
 			}
 		}
 		if fail == nil {
-			_, fail = x.ask(limited, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}})
+			_, fail = x.call(limited, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}})
 		}
 		cancel()
 		if fail != nil && ctx.Err() == nil {
 			return fail
 		}
-		timer.Reset(snapdLook)
+		timer.Reset(snapdPollInterval)
 	}
 }
 
@@ -134,8 +134,8 @@ func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 	answered := false
 	for asked := range g.nodes {
 		for step, number := 0, asked; step < 2 && number < len(g.nodes) && !silent[number]; step++ {
-			limited, cancel := context.WithTimeout(ctx, snapdPatience)
-			response, fail := g.askSnapd(limited, number, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}},
+			limited, cancel := context.WithTimeout(ctx, snapdTimeout)
+			response, fail := g.callSnapd(limited, number, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}},
 				func(r *snapResponse) bool { return r.GetRoundStatus() != nil })
 			cancel()
 			if ctx.Err() != nil {
@@ -175,14 +175,14 @@ func (g *Grid) Snapshots(ctx context.Context) (files []SnapshotFile, silent []er
 }
 
 func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent []error, err error) {
-	answers, fails := g.askAllSnapd(ctx, func() *snapRequest { return &snapRequest{Op: &snapRequest_List{List: &snapList{}}} },
+	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return &snapRequest{Op: &snapRequest_List{List: &snapList{}}} },
 		func(r *snapResponse) bool { return r.GetList() != nil })
 	type key struct {
 		name  string
 		sound bool
 	}
 	known := map[key]int{}
-	for number, answer := range answers {
+	for number, answer := range responses {
 		if answer == nil {
 			silent = append(silent, fails[number].of("snapshots", nil, nil))
 		}
@@ -200,7 +200,7 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 			files[at].Nodes = append(files[at].Nodes, number)
 		}
 	}
-	if len(silent) == len(answers) {
+	if len(silent) == len(responses) {
 		return nil, nil, silent[0]
 	}
 	sort.Slice(files, func(i, j int) bool { // names contain the round and the time
@@ -214,7 +214,8 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 	err = g.observed(ctx, "snapshots", -1, func(ctx context.Context) error {
 		for i := range g.nodes {
-			response, fail := g.askSnapd(ctx, i, &snapRequest{Op: &snapRequest_List{List: &snapList{}}}, func(r *snapResponse) bool { return r.GetList() != nil })
+			response, fail := g.callSnapd(ctx, i, &snapRequest{Op: &snapRequest_List{List: &snapList{}}},
+				func(r *snapResponse) bool { return r.GetList() != nil })
 			if fail == nil && response.GetList().PastSinceNs == 0 {
 				fail = g.nodes[i].failf(NotFound, nil, "its journal shows no earlier moment: docs/operations.md says what that needs")
 			}
@@ -231,27 +232,27 @@ func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 }
 
 // callAllSnapd sends a request to all snapshot processes concurrently. Once one has responded, the others get only a short time to do so.
-func (g *Grid) askAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []*Error) {
+func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []*Error) {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers, fails := make([]*snapResponse, len(g.nodes)), make([]*Error, len(g.nodes))
+	responses, fails := make([]*snapResponse, len(g.nodes)), make([]*Error, len(g.nodes))
 	came := make(chan int)
 	for i := range g.nodes {
 		go func(i int) {
-			answers[i], fails[i] = g.askSnapd(inner, i, request(), accept)
+			responses[i], fails[i] = g.callSnapd(inner, i, request(), accept)
 			came <- i
 		}(i)
 	}
-	late := time.NewTimer(othersPatience)
+	late := time.NewTimer(stragglerTimeout)
 	defer late.Stop()
 	patient, any := true, false
 	for left := len(g.nodes); left > 0; {
 		select {
 		case i := <-came:
 			left--
-			any = any || answers[i] != nil
+			any = any || responses[i] != nil
 			if fails[i] != nil && inner.Err() != nil && ctx.Err() == nil {
-				fails[i] = g.nodes[i].failf(DeadlineExceeded, nil, "its snapshot process has not answered within %v", othersPatience)
+				fails[i] = g.nodes[i].failf(DeadlineExceeded, nil, "its snapshot process has not answered within %v", stragglerTimeout)
 			}
 		case <-late.C:
 			patient = false
@@ -260,23 +261,23 @@ func (g *Grid) askAllSnapd(ctx context.Context, request func() *snapRequest, acc
 			cancel()
 		}
 	}
-	return answers, fails
+	return responses, fails
 }
 
 // callSnapd sends one request to a node's snapshot process.
-func (g *Grid) askSnapd(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool) (*snapResponse, *Error) {
-	patience := changing
+func (g *Grid) callSnapd(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool) (*snapResponse, *Error) {
+	timeout := failoverTimeout
 	if request.GetList() != nil || request.GetPullFile() != nil {
-		patience = 0 // either process of a node can handle these requests
+		timeout = 0 // either process of a node can handle these requests
 	}
-	x, fail := g.exchange(ctx, number, patience)
+	x, fail := g.openSnapd(ctx, number, timeout)
 	if fail != nil {
 		return nil, fail
 	}
 	defer x.close()
-	response, fail := x.ask(ctx, request)
+	response, fail := x.call(ctx, request)
 	if fail == nil {
-		fail = x.judge(response, accept(response))
+		fail = x.checkResponse(response, accept(response))
 	}
 	if fail != nil {
 		return nil, fail
@@ -285,14 +286,14 @@ func (g *Grid) askSnapd(ctx context.Context, number int, request *snapRequest, a
 }
 
 // A snapdConn is a connection to a node's snapshot process. It carries one request at a time.
-type exchange struct {
+type snapdConn struct {
 	*conn
 	last uint64 // id of the last request
 }
 
 // openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
 // timeout.
-func (g *Grid) exchange(ctx context.Context, number int, patience time.Duration) (*exchange, *Error) {
+func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration) (*snapdConn, *Error) {
 	var places []string
 	for _, list := range [][]string{g.config.SnapshotAddresses, g.config.SecondSnapshotAddresses} {
 		if number < len(list) && list[number] != "" {
@@ -304,7 +305,7 @@ func (g *Grid) exchange(ctx context.Context, number int, patience time.Duration)
 			"snapshot_address = \"HOST:PORT\" }, or in Config.SnapshotAddresses", number, number)
 	}
 	if len(places) == 2 {
-		x, there := g.findActing(ctx, number, places, patience)
+		x, there := g.findActive(ctx, number, places, timeout)
 		if x != nil {
 			return x, nil
 		}
@@ -314,11 +315,11 @@ func (g *Grid) exchange(ctx context.Context, number int, patience time.Duration)
 }
 
 // findActive connects to the snapshot process that runs next to the node's serving process. If neither is active, it returns only the address to use.
-func (g *Grid) findActing(ctx context.Context, number int, places []string, patience time.Duration) (x *exchange, there string) {
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) { // a failover may be in progress
+func (g *Grid) findActive(ctx context.Context, number int, places []string, timeout time.Duration) (x *snapdConn, there string) {
+	for end := time.Now().Add(timeout); ; time.Sleep(50 * time.Millisecond) { // a failover may be in progress
 		there = ""
 		for _, address := range places {
-			x, acts := g.connectActing(ctx, number, address)
+			x, acts := g.connectActive(ctx, number, address)
 			if acts {
 				return x, address
 			}
@@ -336,14 +337,14 @@ func (g *Grid) findActing(ctx context.Context, number int, places []string, pati
 }
 
 // connectActive connects to a snapshot process and reports whether it is active for the node. If it is not, x is already closed, or nil if connecting failed.
-func (g *Grid) connectActing(ctx context.Context, number int, address string) (x *exchange, acts bool) {
-	limited, cancel := context.WithTimeout(ctx, eachPatience)
+func (g *Grid) connectActive(ctx context.Context, number int, address string) (x *snapdConn, acts bool) {
+	limited, cancel := context.WithTimeout(ctx, activeQueryTimeout)
 	defer cancel()
 	x, fail := g.connectSnapd(limited, number, address)
 	if fail != nil {
 		return nil, false
 	}
-	response, fail := x.ask(limited, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}})
+	response, fail := x.call(limited, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}})
 	if fail == nil && (response.Status == snapStatus_STATUS_OK || response.Status == snapStatus_STATUS_PERMISSION_DENIED) {
 		return x, true // a user who may only fetch files can use either process
 	}
@@ -351,7 +352,7 @@ func (g *Grid) connectActing(ctx context.Context, number int, address string) (x
 	return x, false
 }
 
-func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*exchange, *Error) {
+func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*snapdConn, *Error) {
 	n := &node{grid: g, number: number, address: address}
 	limited, cancel := context.WithTimeout(ctx, g.connectTimeout())
 	defer cancel()
@@ -360,18 +361,18 @@ func (g *Grid) connectSnapd(ctx context.Context, number int, address string) (*e
 	if err != nil {
 		return nil, n.explainSnapd(ctx, err)
 	}
-	x := &exchange{conn: newConn(n, socket.(*net.TCPConn))}
-	if fail := x.secure(limited); fail != nil {
+	x := &snapdConn{conn: newConn(n, socket.(*net.TCPConn))}
+	if fail := x.startTLS(limited); fail != nil {
 		x.close()
 		return nil, fail
 	}
 	return x, nil
 }
 
-func (x *exchange) close() { x.socket.Close() }
+func (x *snapdConn) close() { x.socket.Close() }
 
 // call sends a request and returns the response, regardless of its status.
-func (x *exchange) ask(ctx context.Context, request *snapRequest) (*snapResponse, *Error) {
+func (x *snapdConn) call(ctx context.Context, request *snapRequest) (*snapResponse, *Error) {
 	defer x.interrupt(ctx)()
 	x.last++
 	request.Id, request.Grid = x.last, x.node.grid.config.Grid
@@ -380,7 +381,7 @@ func (x *exchange) ask(ctx context.Context, request *snapRequest) (*snapResponse
 	_, err := x.pass(&net.Buffers{frame.Bytes()})
 	for err == nil {
 		response := new(snapResponse)
-		err = protodelim.UnmarshalOptions{MaxSize: snapdAnswerMax}.UnmarshalFrom(x.in, response)
+		err = protodelim.UnmarshalOptions{MaxSize: snapdResponseMax}.UnmarshalFrom(x.in, response)
 		if err == nil && (response.Id == x.last || response.Id == 0) { // id 0 rejects the connection
 			return response, nil
 		}
@@ -389,7 +390,7 @@ func (x *exchange) ask(ctx context.Context, request *snapRequest) (*snapResponse
 }
 
 // checkResponse returns an error if the response reports a failure or lacks the expected result.
-func (x *exchange) judge(response *snapResponse, fits bool) *Error {
+func (x *snapdConn) checkResponse(response *snapResponse, fits bool) *Error {
 	if response.Status != snapStatus_STATUS_OK {
 		return x.node.failf(Status(response.Status), nil, "its snapshot process: %s", response.Message)
 	}

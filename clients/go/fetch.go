@@ -52,11 +52,11 @@ func pullFile(name string, address uint64, header bool) *snapRequest {
 }
 
 func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
-	answers, fails := g.askAllSnapd(ctx, func() *snapRequest { return pullFile(name, 0, true) },
+	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return pullFile(name, 0, true) },
 		func(r *snapResponse) bool { return r.GetPull().GetHeader() != nil })
 	var holders []int
 	fail := failf(NotFound, "no node has a snapshot %q: Snapshots lists all", name)
-	for i, answer := range answers {
+	for i, answer := range responses {
 		if answer != nil {
 			holders = append(holders, i)
 		} else if fails[i].Status != NotFound {
@@ -66,7 +66,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 	if len(holders) == 0 {
 		return fail
 	}
-	header := answers[holders[0]].GetPull().Header
+	header := responses[holders[0]].GetPull().Header
 	if !soundHeader(header) {
 		return g.nodes[holders[0]].failf(DataLoss, nil, "its snapshot %s has an invalid header", name)
 	}
@@ -87,7 +87,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snapshotWriter) *Error) *Error {
 	w, err := newSnapshotWriter(path, header)
 	if err != nil {
-		return localFail(err)
+		return localError(err)
 	}
 	defer w.discard()
 	if fail := fill(w); fail != nil {
@@ -97,31 +97,31 @@ func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snaps
 		return failf(DataLoss, "%d pages of %s came, and it has %d", w.pages, name, header.PagesStored)
 	}
 	if err = w.commit(); err != nil {
-		return localFail(err)
+		return localError(err)
 	}
 	return nil
 }
 
 // pull downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume.
 func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
-	x, fail := g.exchange(ctx, number, 0)
+	x, fail := g.openSnapd(ctx, number, 0)
 	if fail != nil {
 		return from, false, fail
 	}
 	defer x.close()
 	for next = from; !complete; {
-		response, fail := x.ask(ctx, pullFile(name, next, false))
+		response, fail := x.call(ctx, pullFile(name, next, false))
 		if fail != nil {
 			return next, false, fail
 		}
 		part := response.GetPull()
-		if fail = x.judge(response, part != nil && (part.Complete || part.NextOffset > next)); fail != nil {
+		if fail = x.checkResponse(response, part != nil && (part.Complete || part.NextOffset > next)); fail != nil {
 			return next, false, fail
 		}
-		if wrong, err := w.put(part.Chunk); err != nil {
-			return next, false, localFail(err)
-		} else if wrong != "" {
-			return w.last, false, x.node.failf(DataLoss, nil, "its snapshot %s: damaged chunk: %s", name, wrong)
+		if problem, err := w.put(part.Chunk); err != nil {
+			return next, false, localError(err)
+		} else if problem != "" {
+			return w.last, false, x.node.failf(DataLoss, nil, "its snapshot %s: damaged chunk: %s", name, problem)
 		}
 		next, complete = part.NextOffset, part.Complete
 	}
@@ -129,9 +129,9 @@ func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name str
 }
 
 // preparePast has a node reconstruct its data at an earlier time from its journal. The returned header has the actual time.
-func (g *Grid) makePast(ctx context.Context, number int, name string) (*SnapshotHeader, *Error) {
+func (g *Grid) preparePast(ctx context.Context, number int, name string) (*SnapshotHeader, *Error) {
 	for {
-		response, fail := g.askSnapd(ctx, number, pullFile(name, 0, true), func(r *snapResponse) bool { return r.GetPull() != nil })
+		response, fail := g.callSnapd(ctx, number, pullFile(name, 0, true), func(r *snapResponse) bool { return r.GetPull() != nil })
 		if fail != nil {
 			return nil, fail
 		}
@@ -143,7 +143,7 @@ func (g *Grid) makePast(ctx context.Context, number int, name string) (*Snapshot
 		}
 		select {
 		case <-ctx.Done():
-			return nil, localFail(ctx.Err())
+			return nil, localError(ctx.Err())
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -155,7 +155,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 		var header *SnapshotHeader
 		same := true
 		for i := range g.nodes {
-			made, fail := g.makePast(ctx, i, name)
+			made, fail := g.preparePast(ctx, i, name)
 			if fail != nil {
 				return fail
 			}
@@ -182,7 +182,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 	}
 }
 
-func localFail(err error) *Error {
+func localError(err error) *Error {
 	return &Error{Status: Unknown, Node: -1, Text: err.Error(), Err: err}
 }
 
@@ -222,13 +222,13 @@ func newSnapshotWriter(path string, header *SnapshotHeader) (*snapshotWriter, er
 }
 
 // put validates and appends encoded chunks. It stops at the first invalid chunk and describes the problem; earlier chunks remain written.
-func (w *snapshotWriter) put(chunks []*snapChunk) (wrong string, err error) {
+func (w *snapshotWriter) put(chunks []*snapChunk) (problem string, err error) {
 	for _, chunk := range chunks {
 		if chunk.Address < w.last || chunk.Address >= w.header.SegmentSize*uint64(w.header.Nodes) {
 			return "its address is invalid", nil
 		}
-		if _, wrong = unpackChunk(chunk, w.unpack, w.header.SegmentSize); wrong != "" {
-			return wrong, nil
+		if _, problem = unpackChunk(chunk, w.unpack, w.header.SegmentSize); problem != "" {
+			return problem, nil
 		}
 		node := uint32(chunk.Address / w.header.SegmentSize)
 		b := w.open[node]
@@ -244,7 +244,7 @@ func (w *snapshotWriter) put(chunks []*snapChunk) (wrong string, err error) {
 		w.pages += uint64(bits.OnesCount64(chunk.Pages))
 		w.chunks++
 		if len(b.Address) == blockChunks {
-			if err = w.endBlock(b); err != nil {
+			if err = w.flushBlock(b); err != nil {
 				return "", err
 			}
 		}
@@ -262,7 +262,7 @@ func (w *snapshotWriter) write(record *snapRecord) (crc uint32, err error) {
 	return crc32.Checksum(raw.Bytes(), castagnoli), err
 }
 
-func (w *snapshotWriter) endBlock(b *snapIndexBlock) error {
+func (w *snapshotWriter) flushBlock(b *snapIndexBlock) error {
 	delete(w.open, b.Node)
 	offset := w.offset
 	crc, err := w.write(&snapRecord{Kind: &snapRecord_IndexBlock{IndexBlock: b}})
@@ -278,7 +278,7 @@ func (w *snapshotWriter) commit() error {
 	}
 	sort.Slice(open, func(i, j int) bool { return open[i].Node < open[j].Node })
 	for _, b := range open {
-		if err := w.endBlock(b); err != nil {
+		if err := w.flushBlock(b); err != nil {
 			return err
 		}
 	}
@@ -293,7 +293,7 @@ func (w *snapshotWriter) commit() error {
 	if err != nil {
 		return err
 	}
-	first := w.begin()
+	first := w.encodeHeader()
 	trailer := append(make([]byte, 0, trailerBytes), trailerMagic...)
 	short, long := binary.LittleEndian.AppendUint32, binary.LittleEndian.AppendUint64
 	trailer = long(short(short(trailer, snapshotFormat), crc32.Checksum(first, castagnoli)), end)
@@ -313,29 +313,29 @@ func (w *snapshotWriter) commit() error {
 		err = os.Rename(w.unfinished, w.path)
 	}
 	if err == nil {
-		err = syncFolder(filepath.Dir(w.path))
+		err = syncDir(filepath.Dir(w.path))
 	}
 	return err
 }
 
 // syncDir syncs a directory, so that a rename in it survives a power failure.
-func syncFolder(path string) error {
-	folder, err := os.Open(path)
+func syncDir(path string) error {
+	dir, err := os.Open(path)
 	if errors.Is(err, fs.ErrPermission) { // the directory is writable but not readable
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer folder.Close()
-	if err = folder.Sync(); errors.Is(err, syscall.EINVAL) { // the file system cannot sync directories
+	defer dir.Close()
+	if err = dir.Sync(); errors.Is(err, syscall.EINVAL) { // the file system cannot sync directories
 		return nil
 	}
 	return err
 }
 
 // encodeHeader returns the magic string and the header record, padded to headerBytes.
-func (w *snapshotWriter) begin() []byte {
+func (w *snapshotWriter) encodeHeader() []byte {
 	header := proto.Clone(w.header).(*SnapshotHeader)
 	for {
 		var raw bytes.Buffer

@@ -18,22 +18,22 @@ const (
 // A Grid is a client of one grid. Any number of goroutines use it at once. They share one connection to each node, on which their requests are under way side
 // by side.
 type Grid struct {
-	config   Config
-	identity *identity // nil: the grid is not secured
-	nodes    []*node
-	life     context.Context // ends with Close
-	stop     context.CancelFunc
-	turns    turns
-	epochs   epochs          // as last told (epochs.go)
-	end      atomic.Int32    // endUnknown, endKnown or endOwn
-	memory   []atomic.Uint64 // the segment_id that each node had at first
-	hooks    atomic.Pointer[[]Hook]
+	config    Config
+	identity  *identity // nil: the grid is not secured
+	nodes     []*node
+	life      context.Context // ends with Close
+	stop      context.CancelFunc
+	lineLocks lineLocks
+	epochs    epochs          // as last told (epochs.go)
+	end       atomic.Int32    // endUnknown, endKnown or endOwn
+	memory    []atomic.Uint64 // the segment_id that each node had at first
+	hooks     atomic.Pointer[[]Hook]
 
 	mu      sync.Mutex
 	closing bool
-	held    map[*hold]struct{} // jobs that the program has
-	ballots sync.WaitGroup     // those that go on without a caller
-	work    sync.WaitGroup     // connections
+	held    map[*jobHold]struct{} // jobs that the program has
+	ballots sync.WaitGroup        // those that go on without a caller
+	work    sync.WaitGroup        // connections
 
 	refusesJobs bool                                   // Close has begun
 	takes       map[context.Context]context.CancelFunc // calls of Take in progress
@@ -44,7 +44,7 @@ type Grid struct {
 // connection string, such as "mcomp://10.0.0.1:7100/GRID?timeout=5s". "" stands for the connection string in $MCOMP_URL, else for the usual files, as
 // ReadConfig tells. Open gives up when ctx ends, or after 10 s if that has no deadline. The caller ends the client with Close.
 func Open(ctx context.Context, path string) (*Grid, error) {
-	config, err := find(path)
+	config, err := loadConfig(path)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 		defer cancel()
 	}
 	if config.SegmentSize == 0 && len(config.Nodes) > 0 {
-		if fail := config.learn(ctx); fail != nil {
+		if fail := config.discover(ctx); fail != nil {
 			return nil, fail.of("open", nil, nil)
 		}
 	}
@@ -80,7 +80,7 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 	}
 	g := newGrid(config, id)
 	if config.Timeout > 0 {
-		g.AddHook(limit(config.Timeout))
+		g.AddHook(timeoutHook(config.Timeout))
 	}
 	for _, hook := range config.Hooks {
 		g.AddHook(hook)
@@ -127,7 +127,7 @@ func (g *Grid) Close() error {
 	g.mu.Lock()
 	g.closing = true
 	g.mu.Unlock()
-	g.giveJobsBack()
+	g.releaseJobs()
 	ballots := make(chan struct{})
 	go func() {
 		g.ballots.Wait()

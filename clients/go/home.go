@@ -11,11 +11,11 @@ import (
 
 const (
 	partAlignment = 64 << 10  // alignment of a part's region and of its default length
-	partLeast     = 1 << 20   // minimum length in bytes
-	partMost      = 256 << 20 // maximum default length in bytes
+	partBytesMin  = 1 << 20   // minimum length in bytes
+	partBytesMax  = 256 << 20 // maximum default length in bytes
 	partOfFree    = 16        // the default length is the node's free memory divided by this
 	partGrowth    = 4         // if possible, leave space for a part to grow by this factor
-	partNameMost  = 55        // maximum name length of a sharded dictionary
+	partNameMax   = 55        // maximum name length of a sharded dictionary
 )
 
 // A structure is a dictionary, queue or log stored in its own region, which is looked up on first use. A sharded dictionary has one region per node.
@@ -27,29 +27,29 @@ type structure struct {
 	dict   *pbDictOptions // set for a dictionary
 	jobs   *pbJobOptions  // set for a queue
 	log    *pbLogOptions  // set for a log
-	known  *homes
+	cache  *partCache
 }
 
 // A partCache caches the regions of a structure. Copies of a Dict or Queue share it.
-type homes struct {
+type partCache struct {
 	mu  sync.Mutex
-	all []*home // one element per part, or nil if not looked up yet
+	all []*partRegion // one element per part, or nil if not looked up yet
 }
 
 // A partRegion is the region that backs one part of a structure.
-type home struct {
+type partRegion struct {
 	region string // region name
 	id     uint64 // region id
 	part   *pbPart
 }
 
 // A partSelector selects a part of a dictionary by key or, if the key is empty, by number.
-type spot struct {
+type partSelector struct {
 	key    string
 	number int
 }
 
-func (s spot) among(parts int) int {
+func (s partSelector) index(parts int) int {
 	if s.key == "" || parts == 1 {
 		return s.number
 	}
@@ -57,11 +57,11 @@ func (s spot) among(parts int) int {
 }
 
 // partRegions returns the regions of all parts, opening the structure if they are not cached.
-func (s *structure) homes(ctx context.Context) ([]*home, error) {
+func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
 	for {
-		s.known.mu.Lock()
-		all := s.known.all
-		s.known.mu.Unlock()
+		s.cache.mu.Lock()
+		all := s.cache.all
+		s.cache.mu.Unlock()
 		if all != nil {
 			return all, nil
 		}
@@ -72,12 +72,12 @@ func (s *structure) homes(ctx context.Context) ([]*home, error) {
 }
 
 // partRegion returns the region of the selected part.
-func (s *structure) home(ctx context.Context, at spot) (*home, error) {
-	all, err := s.homes(ctx)
+func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegion, error) {
+	all, err := s.partRegions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	number := at.among(len(all))
+	number := at.index(len(all))
 	if number >= len(all) {
 		return nil, failf(Aborted, "%s was dropped, and is on fewer nodes now", s.name).of("open_part", nil, nil)
 	}
@@ -85,12 +85,12 @@ func (s *structure) home(ctx context.Context, at spot) (*home, error) {
 }
 
 // invalidate clears the cached regions if they include old. It is called when a part was missing or full.
-func (s *structure) forget(old *home) {
-	s.known.mu.Lock()
-	defer s.known.mu.Unlock()
-	for _, h := range s.known.all {
+func (s *structure) invalidate(old *partRegion) {
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	for _, h := range s.cache.all {
 		if h == old {
-			s.known.all = nil
+			s.cache.all = nil
 			return
 		}
 	}
@@ -101,9 +101,9 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 	for {
 		all, found, err := s.openAll(ctx, count)
 		if err == nil {
-			s.known.mu.Lock()
-			defer s.known.mu.Unlock()
-			s.known.all = all
+			s.cache.mu.Lock()
+			defer s.cache.mu.Unlock()
+			s.cache.all = all
 			return found, nil
 		}
 		if !errors.Is(err, errMoved) {
@@ -116,7 +116,7 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 var errMoved = errors.New("the region is another one now")
 
 // openAll makes one attempt to open all parts. It returns errMoved if a region changed concurrently.
-func (s *structure) openAll(ctx context.Context, count bool) ([]*home, *pbOpenPartResult, error) {
+func (s *structure) openAll(ctx context.Context, count bool) ([]*partRegion, *pbOpenPartResult, error) {
 	d, err := s.grid.directory(ctx)
 	if errors.Is(err, NotFound) { // the grid has no regions yet
 		d, err = new(directory), nil
@@ -131,7 +131,7 @@ func (s *structure) openAll(ctx context.Context, count bool) ([]*home, *pbOpenPa
 	if fail := s.check(found); fail != nil {
 		return nil, nil, fail.of("open_part", nil, nil)
 	}
-	all := []*home{first}
+	all := []*partRegion{first}
 	for number := 1; number < int(found.GetDict().GetOptions().GetParts()); number++ {
 		later, state, err := s.openPart(ctx, d, number, first, count)
 		if err != nil {
@@ -145,7 +145,7 @@ func (s *structure) openAll(ctx context.Context, count bool) ([]*home, *pbOpenPa
 
 // openPart opens or creates one part; first is nil for part 0. A later part can be missing if the dictionary's creator has not finished. It returns errMoved if
 // a region changed concurrently.
-func (s *structure) openPart(ctx context.Context, d *directory, number int, first *home, count bool) (*home, *pbOpenPartResult, error) {
+func (s *structure) openPart(ctx context.Context, d *directory, number int, first *partRegion, count bool) (*partRegion, *pbOpenPartResult, error) {
 	var region *Region
 	name := partName(s.region, number)
 	if there, _ := d.find(name); there != nil {
@@ -164,7 +164,7 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 		return nil, nil, failf(FailedPrecondition, "the region %s extends to a second node, and it has to be on one: save the region to a file, drop it, "+
 			"create it again with --node, and load the file", name).of("open_part", nil, nil)
 	}
-	h := &home{name, region.ID, &pbPart{Address: region.Address, Length: region.Length}}
+	h := &partRegion{name, region.ID, &pbPart{Address: region.Address, Length: region.Length}}
 	open, dict := &pbOpenPart{Part: h.part, Count: count}, s.dict
 	if first != nil {
 		h.part.Id, dict = first.part.Id, &pbDictOptions{Cache: s.dict.Cache}
@@ -177,18 +177,18 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 	if err != nil {
 		return nil, nil, err
 	}
-	found, err := s.askToOpen(ctx, open, region.epochs)
+	found, err := s.sendOpen(ctx, open, region.epochs)
 	if errors.Is(err, NotFound) {
 		if first == nil && dict != nil {
-			if dict, err = s.findRest(ctx, region, open.Part); err != nil {
+			if dict, err = s.firstPartOptions(ctx, region, open.Part); err != nil {
 				return nil, nil, err
 			}
 		}
 		open.Dict, open.Jobs, open.Log = dict, s.jobs, s.log
-		found, err = s.askToOpen(ctx, open, region.epochs)
+		found, err = s.sendOpen(ctx, open, region.epochs)
 	}
 	if errors.Is(err, NotFound) || errors.Is(err, Aborted) {
-		err = s.judgeMissing(ctx, first, h, err)
+		err = s.explainMissing(ctx, first, h, err)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -199,7 +199,7 @@ func (s *structure) openPart(ctx context.Context, d *directory, number int, firs
 
 // firstPartOptions returns the options for creating a missing part 0. If its node lost its memory, the other parts, whose regions are newer, still belong to
 // the dictionary, so part 0 inherits their id and the part count.
-func (s *structure) findRest(ctx context.Context, region *Region, first *pbPart) (*pbDictOptions, error) {
+func (s *structure) firstPartOptions(ctx context.Context, region *Region, first *pbPart) (*pbDictOptions, error) {
 	d, err := s.grid.directory(ctx)
 	if err != nil {
 		return nil, err
@@ -220,7 +220,7 @@ func (s *structure) findRest(ctx context.Context, region *Region, first *pbPart)
 		if first.Id != 0 {
 			continue
 		}
-		found, err := s.askToOpen(ctx, &pbOpenPart{Part: &pbPart{Address: there.Address, Length: there.Length}}, nil)
+		found, err := s.sendOpen(ctx, &pbOpenPart{Part: &pbPart{Address: there.Address, Length: there.Length}}, nil)
 		if err == nil {
 			first.Id, made.Cache = found.Id, found.GetDict().GetOptions().GetCache()
 		} else if !errors.Is(err, NotFound) { // NotFound means that this part was lost too
@@ -231,23 +231,23 @@ func (s *structure) findRest(ctx context.Context, region *Region, first *pbPart)
 }
 
 // sendOpen sends an OpenPart request to the region's node. If epochs is nil, the node does not check the epoch.
-func (s *structure) askToOpen(ctx context.Context, open *pbOpenPart, epochs epochs) (*pbOpenPartResult, error) {
+func (s *structure) sendOpen(ctx context.Context, open *pbOpenPart, epochs epochs) (*pbOpenPartResult, error) {
 	node := int(open.Part.Address / s.grid.config.SegmentSize)
 	response, err := s.grid.askNode(ctx, "open_part", node, &pbRequest{RegionEpoch: epochs.of(node), Op: &pbRequest_OpenPart{OpenPart: open}},
 		func(r *pbResponse) bool { return r.GetOpenPart() != nil })
 	if errors.Is(err, Unimplemented) {
-		err = s.grid.nodes[node].explainOlder()
+		err = s.grid.nodes[node].oldServerError()
 	}
 	return response.GetOpenPart(), err
 }
 
 // explainMissing determines why a node did not find a part in its region. It returns errMoved if the open should be retried.
-func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why error) error {
+func (s *structure) explainMissing(ctx context.Context, first, missing *partRegion, reason error) error {
 	d, err := s.grid.directory(ctx)
 	if err != nil {
 		return err
 	}
-	for _, h := range []*home{first, missing} {
+	for _, h := range []*partRegion{first, missing} {
 		if h == nil {
 			continue
 		}
@@ -255,11 +255,11 @@ func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why 
 			return errMoved
 		}
 	}
-	if errors.Is(why, Aborted) { // other regions on the node have changed
+	if errors.Is(reason, Aborted) { // other regions on the node have changed
 		return errMoved
 	}
 	if first == nil {
-		return why
+		return reason
 	}
 	return failf(FailedPrecondition, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, too",
 		missing.region, s.name, s.region).of("open_part", nil, nil)
@@ -267,26 +267,26 @@ func (s *structure) judgeMissing(ctx context.Context, first, missing *home, why 
 
 // checkStructureSupport checks that the node supports structures, to avoid creating a useless region. A node that does rejects the empty probe with
 // InvalidArgument.
-func (n *node) knowsStructures(ctx context.Context) error {
-	ctx, cancel := n.grid.limited(ctx)
+func (n *node) checkStructureSupport(ctx context.Context) error {
+	ctx, cancel := n.grid.withTimeout(ctx)
 	defer cancel()
 	_, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_OpenPart{OpenPart: new(pbOpenPart)}}, func(*pbResponse) bool { return true })
 	switch {
 	case fail == nil || fail.Status == InvalidArgument:
 		return nil
 	case fail.Status == Unimplemented:
-		return n.explainOlder()
+		return n.oldServerError()
 	}
 	return fail.of("open_part", nil, nil)
 }
 
-func (n *node) explainOlder() error {
+func (n *node) oldServerError() error {
 	return n.failf(Unimplemented, nil, "its server is of an earlier release, which has no dictionaries, queues and logs: upgrade it").of("open_part", nil, nil)
 }
 
 // check returns an error if the region holds a different kind of structure.
 func (s *structure) check(found *pbOpenPartResult) *Error {
-	is, wanted := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
+	is, spec := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
 	switch {
 	case s.jobs != nil && found.Jobs == nil:
 		return failf(FailedPrecondition, "the region %s holds no queue of jobs", s.region)
@@ -294,9 +294,9 @@ func (s *structure) check(found *pbOpenPartResult) *Error {
 		return failf(FailedPrecondition, "the region %s holds no log", s.region)
 	case s.dict != nil && found.Dict == nil:
 		return failf(FailedPrecondition, "the region %s holds no dictionary", s.region)
-	case is && !wanted:
+	case is && !spec:
 		return failf(FailedPrecondition, "%s is a cache: open it with grid.Cache", s.name)
-	case wanted && !is:
+	case spec && !is:
 		return failf(FailedPrecondition, "%s is a dictionary: open it with grid.Dict", s.name)
 	}
 	return nil
@@ -306,26 +306,26 @@ func (s *structure) check(found *pbOpenPartResult) *Error {
 func (s *structure) checkNew() *Error {
 	parts := int(s.dict.GetParts())
 	switch {
-	case s.size > 0 && s.size < partLeast:
+	case s.size > 0 && s.size < partBytesMin:
 		return failf(InvalidArgument, "%d bytes are too few for %s: use 1 MiB or more", s.size, s.name)
 	case parts > len(s.grid.nodes):
 		return failf(InvalidArgument, "%s cannot be on %d nodes: the grid has %d", s.name, parts, len(s.grid.nodes))
-	case parts > 1 && len(s.name) > partNameMost:
-		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters", partNameMost)
+	case parts > 1 && len(s.name) > partNameMax:
+		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters", partNameMax)
 	}
 	return nil
 }
 
 // create creates the region of a part, or opens it if another client created it first. The node is chosen from the name and the part number, to spread
 // structures evenly; if it is full, the next node is tried. It returns errMoved if the first part was dropped.
-func (s *structure) create(ctx context.Context, number int, first *home) (region *Region, err error) {
+func (s *structure) create(ctx context.Context, number int, first *partRegion) (region *Region, err error) {
 	if fail := s.checkNew(); fail != nil {
 		return nil, fail.of("create region", nil, nil)
 	}
 	g, name := s.grid, partName(s.region, number)
 	d, err := g.directory(ctx)
 	for errors.Is(err, NotFound) {
-		if err = g.makeDirectory(ctx); err == nil {
+		if err = g.createDirectory(ctx); err == nil {
 			d, err = g.directory(ctx)
 		}
 	}
@@ -335,14 +335,14 @@ func (s *structure) create(ctx context.Context, number int, first *home) (region
 	preferred := int(crc32.ChecksumIEEE([]byte(s.name))%uint32(len(g.nodes))) + number
 	for i := 0; i < 2*len(g.nodes); i++ { // two attempts per node
 		node := (preferred + i/2) % len(g.nodes)
-		if err = g.nodes[node].knowsStructures(ctx); err != nil {
+		if err = g.nodes[node].checkStructureSupport(ctx); err != nil {
 			return nil, err
 		}
-		wanted := NewRegion{Name: name, Length: s.lengthOfPart(d.free(node)), Alignment: partAlignment, OnNode: true, Node: node}
-		for s.size == 0 && i%2 == 0 && wanted.Alignment < partGrowth*wanted.Length { // other parts are aligned likewise, which leaves space to grow
-			wanted.Alignment *= 2
+		spec := NewRegion{Name: name, Length: s.lengthOfPart(d.free(node)), Alignment: partAlignment, OnNode: true, Node: node}
+		for s.size == 0 && i%2 == 0 && spec.Alignment < partGrowth*spec.Length { // other parts are aligned likewise, which leaves space to grow
+			spec.Alignment *= 2
 		}
-		if region, err = g.createRegion(ctx, wanted, first); !errors.Is(err, ResourceExhausted) {
+		if region, err = g.createRegion(ctx, spec, first); !errors.Is(err, ResourceExhausted) {
 			break
 		}
 	}
@@ -359,14 +359,14 @@ func (s *structure) lengthOfPart(free uint64) uint64 {
 		return s.size
 	}
 	length := free / partOfFree / partAlignment * partAlignment
-	if length > partMost {
-		length = partMost
+	if length > partBytesMax {
+		length = partBytesMax
 	}
 	if s.size > 0 {
 		length = (s.size/parts + partAlignment - 1) / partAlignment * partAlignment
 	}
-	if length < partLeast {
-		length = partLeast
+	if length < partBytesMin {
+		length = partBytesMin
 	}
 	return length
 }
@@ -375,8 +375,8 @@ func (s *structure) lengthOfPart(free uint64) uint64 {
 func (d *directory) free(node int) uint64 {
 	begin := uint64(node) * d.segment
 	end := begin + d.segment
-	if end > d.begin() {
-		end = d.begin()
+	if end > d.start() {
+		end = d.start()
 	}
 	left := int64(end) - int64(begin)
 	for i := range d.entries {
@@ -398,10 +398,10 @@ func (d *directory) free(node int) uint64 {
 }
 
 // grow extends the region of a part by half, unless another client has already done so.
-func (s *structure) grow(ctx context.Context, full *home) error {
+func (s *structure) grow(ctx context.Context, full *partRegion) error {
 	length := full.part.Length
-	_, why := s.grid.GrowRegion(ctx, full.region, (length*3/2+partAlignment-1)/partAlignment*partAlignment)
-	if why == nil {
+	_, reason := s.grid.GrowRegion(ctx, full.region, (length*3/2+partAlignment-1)/partAlignment*partAlignment)
+	if reason == nil {
 		return nil
 	}
 	region, err := s.grid.Region(ctx, full.region)
@@ -411,9 +411,9 @@ func (s *structure) grow(ctx context.Context, full *home) error {
 	if err != nil {
 		return err
 	}
-	if !errors.Is(why, ResourceExhausted) {
-		return why
+	if !errors.Is(reason, ResourceExhausted) {
+		return reason
 	}
-	fail := failf(ResourceExhausted, "%s is full, and its region %s of %d bytes cannot grow: %v", s.name, region.Name, length, why)
+	fail := failf(ResourceExhausted, "%s is full, and its region %s of %d bytes cannot grow: %v", s.name, region.Name, length, reason)
 	return fail.of("grow region", nil, nil)
 }

@@ -19,7 +19,7 @@ type Hook struct {
 	Connected func(node int, address string)
 
 	// Disconnected is called with the error when a connection is lost or cannot be established. It must not block.
-	Disconnected func(node int, address string, why error)
+	Disconnected func(node int, address string, reason error)
 }
 
 // A Call describes the call that Hook.Call intercepts.
@@ -95,17 +95,17 @@ func (g *Grid) observed(ctx context.Context, op string, node int, do func(contex
 }
 
 // notifyHooks calls the Connected hooks if reason is nil, and the Disconnected hooks otherwise.
-func (n *node) tell(why *Error) {
+func (n *node) notifyHooks(reason *Error) {
 	hooks := n.grid.hooks.Load()
 	if hooks == nil || n.isClosed() {
 		return
 	}
 	for _, hook := range *hooks {
-		if why == nil && hook.Connected != nil {
+		if reason == nil && hook.Connected != nil {
 			hook.Connected(n.number, n.address)
 		}
-		if why != nil && hook.Disconnected != nil {
-			hook.Disconnected(n.number, n.address, why)
+		if reason != nil && hook.Disconnected != nil {
+			hook.Disconnected(n.number, n.address, reason)
 		}
 	}
 }

@@ -40,8 +40,8 @@ func LogHook(logger *slog.Logger) Hook {
 		Connected: func(node int, address string) {
 			logger.Debug("mcomp connected", "node", node, "address", address)
 		},
-		Disconnected: func(node int, address string, why error) {
-			logger.Warn("mcomp disconnected", "node", node, "address", address, "error", why)
+		Disconnected: func(node int, address string, reason error) {
+			logger.Warn("mcomp disconnected", "node", node, "address", address, "error", reason)
 		},
 	}
 }

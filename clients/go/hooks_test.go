@@ -16,7 +16,7 @@ import (
 	"testing"
 )
 
-// Hooks see each call, with the context of those before them, and each connection.
+// Hooks see every connection and every call, with the context passed by the outer hooks.
 func TestHooks(t *testing.T) {
 	type key struct{}
 	var calls []string

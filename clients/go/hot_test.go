@@ -20,8 +20,8 @@ func hotWord(g *Grid, i int) uint64 {
 	return uint64(i%len(g.nodes))*g.config.SegmentSize + uint64(i*lineBytes)
 }
 
-// moveHot lets 200 goroutines move money between a few words of all nodes, each so many times.
-func moveHot(g *Grid, times int) error {
+// runContendedTransfers runs 200 goroutines that each make `times` transfers between a few words spread over all nodes.
+func runContendedTransfers(g *Grid, times int) error {
 	ended := make(chan error)
 	for i := 0; i < 200; i++ {
 		go func(random *rand.Rand) {
@@ -52,16 +52,16 @@ func moveHot(g *Grid, times int) error {
 	return nil
 }
 
-// Many transactions on a few words of several nodes all get through, from several processes at a time, too.
-func TestHotWords(t *testing.T) {
+// Heavily contended multi-node transactions all commit, even from several processes at once.
+func TestContendedTransactions(t *testing.T) {
 	if config := os.Getenv("MCOMP_TEST_HOT"); config != "" {
-		if err := moveHot(open(t, config), 3); err != nil {
+		if err := runContendedTransfers(open(t, config), 3); err != nil {
 			t.Error(err)
 		}
 		return
 	}
 	s, g := serve(t, 3, "1MiB")
-	if err := moveHot(g, 10); err != nil {
+	if err := runContendedTransfers(g, 10); err != nil {
 		t.Error(err)
 	}
 	busy := uint64(0)
@@ -85,7 +85,7 @@ func TestHotWords(t *testing.T) {
 		}
 		others = append(others, other)
 	}
-	if err := moveHot(g, 3); err != nil {
+	if err := runContendedTransfers(g, 3); err != nil {
 		t.Error(err)
 	}
 	for _, other := range others {
@@ -105,8 +105,8 @@ func TestHotWords(t *testing.T) {
 	}
 }
 
-// Who waits for its turn can leave, and does not hold up those behind it.
-func TestLeaveQueue(t *testing.T) {
+// A transaction waiting for line locks can be cancelled without blocking those queued after it.
+func TestLineLockWaiterCancels(t *testing.T) {
 	g, _, _ := dialFake(t)
 	queue := func(address uint64, shared bool) []share {
 		item := Write(address, make([]byte, lineBytes))
@@ -115,42 +115,42 @@ func TestLeaveQueue(t *testing.T) {
 		}
 		return g.split(nil, []Item{item})
 	}
-	first, _ := g.turns.take(patient(t), queue(32, false)) // two lines
-	if other, fail := g.turns.take(patient(t), queue(128, false)); fail != nil || first.late == nil {
+	first, _ := g.lineLocks.acquire(patient(t), queue(32, false)) // two lines
+	if other, fail := g.lineLocks.acquire(patient(t), queue(128, false)); fail != nil || first.late == nil {
 		t.Error("who wants other lines has to wait", other, fail)
 	}
 	first.late.Stop()
 	ctx, cancel := context.WithCancel(patient(t))
 	left := make(chan *Error)
-	go func() { _, fail := g.turns.take(ctx, queue(0, false)); left <- fail }()
-	until(func() bool { return g.turns.waiting(0) == 2 })
-	entered := make(chan *place)
+	go func() { _, fail := g.lineLocks.acquire(ctx, queue(0, false)); left <- fail }()
+	until(func() bool { return g.lineLocks.waiting(0) == 2 })
+	entered := make(chan *lineTicket)
 	for i := 0; i < 2; i++ {
-		go func() { p, _ := g.turns.take(patient(t), queue(64, true)); entered <- p }()
+		go func() { p, _ := g.lineLocks.acquire(patient(t), queue(64, true)); entered <- p }()
 	}
-	until(func() bool { return g.turns.waiting(1) == 3 })
+	until(func() bool { return g.lineLocks.waiting(1) == 3 })
 	cancel()
 	if fail := <-left; fail == nil || !errors.Is(fail, Aborted) {
 		t.Error(fail)
 	}
-	g.turns.end(first)
-	g.turns.end(first)                        // late, and again
-	readers := []*place{<-entered, <-entered} // both at a time
-	g.turns.end(readers[0])
-	g.turns.end(readers[1])
-	if g.turns.waiting(0)+g.turns.waiting(1) != 0 {
+	g.lineLocks.release(first)
+	g.lineLocks.release(first)                     // a second release is harmless
+	readers := []*lineTicket{<-entered, <-entered} // both hold the lock concurrently
+	g.lineLocks.release(readers[0])
+	g.lineLocks.release(readers[1])
+	if g.lineLocks.waiting(0)+g.lineLocks.waiting(1) != 0 {
 		t.Error("queues are left behind")
 	}
 }
 
-func (t *turns) waiting(line uint64) int {
+func (t *lineLocks) waiting(line uint64) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.lines[line])
 }
 
-// A transaction that needs a node which does not answer holds up those that do not need it for a moment only.
-func TestStuckTurn(t *testing.T) {
+// A transaction stuck on an unresponsive node only briefly delays those that do not need that node.
+func TestLineLockTimesOut(t *testing.T) {
 	s, g := serve(t, 3, "1MiB")
 	k := g.config.SegmentSize
 	if err := g.Transact(patient(t), Add(0, 1, nil), Add(k, 1, nil), Add(2*k, 1, nil)); err != nil {
@@ -210,7 +210,7 @@ func TestWait(t *testing.T) {
 		t.Error(err)
 	}
 	other := open(t, "")
-	if err := other.Read(patient(t), at, word(0)); err != nil { // so there is a connection
+	if err := other.Read(patient(t), at, word(0)); err != nil { // establish a connection
 		t.Fatal(err)
 	}
 	go func() { taken <- other.Transact(patient(t), Compare(at, word(1)), Wait(time.Minute)) }()

@@ -15,7 +15,7 @@ import (
 
 const modulePath = "mcomp.internal/mcomp.git/clients/go"
 
-// A project is a folder in which go builds what a user has written. Its go.mod takes nothing from the network.
+// A project is a directory in which go builds a user's program, without network access.
 type project struct {
 	*testing.T
 	folder string
@@ -28,7 +28,7 @@ func newProject(t *testing.T) *project {
 	}
 	p := &project{T: t, folder: t.TempDir()}
 	here, _ := os.Getwd()
-	download := []string{"mod", "download", "all"} // also what only tests of the modules need: go mod tidy looks at them
+	download := []string{"mod", "download", "all"} // includes test dependencies, which go mod tidy inspects
 	for attempt := 1; attempt < 6 && exec.Command("go", download...).Run() != nil; attempt++ {
 		time.Sleep(time.Second << attempt) // the network may fail for a while
 	}
@@ -53,7 +53,7 @@ func (p *project) run(folder, name string, arguments ...string) string {
 	return string(out)
 }
 
-// module writes a module of one file. The sums of what the client needs are known.
+// module writes a single-file module, with the checksums of the client's dependencies.
 func (p *project) module(name, goMod, code string) {
 	p.Helper()
 	sums, err := os.ReadFile("go.sum")
@@ -75,7 +75,7 @@ func (p *project) check(name string) {
 	p.run(name, "go", "vet", "./...")
 }
 
-// publish commits the module's files to a repository, from which git takes what is asked from the host that the module's path names, and nothing else.
+// publish commits the module's files to a local repository, and redirects git to it for the host in the module path.
 func (p *project) publish() {
 	p.Helper()
 	if _, err := exec.LookPath("git"); err != nil {
@@ -98,7 +98,7 @@ func (p *project) publish() {
 	}
 }
 
-// readmeProgram is the program that the README shows first.
+// readmeProgram returns the first program in the README.
 func readmeProgram(t *testing.T) string {
 	text, err := os.ReadFile("README.md")
 	if err != nil {
@@ -109,7 +109,7 @@ func readmeProgram(t *testing.T) string {
 	return "package main" + program
 }
 
-// A library uses the client, and a program uses the library and the client. Neither says where the client comes from: git knows it.
+// A program uses the client both directly and through a library. Neither has a replace directive: the client is fetched with git.
 func TestFromGit(t *testing.T) {
 	p := newProject(t)
 	p.publish()
@@ -124,7 +124,7 @@ func TestFromGit(t *testing.T) {
 	p.useSecuredGrid()
 }
 
-// useSecuredGrid runs a program that has nothing but a connection string.
+// useSecuredGrid runs a program that is configured only by a connection string.
 func (p *project) useSecuredGrid() {
 	code, err := os.ReadFile("testdata/secured.go")
 	check(p, err)
@@ -143,7 +143,7 @@ func (p *project) useSecuredGrid() {
 	}
 }
 
-// The same from a folder, under the module's path.
+// The client can be used from a local directory, under its module path.
 func TestFromFolder(t *testing.T) {
 	here, _ := os.Getwd()
 	p := newProject(t)
@@ -154,7 +154,7 @@ func TestFromFolder(t *testing.T) {
 	}
 }
 
-// Programs that know the module as "mcomp", with its packages of messages, build and run as they are.
+// Programs that import the module as "mcomp", including its message packages, still build and run.
 func TestOldPath(t *testing.T) {
 	here, _ := os.Getwd()
 	replace := "replace mcomp => " + here + "\n"
@@ -186,7 +186,7 @@ func Describe(status *mcomppb.StatusResult, header *snapshotpb.Header) (string, 
 	}
 }
 
-// A program may have messages of the same names as the client, such as from a copy of proto/*.proto.
+// A program may define messages with the same names as the client's, for example from a copy of proto/*.proto.
 func TestOwnMessages(t *testing.T) {
 	here, _ := os.Getwd()
 	p := newProject(t)
@@ -201,7 +201,7 @@ func TestOwnMessages(t *testing.T) {
 	}
 }
 
-// They stand in a package of their own since they import the client by its path, which "go mod tidy" would look for in programs that know another one.
+// The examples are a separate package because they import the client by its module path, which would break "go mod tidy" in programs that use another path.
 func TestExamples(t *testing.T) {
 	s, _ := serve(t, 3, "2MiB")
 	command := exec.Command("go", "test", "-count=1", "-v", "./examples")

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	jobRenewals    = 3                // renewals per lease period
-	jobRenewalMost = 10 * time.Second // maximum renewal interval: a restarted node reassigns jobs after 15 s
-	jobRenewalLook = time.Second      // delay before retrying a failed renewal
+	jobRenewals     = 3                // renewals per lease period
+	jobRenewalMax   = 10 * time.Second // maximum renewal interval: a restarted node reassigns jobs after 15 s
+	jobRenewalRetry = time.Second      // delay before retrying a failed renewal
 )
 
 // jobReleaseTimeout limits how long Close spends returning jobs to their queues.
-var jobReturn = closeTimeout
+var jobReleaseTimeout = closeTimeout
 
 // A Job is a job taken from a Queue. Its lease is renewed until Done or Retry is called, the Grid is closed, or the Job is garbage collected.
 type Job struct {
 	Number   uint64 // sequence number in the queue, starting at 1
 	Attempts int    // number of times the job was taken, including this one
 	value    *pbValue
-	hold     *hold
+	hold     *jobHold
 }
 
-func (q *Queue) job(from *pbJob) *Job {
-	h := &hold{queue: q, number: from.Number, token: from.Token}
+func (q *Queue) newJob(from *pbJob) *Job {
+	h := &jobHold{queue: q, number: from.Number, token: from.Token}
 	h.life, h.stop = context.WithCancel(q.grid.life)
 	return &Job{from.Number, int(from.Attempts), from.Value, h}
 }
@@ -42,41 +42,41 @@ func (j *Job) Decode(into any) error { return decodeValue("job_take", j.String()
 // Done removes the job. found is false if the lease expired and another worker took the job. Within Work, returning nil is sufficient.
 func (j *Job) Done(ctx context.Context) (found bool, err error) {
 	j.hold.isDone.Store(true)
-	return j.end(func() (bool, error) { return j.hold.queue.done(ctx, j.Number, j.hold.token) })
+	return j.finish(func() (bool, error) { return j.hold.queue.done(ctx, j.Number, j.hold.token) })
 }
 
 // Retry returns the job to the queue, to become available after delay. A failed job starts over. found has the same meaning as for Done.
 func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err error) {
 	j.hold.isDone.Store(false)
-	return j.end(func() (bool, error) { return j.hold.queue.retry(ctx, j.Number, j.hold.token, delay, false) })
+	return j.finish(func() (bool, error) { return j.hold.queue.retry(ctx, j.Number, j.hold.token, delay, false) })
 }
 
 // Lost returns a channel that is closed when this program no longer holds the job, because it is finished or another worker may have taken it.
 func (j *Job) Lost() <-chan struct{} { return j.hold.life.Done() }
 
-func (j *Job) end(step func() (bool, error)) (found bool, err error) {
-	j.hold.ending.Add(1)
-	defer j.hold.ending.Add(-1)
+func (j *Job) finish(step func() (bool, error)) (found bool, err error) {
+	j.hold.finishing.Add(1)
+	defer j.hold.finishing.Add(-1)
 	if found, err = step(); err == nil {
-		j.ended()
+		j.markFinished()
 	}
 	return found, err
 }
 
 // markFinished records that the program completed or returned the job, and stops renewing its lease.
-func (j *Job) ended() {
-	j.hold.ended.Store(true)
+func (j *Job) markFinished() {
+	j.hold.finished.Store(true)
 	j.hold.release()
 }
 
 // runHandler calls a worker's function with a context that is cancelled if the job is lost.
-func (j *Job) do(ctx context.Context, do func(context.Context, *Job) error) error {
+func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		select {
 		case <-j.Lost():
-			if !j.hold.ended.Load() { // a function that finished the job itself may still have work to do
+			if !j.hold.finished.Load() { // a function that finished the job itself may still have work to do
 				cancel()
 			}
 		case <-ctx.Done():
@@ -88,18 +88,18 @@ func (j *Job) do(ctx context.Context, do func(context.Context, *Job) error) erro
 // ---- leases ----
 
 // A jobHold renews the lease of a job. It does not reference the Job, so that an abandoned Job can be garbage collected.
-type hold struct {
+type jobHold struct {
 	queue         *Queue
 	number, token uint64
 	life          context.Context // cancelled when the program no longer holds the job
 	stop          context.CancelFunc
-	ended         atomic.Bool  // Done or Retry has succeeded
+	finished      atomic.Bool  // Done or Retry has succeeded
 	isDone        atomic.Bool  // Done was called, but may not have reached the node
-	ending        atomic.Int32 // number of Done and Retry calls, or equivalent transactions, in flight
+	finishing     atomic.Int32 // number of Done and Retry calls, or equivalent transactions, in flight
 }
 
 // start starts renewing the lease. It returns false if the grid is closed.
-func (h *hold) begin(job *Job) bool {
+func (h *jobHold) start(job *Job) bool {
 	g := h.queue.grid
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -108,16 +108,16 @@ func (h *hold) begin(job *Job) bool {
 		return false
 	}
 	if g.held == nil {
-		g.held = map[*hold]struct{}{}
+		g.held = map[*jobHold]struct{}{}
 	}
 	g.held[h] = struct{}{}
 	runtime.SetFinalizer(job, func(job *Job) { job.hold.release() })
-	go h.keep()
+	go h.renewLoop()
 	return true
 }
 
 // release stops renewing the lease.
-func (h *hold) release() {
+func (h *jobHold) release() {
 	h.stop()
 	g := h.queue.grid
 	g.mu.Lock()
@@ -125,13 +125,13 @@ func (h *hold) release() {
 	delete(g.held, h)
 }
 
-func (h *hold) keep() {
+func (h *jobHold) renewLoop() {
 	defer h.release()
 	leaseMs, _ := h.queue.leaseMs()
 	keep := &pbStep{Step: &pbStep_JobKeep{JobKeep: &pbJobKeep{Number: h.number, Token: h.token, LeaseMs: leaseMs}}}
 	renewal := h.queue.lease / jobRenewals
-	if renewal > jobRenewalMost {
-		renewal = jobRenewalMost
+	if renewal > jobRenewalMax {
+		renewal = jobRenewalMax
 	}
 	timer := time.NewTimer(renewal)
 	defer timer.Stop()
@@ -143,11 +143,11 @@ func (h *hold) keep() {
 		}
 		found, err := h.queue.change(h.life, "job_keep", keep) // blocks while the node is down
 		// While Done or Retry is in flight, a refusal does not mean that another worker has the job.
-		if err == nil && !found && h.ending.Load() == 0 {
+		if err == nil && !found && h.finishing.Load() == 0 {
 			return
 		}
-		if err != nil && renewal > jobRenewalLook {
-			timer.Reset(jobRenewalLook)
+		if err != nil && renewal > jobRenewalRetry {
+			timer.Reset(jobRenewalRetry)
 		} else {
 			timer.Reset(renewal)
 		}
@@ -155,19 +155,19 @@ func (h *hold) keep() {
 }
 
 // releaseJobs completes or returns all held jobs on Close, so that other workers need not wait for the leases to expire.
-func (g *Grid) giveJobsBack() {
+func (g *Grid) releaseJobs() {
 	g.mu.Lock()
-	var all []*hold
+	var all []*jobHold
 	for h := range g.held {
 		all = append(all, h)
 	}
 	g.mu.Unlock()
-	ctx, cancel := context.WithTimeout(g.life, jobReturn)
+	ctx, cancel := context.WithTimeout(g.life, jobReleaseTimeout)
 	defer cancel()
 	var giving sync.WaitGroup
 	for _, h := range all {
 		giving.Add(1)
-		go func(h *hold) {
+		go func(h *jobHold) {
 			defer giving.Done()
 			h.release()
 			if h.isDone.Load() {
@@ -183,8 +183,8 @@ func (g *Grid) giveJobsBack() {
 // ---- contexts ----
 
 // withGracePeriod returns a context that is cancelled `by` after ctx is done.
-func outlast(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(valuesOf{ctx})
+func withGracePeriod(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(detachedContext{ctx})
 	go func() {
 		select {
 		case <-ctx.Done():
@@ -203,8 +203,8 @@ func outlast(ctx context.Context, by time.Duration) (context.Context, context.Ca
 }
 
 // A detachedContext keeps the values of a context, but drops its deadline and cancellation.
-type valuesOf struct{ context.Context }
+type detachedContext struct{ context.Context }
 
-func (valuesOf) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
-func (valuesOf) Done() <-chan struct{}                   { return nil }
-func (valuesOf) Err() error                              { return nil }
+func (detachedContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
+func (detachedContext) Done() <-chan struct{}                   { return nil }
+func (detachedContext) Err() error                              { return nil }

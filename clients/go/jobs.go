@@ -20,7 +20,7 @@ const (
 )
 
 // jobGracePeriod is how long a worker may take to complete or return its job after its context is done.
-var jobFarewell = 10 * time.Second
+var jobGracePeriod = 10 * time.Second
 
 // A Queue holds jobs that should each run once, such as emails to send. Producers add jobs and workers take them, in any language and on any machine. It is
 // safe for concurrent use.
@@ -72,7 +72,7 @@ func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 		options = new(JobOptions)
 	}
 	q := &Queue{structure{grid: g, name: name, region: jobsPrefix + name, size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
-		known: new(homes)}, options.Lease, options.Pause, options.Failed}
+		cache: new(partCache)}, options.Lease, options.Pause, options.Failed}
 	if q.lease == 0 {
 		q.lease = jobLease
 	}
@@ -98,7 +98,7 @@ func (q *Queue) PutAfter(ctx context.Context, delay time.Duration, value any) (n
 	if fail != nil {
 		return 0, fail.of("job_put", nil, nil)
 	}
-	result, err := q.step(ctx, "job_put", spot{}, &pbStep{Step: &pbStep_JobPut{JobPut: &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}}}, nil)
+	result, err := q.step(ctx, "job_put", partSelector{}, &pbStep{Step: &pbStep_JobPut{JobPut: &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}}}, nil)
 	return result.GetNumber(), err
 }
 
@@ -112,7 +112,7 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 // Failed returns the failed jobs, oldest first. Call Retry to restart one, or Done to remove it.
 func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 	for from, more := uint64(0), true; more; more = from > 0 {
-		response, err := q.ask(ctx, "job_scan", spot{}, func(part *pbPart) *pbRequest {
+		response, err := q.query(ctx, "job_scan", partSelector{}, func(part *pbPart) *pbRequest {
 			return &pbRequest{Op: &pbRequest_JobScan{JobScan: &pbJobScan{Part: part, From: from}}}
 		}, func(r *pbResponse) bool { return r.GetJobScan() != nil })
 		if err != nil {
@@ -120,7 +120,7 @@ func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 		}
 		for _, one := range response.GetJobScan().Jobs {
 			if one.Phase == pbJobPhase_JOB_PHASE_FAILED {
-				job := q.job(one)
+				job := q.newJob(one)
 				job.hold.release()
 				failed = append(failed, job)
 			}
@@ -159,21 +159,21 @@ func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
 		if part > jobWait {
 			part = jobWait
 		}
-		result, err := q.step(ctx, "job_take", spot{}, take, &waiting{time.Now().Add(part), q.giveBack})
-		var why refused
+		result, err := q.step(ctx, "job_take", partSelector{}, take, &stepWait{time.Now().Add(part), q.requeue})
+		var reason refusalError
 		switch {
-		case errors.As(err, &why) && left > part:
+		case errors.As(err, &reason) && left > part:
 			continue
-		case errors.As(err, &why):
+		case errors.As(err, &reason):
 			return nil, failf(NotFound, "no job can be taken from %s now", q.name).of("job_take", nil, nil)
 		case err != nil && time.Since(begin) < wait && awaitRetry(ctx, err):
 			continue
 		case err != nil:
 			return nil, err
 		}
-		job := q.job(result.Jobs[0])
-		if !job.hold.begin(job) {
-			q.giveBack(result)
+		job := q.newJob(result.Jobs[0])
+		if !job.hold.start(job) {
+			q.requeue(result)
 			return nil, failf(Cancelled, "the grid was closed").of("job_take", nil, nil)
 		}
 		return job, nil
@@ -181,8 +181,8 @@ func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
 }
 
 // requeue returns a job to the queue that arrived after the caller had stopped waiting.
-func (q *Queue) giveBack(taken *pbStepResult) {
-	ctx, cancel := context.WithTimeout(q.grid.life, jobFarewell)
+func (q *Queue) requeue(taken *pbStepResult) {
+	ctx, cancel := context.WithTimeout(q.grid.life, jobGracePeriod)
 	defer cancel()
 	for _, one := range taken.Jobs {
 		q.retry(ctx, one.Number, one.Token, 0, true) // on failure, the job is released when its lease expires
@@ -209,24 +209,24 @@ func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job)
 
 func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Job) error) error {
 	defer job.hold.release()
-	why := ctx.Err()
-	if why == nil {
-		why = job.do(ctx, do)
+	reason := ctx.Err()
+	if reason == nil {
+		reason = job.runHandler(ctx, do)
 	}
-	if job.hold.ended.Load() { // the function called Done or Retry itself
-		if why != nil {
-			q.failed(job, why)
+	if job.hold.finished.Load() { // the function called Done or Retry itself
+		if reason != nil {
+			q.failed(job, reason)
 		}
 		return nil
 	}
-	stopped := why != nil && ctx.Err() != nil
-	if !stopped && why != nil && job.hold.life.Err() != nil && q.grid.life.Err() == nil {
-		q.failed(job, fmt.Errorf("its lease had ended, so another worker may do it again: %w", why))
+	stopped := reason != nil && ctx.Err() != nil
+	if !stopped && reason != nil && job.hold.life.Err() != nil && q.grid.life.Err() == nil {
+		q.failed(job, fmt.Errorf("its lease had ended, so another worker may do it again: %w", reason))
 		return nil
 	}
-	ctx, cancel := outlast(ctx, jobFarewell)
+	ctx, cancel := withGracePeriod(ctx, jobGracePeriod)
 	defer cancel()
-	if why == nil {
+	if reason == nil {
 		found, err := job.Done(ctx)
 		for awaitRetry(ctx, err) {
 			found, err = job.Done(ctx)
@@ -240,7 +240,7 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 	if stopped {
 		pause = 0
 	} else {
-		q.failed(job, why)
+		q.failed(job, reason)
 	}
 	_, err := q.retry(ctx, job.Number, job.hold.token, pause, stopped)
 	for awaitRetry(ctx, err) {
@@ -253,9 +253,9 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 
 // change executes a step on a job, and reports whether the worker still held the job.
 func (q *Queue) change(ctx context.Context, op string, step *pbStep) (found bool, err error) {
-	_, err = q.step(ctx, op, spot{}, step, nil)
-	var why refused
-	if errors.As(err, &why) {
+	_, err = q.step(ctx, op, partSelector{}, step, nil)
+	var reason refusalError
+	if errors.As(err, &reason) {
 		return false, nil
 	}
 	return err == nil, err

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// take returns the next job, which must come.
+// take returns the next job, and fails the test if there is none.
 func take(t testing.TB, q *Queue) *Job {
 	t.Helper()
 	job, err := q.Take(patient(t), patience)
@@ -87,7 +87,7 @@ func TestJobs(t *testing.T) {
 	}
 }
 
-// A worker that waits is woken, also when the queue was dropped meanwhile.
+// A waiting worker is woken, even if the queue was dropped in the meantime.
 func TestJobsWait(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, mails := patient(t), g.Jobs("mails", nil)
@@ -129,7 +129,7 @@ func TestJobsWait(t *testing.T) {
 	}
 }
 
-// After an error, a job is tried again, and then it has failed.
+// A job is retried after an error, and eventually marked as failed.
 func TestJobsFail(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx := patient(t)
@@ -175,10 +175,10 @@ func TestJobsFail(t *testing.T) {
 	expectCounts(t, mails, JobCounts{Delayed: 1})
 }
 
-// A program that ends gives its jobs back at once, and the attempt does not count.
-func TestJobsAreGivenBack(t *testing.T) {
-	defer func(usual time.Duration) { jobReturn = usual }(jobReturn)
-	jobFarewell, jobReturn = patience, patience
+// A program that shuts down requeues its jobs immediately, and the attempt does not count.
+func TestJobsAreRequeuedOnShutdown(t *testing.T) {
+	defer func(usual time.Duration) { jobReleaseTimeout = usual }(jobReleaseTimeout)
+	jobGracePeriod, jobReleaseTimeout = patience, patience
 	s, g := serve(t, 1, "8MiB")
 	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: 24 * time.Hour})
 	_, err := mails.Put(ctx, "x")
@@ -207,7 +207,7 @@ func TestJobsAreGivenBack(t *testing.T) {
 	check(t, other.Close())
 	again("a grid that was closed")
 
-	// Whatever moment a context ends at, no job stays with a worker that does not want it any more.
+	// No matter when the context is cancelled, the worker does not keep a job.
 	for i := 0; i < 300; i++ {
 		job := take(t, mails)
 		waiting, stop := context.WithCancel(ctx)
@@ -225,10 +225,10 @@ func TestJobsAreGivenBack(t *testing.T) {
 	again("a context that ended while a job was taken")
 }
 
-// Close ends a Take that waits, which must not keep the job that Close gives back, or one that comes at that moment.
-func TestJobsOfAGridThatIsClosedWhileItWaits(t *testing.T) {
-	defer func(usual time.Duration) { jobReturn = usual }(jobReturn)
-	jobReturn = patience
+// Close cancels a waiting Take, which must not keep a job that Close requeues or that arrives concurrently.
+func TestCloseCancelsTake(t *testing.T) {
+	defer func(usual time.Duration) { jobReleaseTimeout = usual }(jobReleaseTimeout)
+	jobReleaseTimeout = patience
 	s, g := serve(t, 1, "8MiB")
 	ctx, options := patient(t), &JobOptions{Lease: 24 * time.Hour}
 	mails := g.Jobs("mails", options)
@@ -255,8 +255,8 @@ func TestJobsOfAGridThatIsClosedWhileItWaits(t *testing.T) {
 	}
 }
 
-// Requests time out during an outage, as with Config.Timeout. A worker and a follower go on all the same.
-func TestWorkersOutlastAnOutage(t *testing.T) {
+// Workers and log followers survive an outage during which requests time out, as with Config.Timeout.
+func TestWorkersSurviveOutage(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, other := patient(t), open(t, s.Config)
 	var isDown atomic.Bool
@@ -308,7 +308,7 @@ func TestWorkersOutlastAnOutage(t *testing.T) {
 	}
 }
 
-// leaseHolds says whether a job stays with its program while the server is killed, and for longer than the lease.
+// leaseHolds reports whether a program keeps its job across a server kill and for longer than the lease.
 func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
 	ctx := patient(t)
 	_, err := mails.Put(ctx, "x")
@@ -316,7 +316,7 @@ func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
 	job := take(t, mails)
 	s.do(t, "kill", 0)
 	s.do(t, "start", 0)
-	if again, err := mails.Take(ctx, 15*time.Second+mails.lease); err == nil { // after 15 s, leases from before are over
+	if again, err := mails.Take(ctx, 15*time.Second+mails.lease); err == nil { // leases from before the restart expire after 15 s
 		job.hold.release()
 		_, err = again.Done(ctx)
 		check(t, err)
@@ -330,7 +330,7 @@ func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
 	return found && !lost
 }
 
-// The lease holds as long as the program has the job, also while its server is killed, and a job that it has forgotten is free.
+// The lease is renewed while the program holds the job, even across a server kill. A garbage-collected job is released.
 func TestJobsLease(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	for lease := 5 * time.Second; !leaseHolds(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})); lease *= 3 { // the machine may be slow
@@ -360,11 +360,11 @@ func TestJobsLease(t *testing.T) {
 	}
 }
 
-// The context of a worker's function ends when its job is another's.
+// The context of a worker's function is cancelled when another worker takes its job.
 func TestJobsLost(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx := patient(t)
-	reports := make(chan error, 100) // on a slow machine, leases also end by themselves
+	reports := make(chan error, 100) // on a slow machine, leases also expire spontaneously
 	mails := g.Jobs("mails", &JobOptions{Lease: time.Second, Failed: func(_ *Job, err error) { reports <- err }})
 	_, err := mails.Put(ctx, "x")
 	check(t, err)
@@ -395,13 +395,13 @@ func TestJobsGrow(t *testing.T) {
 		check(t, err)
 	}
 	expectCounts(t, mails, JobCounts{Waiting: 2000})
-	if region, err := g.Region(ctx, "jobs/mails"); err != nil || region.Length <= 2000*1000 { // how much more depends on the hashes, which are random
+	if region, err := g.Region(ctx, "jobs/mails"); err != nil || region.Length <= 2000*1000 { // the exact size depends on random hashes
 		t.Error(region, err)
 	}
 }
 
-// Each job is done, and ends once, though workers and servers are killed.
-func TestJobsOfKilled(t *testing.T) {
+// Each job is completed exactly once, although workers and servers are killed.
+func TestJobsSurviveKills(t *testing.T) {
 	if config := os.Getenv("MCOMP_TEST_HOLDER"); config != "" {
 		g := open(t, config)
 		seen := g.Dict("seen")
@@ -420,7 +420,7 @@ func TestJobsOfKilled(t *testing.T) {
 		return
 	}
 	s, g := serve(t, 1, "8MiB")
-	ctx, work := patient(t), g.Jobs("work", &JobOptions{Attempts: 10000}) // on a slow machine, a lease of 1 s ends often
+	ctx, work := patient(t), g.Jobs("work", &JobOptions{Attempts: 10000}) // on a slow machine, a 1 s lease often expires
 	ended := map[string]int{}
 	start := func() (kill func()) {
 		worker := exec.Command(os.Args[0], "-test.run=TestJobsOfKilled$")
@@ -442,7 +442,7 @@ func TestJobsOfKilled(t *testing.T) {
 		_, err := work.Put(ctx, i)
 		check(t, err)
 		if i%jobs == jobs/2 {
-			until(func() bool { // it has done something by then
+			until(func() bool { // wait until it has made progress
 				count, err := g.Dict("seen").Len(ctx)
 				check(t, err)
 				return int(count) > i/2
@@ -469,13 +469,13 @@ func TestJobsOfKilled(t *testing.T) {
 			t.Error(line, times)
 		}
 	}
-	if len(ended) < rounds*(jobs-10) { // but for what a worker could not say any more
+	if len(ended) < rounds*(jobs-10) { // allow for jobs that a killed worker could not report
 		t.Error(len(ended))
 	}
 }
 
-// Workers that wait leave the lanes to other calls.
-func TestIdleWorkersHoldNothingUp(t *testing.T) {
+// Idle workers do not occupy the lanes that other calls need.
+func TestIdleWorkersDoNotBlockCalls(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	mails, n := g.Jobs("mails", nil), g.nodes[0]
 	expectCounts(t, mails, JobCounts{})
@@ -494,8 +494,8 @@ func TestIdleWorkersHoldNothingUp(t *testing.T) {
 	}
 }
 
-// A worker's function that ends its job keeps its context, also if a renewal of the lease finds the job gone before the function has its answer.
-func TestJobsEndedByTheFunction(t *testing.T) {
+// A worker's function that finishes its own job keeps its context, even if a lease renewal finds the job removed before the function gets its response.
+func TestJobFinishedByHandler(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, sent := patient(t), g.Dict("sent")
 	mails := g.Jobs("mails", &JobOptions{Lease: time.Second, Attempts: 10000, Pause: -1})
@@ -503,7 +503,7 @@ func TestJobsEndedByTheFunction(t *testing.T) {
 	var slow atomic.Bool
 	g.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		err := next(ctx)
-		if call.Op == "job_keep" && errors.As(err, new(refused)) {
+		if call.Op == "job_keep" && errors.As(err, new(refusalError)) {
 			refusals.Add(1)
 		}
 		if (call.Op == "job_done" || call.Op == "transact") && slow.Swap(false) {
@@ -526,7 +526,7 @@ func TestJobsEndedByTheFunction(t *testing.T) {
 		working, stop := context.WithCancel(ctx)
 		mails.Work(working, func(ctx context.Context, job *Job) error {
 			slow.Store(true)
-			if err := end(ctx, job); err != nil { // the machine is slow: the lease has ended, and the job comes again
+			if err := end(ctx, job); err != nil { // on a slow machine, the lease expired and the job will be redelivered
 				return err
 			}
 			defer stop()

@@ -178,7 +178,7 @@ func checkDynamic(v reflect.Value) error {
 	return fmt.Errorf("%s has no exported fields, and would become {}: export them, or convert it", v.Type())
 }
 
-func (w *valueWalk) noteNumber(v reflect.Value) {
+func (w *valueWalk) recordNumber(v reflect.Value) {
 	switch {
 	case v.CanFloat():
 		if f := v.Float(); math.Abs(f) > exactIntegerMax && math.Abs(f) < 1e21 || f == 0 && math.Signbit(f) {
@@ -231,7 +231,7 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 			}
 		}
 	default:
-		w.noteNumber(v)
+		w.recordNumber(v)
 	}
 	return err
 }

@@ -12,47 +12,47 @@ import (
 )
 
 const (
-	leaseUsual = 10 * time.Second // assumed until the node reports the actual lease
-	renewals   = 3                // renewals per lease period
-	keepAgain  = 100 * time.Millisecond
+	defaultLease    = 10 * time.Second // assumed until the node reports the actual lease
+	renewals        = 3                // renewals per lease period
+	renewRetryDelay = 100 * time.Millisecond
 )
 
 // A lockOwner holds a client's locks on one node; see section Locks of docs/protocol.md. It has a dedicated connection, so that other traffic cannot delay
 // lease renewals. After reconnecting, it reclaims all held locks before it sends anything else.
-type keeper struct {
-	node  *node
-	owner [16]byte
-	wake  chan struct{} // wakes run after a state change; capacity 1
+type lockOwner struct {
+	node *node
+	id   [16]byte
+	wake chan struct{} // wakes run after a state change; capacity 1
 
-	mu      sync.Mutex
-	conn    *conn // connection on which the node knows this owner
-	locks   map[*Lock]bool
-	asks    int    // number of callers waiting for a lock
-	ticket  uint64 // last ticket issued
-	running bool
-	lease   time.Duration
-	wanted  uint32 // last requested lease in ms, or 0; sent with each Take so that a new server learns it
-	leaser  uint64
-	end     time.Duration // lease expiry as far as we know, on the sinceBoot clock
-	renewal time.Duration // time of the next renewal, on the sinceBoot clock
+	mu          sync.Mutex
+	conn        *conn // connection on which the node knows this owner
+	locks       map[*Lock]bool
+	waiters     int    // number of callers waiting for a lock
+	ticket      uint64 // last ticket issued
+	running     bool
+	lease       time.Duration
+	requestedMs uint32 // last requested lease in ms, or 0; sent with each Take so that a new server learns it
+	leaseTicket uint64
+	expiry      time.Duration // lease expiry as far as we know, on the sinceBoot clock
+	renewal     time.Duration // time of the next renewal, on the sinceBoot clock
 }
 
 var started = time.Now()
 
 // lockOwner returns the client's lock owner for this node, creating it on first use.
-func (n *node) locks() *keeper {
+func (n *node) lockOwner() *lockOwner {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.keeper == nil {
-		n.keeper = &keeper{node: &node{grid: n.grid, number: n.number, address: n.address, pair: n.pair, closed: n.closed}, wake: make(chan struct{}, 1),
-			locks: map[*Lock]bool{}, lease: leaseUsual}
-		rand.Read(n.keeper.owner[:])
+	if n.owner == nil {
+		n.owner = &lockOwner{node: &node{grid: n.grid, number: n.number, address: n.address, pair: n.pair, closed: n.closed}, wake: make(chan struct{}, 1),
+			locks: map[*Lock]bool{}, lease: defaultLease}
+		rand.Read(n.owner.id[:])
 	}
-	return n.keeper
+	return n.owner
 }
 
 // connect returns the connection, first reclaiming the held locks if it is new. The caller must send its request immediately.
-func (k *keeper) connect(ctx context.Context) (*conn, *Error) {
+func (k *lockOwner) connect(ctx context.Context) (*conn, *Error) {
 	c, fail := k.node.connect(ctx)
 	if fail != nil {
 		return nil, fail
@@ -69,41 +69,41 @@ func (k *keeper) connect(ctx context.Context) (*conn, *Error) {
 }
 
 // A timedRequest is a request together with the time at which it was sent.
-type sending struct {
+type timedRequest struct {
 	request
 	at time.Duration
 }
 
-func newSending(message *pbRequest, accept func(*pbResponse) bool) *sending {
+func newTimedRequest(message *pbRequest, accept func(*pbResponse) bool) *timedRequest {
 	op, _ := proto.Marshal(message)
-	return &sending{request{op: op, accept: accept, done: make(chan struct{}, 1)}, sinceBoot()}
+	return &timedRequest{request{op: op, accept: accept, done: make(chan struct{}, 1)}, sinceBoot()}
 }
 
 // extendLease extends the lease after the node has responded to s. The caller must hold k.mu.
-func (k *keeper) heard(s *sending) {
-	if end := s.at + k.lease; end > k.end { // s may be old if it waited for a lock
-		k.end, k.renewal = end, s.at+k.lease/renewals
+func (k *lockOwner) extendLease(s *timedRequest) {
+	if end := s.at + k.lease; end > k.expiry { // s may be old if it waited for a lock
+		k.expiry, k.renewal = end, s.at+k.lease/renewals
 	}
 }
 
 // setLease adopts a lease duration that the node may be using from now on. The caller must hold k.mu.
-func (k *keeper) setLease(lease time.Duration) {
+func (k *lockOwner) setLease(lease time.Duration) {
 	if lease == k.lease {
 		return
 	}
 	now := sinceBoot()
 	k.lease = lease
-	if k.end > now+lease {
-		k.end = now + lease
+	if k.expiry > now+lease {
+		k.expiry = now + lease
 	}
 	if k.renewal > now+lease/renewals {
 		k.renewal = now + lease/renewals
 	}
-	k.look()
+	k.wakeRenewer()
 }
 
 // wakeRenewer makes run re-examine the owner's state.
-func (k *keeper) look() {
+func (k *lockOwner) wakeRenewer() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -114,10 +114,10 @@ func (k *keeper) look() {
 
 func isTake(r *pbResponse) bool { return r.GetTake() != nil }
 
-func (k *keeper) take(ctx context.Context, take *pbTake) (*Lock, *Error) {
-	l := &Lock{keeper: k, address: take.Address, shared: take.Shared, take: take, lost: make(chan struct{})}
-	k.begin(l, take.LeaseMs)
-	defer k.asked()
+func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
+	l := &Lock{owner: k, address: take.Address, shared: take.Shared, take: take, lost: make(chan struct{})}
+	k.beginWait(l, take.LeaseMs)
+	defer k.endWait()
 	sent, begun := false, sinceBoot()
 	for pauses := 0; ; {
 		c, fail := k.connect(ctx)
@@ -128,16 +128,16 @@ func (k *keeper) take(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			return nil, fail
 		}
 		take.WaitedUs = uint64((sinceBoot() - begun).Microseconds())
-		s := newSending(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
+		s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
 		c.begin(&s.request)
 		c.wait(ctx, &s.request)
 		sent = sent || s.outcome == Maybe
 		switch {
-		case s.outcome == Done && k.taken(l, s):
+		case s.outcome == Done && k.applyTakeResult(l, s):
 			return l, nil
 		case s.outcome == Done && take.WaitMs > 0 && ctx.Err() == nil: // the lease expired while waiting
-			k.asked()
-			k.begin(l, 0)
+			k.endWait()
+			k.beginWait(l, 0)
 			sent = false
 		case s.outcome == Done:
 			return nil, k.node.failf(DeadlineExceeded, nil, "the lock at %#x is held by others", l.address)
@@ -154,16 +154,16 @@ func (k *keeper) take(ctx context.Context, take *pbTake) (*Lock, *Error) {
 }
 
 // beginWait assigns a new ticket to the lock, and keeps the lease renewed until endWait. leaseMs is the lease that the user requested, or 0.
-func (k *keeper) begin(l *Lock, leaseMs uint32) {
+func (k *lockOwner) beginWait(l *Lock, leaseMs uint32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.ticket++
-	k.asks++
+	k.waiters++
 	if leaseMs != 0 {
-		k.wanted, k.leaser = leaseMs, k.ticket
+		k.requestedMs, k.leaseTicket = leaseMs, k.ticket
 	}
-	l.take.Owner, l.take.Ticket, l.take.LeaseMs = k.owner[:], k.ticket, k.wanted
-	lease := time.Duration(k.wanted) * time.Millisecond
+	l.take.Owner, l.take.Ticket, l.take.LeaseMs = k.id[:], k.ticket, k.requestedMs
+	lease := time.Duration(k.requestedMs) * time.Millisecond
 	if lease == 0 || lease > k.lease { // a longer lease applies only once the node has confirmed it
 		lease = k.lease
 	}
@@ -174,20 +174,20 @@ func (k *keeper) begin(l *Lock, leaseMs uint32) {
 	k.setLease(lease)
 }
 
-func (k *keeper) asked() {
+func (k *lockOwner) endWait() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.asks--
+	k.waiters--
 }
 
-func (k *keeper) taken(l *Lock, s *sending) bool {
+func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 	result := s.response.GetTake()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if lease := time.Duration(result.LeaseMs) * time.Millisecond; lease > 0 && l.take.Ticket >= k.leaser {
+	if lease := time.Duration(result.LeaseMs) * time.Millisecond; lease > 0 && l.take.Ticket >= k.leaseTicket {
 		k.setLease(lease)
 	}
-	k.heard(s)
+	k.extendLease(s)
 	if result.Taken {
 		l.value, l.memory, l.id, l.held = result.Value, result.Memory, result.Holder, true
 		k.locks[l] = true
@@ -196,10 +196,10 @@ func (k *keeper) taken(l *Lock, s *sending) bool {
 }
 
 // claim reclaims a held lock on a new connection. The caller must hold k.mu.
-func (k *keeper) claim(c *conn, l *Lock) {
+func (k *lockOwner) claim(c *conn, l *Lock) {
 	take := proto.Clone(l.take).(*pbTake)
-	take.Value, take.Memory, take.LeaseMs = l.value, l.memory, k.wanted
-	s := newSending(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
+	take.Value, take.Memory, take.LeaseMs = l.value, l.memory, k.requestedMs
+	s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
 	c.begin(&s.request)
 	go func() {
 		c.wait(k.node.grid.life, &s.request)
@@ -207,24 +207,24 @@ func (k *keeper) claim(c *conn, l *Lock) {
 		defer k.mu.Unlock()
 		switch {
 		case s.outcome == Done && s.response.GetTake().Taken:
-			k.heard(s)
+			k.extendLease(s)
 		case s.outcome == Done, !s.again && k.node.grid.life.Err() == nil:
-			k.lose(l)
+			k.markLost(l)
 		case s.refused: // a restore is in progress
-			time.AfterFunc(keepAgain, k.claimAgain)
+			time.AfterFunc(renewRetryDelay, k.claimAgain)
 		}
 	}()
 }
 
-func (k *keeper) claimAgain() {
+func (k *lockOwner) claimAgain() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.conn = nil
-	k.look()
+	k.wakeRenewer()
 }
 
 // markLost marks a held lock as lost and closes its Lost channel. The caller must hold k.mu.
-func (k *keeper) lose(l *Lock) {
+func (k *lockOwner) markLost(l *Lock) {
 	if l.held {
 		l.held = false
 		delete(k.locks, l)
@@ -235,8 +235,8 @@ func (k *keeper) lose(l *Lock) {
 // ---- releasing ----
 
 // release releases a lock, resending the request in the background until the node responds.
-func (k *keeper) release(l *Lock) {
-	message := &pbRequest{Op: &pbRequest_Release{Release: &pbRelease{Address: l.address, Owner: k.owner[:], Ticket: l.take.Ticket, Value: l.value,
+func (k *lockOwner) release(l *Lock) {
+	message := &pbRequest{Op: &pbRequest_Release{Release: &pbRelease{Address: l.address, Owner: k.id[:], Ticket: l.take.Ticket, Value: l.value,
 		Memory: l.memory}}}
 	accept := func(r *pbResponse) bool { return r.GetRelease() != nil }
 	k.mu.Lock()
@@ -246,7 +246,7 @@ func (k *keeper) release(l *Lock) {
 	}
 	l.released, l.held = true, false
 	delete(k.locks, l)
-	s, c := newSending(message, accept), k.conn
+	s, c := newTimedRequest(message, accept), k.conn
 	if c != nil { // send now, so that a subsequent Take finds the lock free
 		c.begin(&s.request)
 	}
@@ -259,7 +259,7 @@ func (k *keeper) release(l *Lock) {
 					return
 				}
 				if s.refused {
-					pause(life, 1, keepAgain, keepAgain)
+					pause(life, 1, renewRetryDelay, renewRetryDelay)
 				}
 			}
 			var fail *Error
@@ -270,7 +270,7 @@ func (k *keeper) release(l *Lock) {
 				pause(life, 1, backoffLast, backoffLast)
 				continue
 			}
-			s = newSending(message, accept)
+			s = newTimedRequest(message, accept)
 			c.begin(&s.request)
 		}
 	}()
@@ -279,30 +279,30 @@ func (k *keeper) release(l *Lock) {
 // ---- lease renewal ----
 
 // run renews the lease and reconnects as needed, for as long as any lock is held or awaited.
-func (k *keeper) run() {
+func (k *lockOwner) run() {
 	for k.isNeeded() {
-		k.keep()
+		k.renew()
 	}
 }
 
-func (k *keeper) isNeeded() bool {
+func (k *lockOwner) isNeeded() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := sinceBoot()
 	for l := range k.locks {
-		if now >= k.end {
-			k.lose(l)
+		if now >= k.expiry {
+			k.markLost(l)
 		}
 	}
-	k.running = (len(k.locks) > 0 || k.asks > 0) && k.node.grid.life.Err() == nil && !k.node.isClosed()
+	k.running = (len(k.locks) > 0 || k.waiters > 0) && k.node.grid.life.Err() == nil && !k.node.isClosed()
 	return k.running
 }
 
 // renew waits until the lease is due for renewal, and renews it. It returns early if the state changes.
-func (k *keeper) keep() {
+func (k *lockOwner) renew() {
 	k.mu.Lock()
 	now := sinceBoot()
-	left, renew := k.end-now, k.renewal-now
+	left, renew := k.expiry-now, k.renewal-now
 	if len(k.locks) == 0 { // no lock can expire
 		left = k.lease
 	}
@@ -311,7 +311,7 @@ func (k *keeper) keep() {
 	defer cancel()
 	c, fail := k.connect(ctx)
 	if fail != nil {
-		pause(ctx, 1, keepAgain, keepAgain)
+		pause(ctx, 1, renewRetryDelay, renewRetryDelay)
 		return
 	}
 	timer := time.NewTimer(renew)
@@ -325,32 +325,33 @@ func (k *keeper) keep() {
 	case <-ctx.Done():
 		return
 	}
-	s := newSending(&pbRequest{Op: &pbRequest_KeepOwner{KeepOwner: &pbKeepOwner{Owner: k.owner[:]}}}, func(r *pbResponse) bool { return r.GetKeepOwner() != nil })
+	s := newTimedRequest(&pbRequest{Op: &pbRequest_KeepOwner{KeepOwner: &pbKeepOwner{Owner: k.id[:]}}},
+		func(r *pbResponse) bool { return r.GetKeepOwner() != nil })
 	c.begin(&s.request)
 	c.wait(ctx, &s.request)
 	if s.outcome != Done {
 		if s.refused {
-			pause(ctx, 1, keepAgain, keepAgain)
+			pause(ctx, 1, renewRetryDelay, renewRetryDelay)
 		}
 		return
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.heard(s)
+	k.extendLease(s)
 	if !s.response.GetKeepOwner().Known {
 		k.conn = nil // makes connect reclaim all locks
 	}
 	for _, ticket := range s.response.GetKeepOwner().Lost {
 		for l := range k.locks {
 			if l.take.Ticket == ticket {
-				k.lose(l)
+				k.markLost(l)
 			}
 		}
 	}
 }
 
 // close releases all locks and closes the connection.
-func (k *keeper) close() {
+func (k *lockOwner) close() {
 	k.mu.Lock()
 	c := k.conn
 	for l := range k.locks {
@@ -359,7 +360,7 @@ func (k *keeper) close() {
 	}
 	k.mu.Unlock()
 	if c != nil {
-		s := newSending(&pbRequest{Op: &pbRequest_KeepOwner{KeepOwner: &pbKeepOwner{Owner: k.owner[:], End: true}}}, func(*pbResponse) bool { return true })
+		s := newTimedRequest(&pbRequest{Op: &pbRequest_KeepOwner{KeepOwner: &pbKeepOwner{Owner: k.id[:], End: true}}}, func(*pbResponse) bool { return true })
 		c.begin(&s.request)
 	}
 	k.node.close()

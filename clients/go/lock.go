@@ -16,17 +16,17 @@ import (
 const (
 	lockBytes     = 64  // size of a lock's region: a full line, to avoid false conflicts with transactions
 	lockNameBytes = 256 // maximum length of a holder's name
-	lockAlone     = 0xffff
+	lockExclusive = 0xffff
 	leaseMin      = time.Second
 	leaseMax      = 30 * time.Second
-	lockLook      = 10 * time.Second // maximum wait for a change in a single WatchLock request
+	lockPollWait  = 10 * time.Second // maximum wait for a change in a single WatchLock request
 )
 
 // A Lock is a distributed lock, held until Release. If the holder disappears, the node frees the lock: after one second if the process was killed, or after the
 // lease if its machine is unreachable. A program that stalled for that long may wrongly believe that it still holds the lock, so include Fence in every
 // transaction that changes the protected data.
 type Lock struct {
-	keeper        *keeper
+	owner         *lockOwner
 	address       uint64
 	shared        bool
 	take          *pbTake
@@ -86,7 +86,7 @@ func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions)
 	var lock *Lock
 	err := g.observed(ctx, "lock", number, func(ctx context.Context) error {
 		var fail *Error
-		if lock, fail = g.nodes[number].locks().take(ctx, take); fail != nil {
+		if lock, fail = g.nodes[number].lockOwner().acquire(ctx, take); fail != nil {
 			return fail.within(ctx).of("lock", nil, nil)
 		}
 		return nil
@@ -168,7 +168,7 @@ func (g *Grid) checkLock(address uint64) *Error {
 }
 
 // Release releases the lock, which passes to the next waiter. It does not wait for the node's response.
-func (l *Lock) Release() { l.keeper.release(l) }
+func (l *Lock) Release() { l.owner.release(l) }
 
 // Fence returns an item that makes a transaction fail with a CompareError if the lock has been lost.
 func (l *Lock) Fence() Item {
@@ -184,9 +184,9 @@ func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
 // Held reports whether, as far as the client knows, the lock is still held and its lease has not expired.
 func (l *Lock) Held() bool {
-	l.keeper.mu.Lock()
-	defer l.keeper.mu.Unlock()
-	return l.held && sinceBoot() < l.keeper.end
+	l.owner.mu.Lock()
+	defer l.owner.mu.Unlock()
+	return l.held && sinceBoot() < l.owner.expiry
 }
 
 // Address returns the address of the lock's 8 bytes.
@@ -227,19 +227,19 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 			yield(nil, err)
 			return
 		}
-		wanted := &pbHolders{Address: address, WaitMs: uint32(lockLook.Milliseconds())}
+		query := &pbHolders{Address: address, WaitMs: uint32(lockPollWait.Milliseconds())}
 		for {
-			response, fail := g.nodes[address/g.config.SegmentSize].ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: wanted}},
+			response, fail := g.nodes[address/g.config.SegmentSize].ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
 				func(r *pbResponse) bool { return r.GetHolders() != nil })
 			if fail != nil {
 				yield(nil, fail.within(ctx).of("watch_lock", nil, nil))
 				return
 			}
 			found := response.GetHolders()
-			if found.Version != wanted.Seen && !yield(lockState(found), nil) {
+			if found.Version != query.Seen && !yield(lockState(found), nil) {
 				return
 			}
-			wanted.Seen = found.Version
+			query.Seen = found.Version
 			if found.Total > 0 {
 				continue
 			}
@@ -247,16 +247,16 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 				yield(nil, err)
 				return
 			}
-			if address != wanted.Address {
-				wanted = &pbHolders{Address: address, WaitMs: wanted.WaitMs}
+			if address != query.Address {
+				query = &pbHolders{Address: address, WaitMs: query.WaitMs}
 			}
 		}
 	}
 }
 
 func lockState(from *pbHoldersResult) *LockState {
-	share := from.Value & lockAlone
-	state := &LockState{Number: from.Value >> 16, Shared: share > 0 && share < lockAlone, Total: int(from.Total), Waiting: int(from.Waiting),
+	share := from.Value & lockExclusive
+	state := &LockState{Number: from.Value >> 16, Shared: share > 0 && share < lockExclusive, Total: int(from.Total), Waiting: int(from.Waiting),
 		Unclaimed: int(from.Unclaimed)}
 	for _, one := range from.Holders {
 		state.Holders = append(state.Holders, LockHolder{one.Name, one.Id, time.Duration(one.HeldMs) * time.Millisecond, one.User})

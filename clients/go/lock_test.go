@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// Goroutines of two clients count in turns, while the node's server is killed.
+// Goroutines of two clients increment a counter under the lock, while the server is killed.
 func TestLock(t *testing.T) {
 	const goroutines, rounds, counter = 10, 10, 3*pageBytes + 64
 	ctx, clients := patient(t), []*Grid{open(t, ""), open(t, "")}
@@ -54,7 +54,7 @@ func TestLock(t *testing.T) {
 							return
 						}
 						other.Release()
-						if lease := lock.keeper.told(); lease != leaseMax {
+						if lease := lock.owner.told(); lease != leaseMax {
 							t.Errorf("the next server knows a lease of %v, want %v", lease, leaseMax)
 						}
 					})
@@ -76,7 +76,7 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// Who shares a lock is a member, and who waits can leave.
+// Shared holders are reported as members, and a waiter can cancel.
 func TestMembers(t *testing.T) {
 	ctx, one, two := patient(t), open(t, ""), open(t, "")
 	const place = "0x2000"
@@ -106,7 +106,7 @@ func TestMembers(t *testing.T) {
 			}
 			waiting, cancel := context.WithCancel(ctx)
 			go func() {
-				until(func() bool { return one.nodes[0].locks().waiting() > 0 })
+				until(func() bool { return one.nodes[0].lockOwner().waiting() > 0 })
 				cancel()
 			}()
 			if _, err = one.Lock(waiting, place, nil); !errors.Is(err, context.Canceled) {
@@ -122,7 +122,7 @@ func TestMembers(t *testing.T) {
 		}
 		return true
 	})
-	two.Close() // which gives its share back
+	two.Close() // releases its shared lock
 	if second.Held() {
 		t.Error("held by a client that was closed")
 	}
@@ -130,7 +130,7 @@ func TestMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err = one.Write(ctx, 0x2000, make([]byte, 8)); err != nil { // so it is lost
+	if err = one.Write(ctx, 0x2000, make([]byte, 8)); err != nil { // makes the holder lose the lock
 		t.Fatal(err)
 	}
 	if err = one.Transact(ctx, lock.Fence()); !errors.Is(err, Aborted) {
@@ -156,8 +156,8 @@ func TestMembers(t *testing.T) {
 	}
 }
 
-// The region is dropped while a client waits for its lock, and another one is in its place: that stays as it is.
-func TestLockMoves(t *testing.T) {
+// A lock's region is dropped and replaced while a client waits for the lock. The new region must not be modified.
+func TestLockRegionReplaced(t *testing.T) {
 	ctx, one, two := patient(t), open(t, ""), open(t, "")
 	holder, err := one.Lock(ctx, "moved", &LockOptions{Lease: leaseMax})
 	if err != nil {
@@ -202,20 +202,20 @@ func TestLockMoves(t *testing.T) {
 	}
 }
 
-func (k *keeper) told() time.Duration {
+func (k *lockOwner) told() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.lease
 }
 
-func (k *keeper) waiting() int {
+func (k *lockOwner) waiting() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.asks
+	return k.waiters
 }
 
-// A holder that stands still loses the lock, and changes nothing when it goes on. One that is killed loses it, too.
-func TestLockOfStoppedAndKilled(t *testing.T) {
+// A stopped holder loses the lock and changes nothing when it resumes. A killed holder also loses the lock.
+func TestLockHolderStoppedOrKilled(t *testing.T) {
 	const place, word = "0x2040", 0x2040 + 8
 	if config := os.Getenv("MCOMP_TEST_HOLDER"); config != "" {
 		g := open(t, config)

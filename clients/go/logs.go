@@ -64,7 +64,7 @@ func LogSize(bytes uint64) LogOption { return LogOption{bytes} }
 
 // Log returns the named log, which is created on first use.
 func (g *Grid) Log(name string, options ...LogOption) *Log {
-	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), known: new(homes)}, new(atomic.Pointer[logPosition])}
+	l := &Log{structure{grid: g, name: name, region: logPrefix + name, log: new(pbLogOptions), cache: new(partCache)}, new(atomic.Pointer[logPosition])}
 	for _, option := range options {
 		l.size = option.size
 	}
@@ -79,7 +79,7 @@ func (l *Log) Append(ctx context.Context, value any) (number uint64, err error) 
 	if fail != nil {
 		return 0, fail.of("log_append", nil, nil)
 	}
-	result, err := l.step(ctx, "log_append", spot{}, &pbStep{Step: &pbStep_LogAppend{LogAppend: &pbLogAppend{Value: encoded}}}, nil)
+	result, err := l.step(ctx, "log_append", partSelector{}, &pbStep{Step: &pbStep_LogAppend{LogAppend: &pbLogAppend{Value: encoded}}}, nil)
 	return result.GetNumber(), err
 }
 
@@ -120,7 +120,7 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 		if needsTime {
 			part = 0
 		}
-		response, err := l.ask(ctx, "log_read", spot{}, func(place *pbPart) *pbRequest {
+		response, err := l.query(ctx, "log_read", partSelector{}, func(place *pbPart) *pbRequest {
 			read := &pbLogRead{Part: place, After: at.number, AfterTimeMs: at.timeMs, WaitMs: uint32(delayMs(part))}
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })

@@ -103,7 +103,7 @@ func TestFollowingALog(t *testing.T) {
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	for i := 0; i < 40; i++ { // more than there is room for
+	for i := 0; i < 40; i++ { // more than the log can hold
 		_, err := orders.Append(ctx, make([]byte, 50000))
 		check(t, err)
 	}
@@ -141,19 +141,19 @@ func TestReadersOfAReplacedLog(t *testing.T) {
 	if _, err = polled.Read(ctx, 1, 0); !errors.Is(err, OutOfRange) {
 		t.Error("a reader that polls gets", err)
 	}
-	if entries, err := polled.Read(ctx, 1, 0); len(entries) != 4 { // it is told once
+	if entries, err := polled.Read(ctx, 1, 0); len(entries) != 4 { // the error is reported only once
 		t.Error(entries, err)
 	}
 }
 
-// Config.Timeout does not end a reader that waits for entries.
+// Config.Timeout does not interrupt a reader that is waiting for entries.
 func TestWaitingForALogWithTimeout(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	orders := g.Log("orders")
 	_, err := orders.Append(patient(t), 1)
 	check(t, err)
 	var deadline time.Time
-	g.AddHook(limit(patience))
+	g.AddHook(timeoutHook(patience))
 	g.AddHook(Hook{Call: func(ctx context.Context, _ Call, next func(context.Context) error) error {
 		deadline, _ = ctx.Deadline()
 		return next(ctx)
@@ -164,11 +164,11 @@ func TestWaitingForALogWithTimeout(t *testing.T) {
 	}
 }
 
-// A request that is repeated waits only for the rest of the time.
-func TestWaitingForALogAgain(t *testing.T) {
+// A retried request waits only for the remaining time.
+func TestLogReadRetryKeepsDeadline(t *testing.T) {
 	g, node, receive := dialFake(t)
 	orders := g.Log("orders")
-	orders.known.all = []*home{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	orders.cache.all = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
 	go orders.Read(patient(t), 0, jobForever)
 	first := receive()
 	protodelim.MarshalTo(node, &pbResponse{Id: first.Id, Status: pbStatus_STATUS_UNAVAILABLE})

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// What mcomp map, stats and doctor show.
-func TestLook(t *testing.T) {
+// Tests the calls behind mcomp map, stats and doctor.
+func TestDiagnostics(t *testing.T) {
 	g := open(t, "")
 	ctx, k := patient(t), g.config.SegmentSize
 	const page = 100
@@ -70,7 +70,7 @@ func TestLatency(t *testing.T) {
 	if since := late.Since(early); !reflect.DeepEqual(since, Latency{100, []LatencyBucket{{20, 1}, {40, 1}, {80, 1}}}) {
 		t.Error(since)
 	}
-	if since := early.Since(late); !reflect.DeepEqual(since, early) { // the server is another one
+	if since := early.Since(late); !reflect.DeepEqual(since, early) { // the server has restarted
 		t.Error(since)
 	}
 	sum := late.Add(early)

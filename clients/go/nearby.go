@@ -11,19 +11,20 @@ import (
 )
 
 // unixSocketsEnabled reports whether local nodes should be reached through their Unix sockets.
-func wantsUnix() bool {
-	wanted := os.Getenv("MCOMP_UNIX")
-	return runtime.GOOS == "linux" && (wanted == "yes" || (wanted != "no" && os.Getenv("MCOMP_LOCAL") != "no"))
+func unixSocketsEnabled() bool {
+	setting := os.Getenv("MCOMP_UNIX")
+	return runtime.GOOS == "linux" && (setting == "yes" || (setting != "no" && os.Getenv("MCOMP_LOCAL") != "no"))
 }
 
 // upgradeToUnix replaces a TCP connection to a local node with a cheaper one to the Unix socket named in the node's Hello response. It returns nil if that
 // socket is unavailable or must not be used.
-func (c *conn) nearer(ctx context.Context) *conn {
-	if c.sealed != nil { // never downgrade from TLS
+func (c *conn) upgradeToUnix(ctx context.Context) *conn {
+	if c.tls != nil { // never downgrade from TLS
 		return nil
 	}
-	own, _ := c.socket.LocalAddr().(*net.TCPAddr)
-	if c.theirs.UnixSocket == 0 || own == nil || uint32(own.Port) != c.theirs.ClientPort || !wantsUnix() { // a different port means a proxy: do not bypass it
+	local, _ := c.socket.LocalAddr().(*net.TCPAddr)
+	// A different client port means that there is a proxy, which must not be bypassed.
+	if c.theirs.UnixSocket == 0 || local == nil || uint32(local.Port) != c.theirs.ClientPort || !unixSocketsEnabled() {
 		return nil
 	}
 	var dialer net.Dialer

@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// Nodes on this machine are asked through their Unix sockets, but not past a proxy, nor where the environment says no.
+// Local nodes are reached through their Unix sockets, unless there is a proxy or the environment disables it.
 func TestUnixSocket(t *testing.T) {
 	usual := open(t, "").Config()
-	usual.ConnectTimeout = patience // else a slow machine stays with TCP
+	usual.ConnectTimeout = patience // otherwise a slow machine falls back to TCP
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -66,8 +66,8 @@ func TestUnixSocket(t *testing.T) {
 	}
 }
 
-// Behind a proxy for TLS, a node without may tell of its Unix socket.
-func TestUnixSocketBesideTLS(t *testing.T) {
+// A node behind a TLS proxy may advertise its Unix socket, which the client must not use.
+func TestUnixSocketNotUsedWithTLS(t *testing.T) {
 	t.Setenv("MCOMP_UNIX", "yes")
 	number := uint64(time.Now().UnixNano()) | 1
 	unix, err := net.Listen("unix", fmt.Sprintf("@mcomp.%016x", number))
@@ -93,8 +93,8 @@ func TestUnixSocketBesideTLS(t *testing.T) {
 	}()
 	c := newConn(&node{grid: &Grid{}}, socket.(*net.TCPConn))
 	c.theirs = &pbHelloResult{UnixSocket: number, ClientPort: uint32(socket.LocalAddr().(*net.TCPAddr).Port)}
-	c.sealed = &sealed{}
-	if c.nearer(patient(t)) != nil {
+	c.tls = &tlsSocket{}
+	if c.upgradeToUnix(patient(t)) != nil {
 		t.Error("there is a connection to the Unix socket")
 	}
 }

@@ -42,7 +42,7 @@ type node struct {
 	closed   bool     // with the grid
 	lanes    []*lane  // free ones, those used last at the end
 	watchers []*watcher
-	keeper   *keeper // nil before the first lock
+	owner    *lockOwner // nil before the first lock
 
 	turns chan struct{} // has room for as many as may have a lane without more ado
 }
@@ -106,22 +106,22 @@ func (n *node) latest() (*attempt, *Error) {
 func (n *node) try(a *attempt, failures int) {
 	defer n.grid.work.Done()
 	last := backoffLast
-	if n.pair != nil && failures <= searchRounds {
-		last = searchPause
+	if n.pair != nil && failures <= probeRounds {
+		last = probePause
 	}
 	pause(n.grid.life, failures, backoffFirst, last)
 	c, fail := n.dial()
 	if c == nil {
-		n.learnPair(fail.owner)
+		n.discoverPair(fail.owner)
 		if fail.Status != Unavailable {
 			a.fail = fail
 		}
 		n.ended(a, fail, false)
 		close(a.made)
-		n.tell(fail)
+		n.notifyHooks(fail)
 		return
 	}
-	n.tell(nil)
+	n.notifyHooks(nil)
 	n.mu.Lock()
 	a.conn = c
 	close(a.made)
@@ -135,7 +135,7 @@ func (n *node) try(a *attempt, failures int) {
 		fail = failf(Cancelled, "the grid was closed")
 	}
 	c.abandon(fail)
-	n.tell(fail)
+	n.notifyHooks(fail)
 }
 
 func (n *node) ended(a *attempt, why *Error, useful bool) {
@@ -154,7 +154,7 @@ func (n *node) dial() (*conn, *Error) {
 	ctx, cancel := context.WithTimeout(n.grid.life, n.grid.connectTimeout())
 	defer cancel()
 	if n.pair != nil {
-		return n.find(ctx)
+		return n.connectServing(ctx)
 	}
 	return n.reach(ctx, 0)
 }
@@ -167,7 +167,7 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 		dialer := net.Dialer{Control: setOptions}
 		socket, err = dialer.DialContext(ctx, "tcp", n.address)
 	} else {
-		defer func() { n.pair.note(at, fail) }()
+		defer func() { n.pair.recordError(at, fail) }()
 		socket, err = n.pair.open(ctx, at)
 	}
 	if err != nil {
@@ -175,7 +175,7 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 	}
 	c = newConn(n, socket.(*net.TCPConn))
 	c.at = at
-	fail = c.secure(ctx)
+	fail = c.startTLS(ctx)
 	if fail == nil {
 		stop := c.interrupt(ctx)
 		fail = c.hello(0)
@@ -185,7 +185,7 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 		socket.Close()
 		return nil, fail
 	}
-	if near := c.nearer(ctx); near != nil {
+	if near := c.upgradeToUnix(ctx); near != nil {
 		near.at, c = at, near
 	}
 	if n.pair != nil {
@@ -254,7 +254,7 @@ func (c *conn) compare(theirs *pbHelloResult) *Error {
 	case config.SameMemory && !n.grid.memory[n.number].CompareAndSwap(0, theirs.SegmentId) && n.grid.memory[n.number].Load() != theirs.SegmentId:
 		return n.failf(FailedPrecondition, nil, "it has lost its memory since this client first reached it, and all that was written there")
 	}
-	n.grid.epochs.learn(n.number, theirs.RegionEpoch)
+	n.grid.epochs.record(n.number, theirs.RegionEpoch)
 	c.maxMessage = config.MaxMessage
 	if theirs.MaxMessage < c.maxMessage {
 		c.maxMessage = theirs.MaxMessage
@@ -272,8 +272,8 @@ func (n *node) close() {
 			w.node.close()
 		}
 	}
-	if n.keeper != nil {
-		n.keeper.close()
+	if n.owner != nil {
+		n.owner.close()
 	}
 	if n.attempt == nil {
 		return

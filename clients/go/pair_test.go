@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A pairStep is a step of a case of test/clients/pair_host.py, which tells what they mean.
+// A pairStep is one step of a test case defined in test/clients/pair_host.py.
 type pairStep struct {
 	Open      bool
 	Connect   *int
@@ -47,8 +47,8 @@ func (s *pairStep) begin(ctx context.Context, g *Grid) chan error {
 	return done
 }
 
-// judge says whether the call came out as it should.
-func (s *pairStep) judge(err error) bool {
+// checkResult reports whether the call had the expected outcome.
+func (s *pairStep) checkResult(err error) bool {
 	if err == nil || s.Error == nil {
 		return err == nil && s.Error == nil
 	}
@@ -66,9 +66,9 @@ func (s *pairStep) judge(err error) bool {
 	return right
 }
 
-// TestPair is about nodes with two server processes, of which one serves.
+// TestPair tests nodes with two server processes, one of which is serving.
 func TestPair(t *testing.T) {
-	t.Setenv("MCOMP_CA", "") // this node speaks no TLS
+	t.Setenv("MCOMP_CA", "") // this node does not use TLS
 	h, err := startHelper("../../test/clients/pair_host.py")
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestPair(t *testing.T) {
 					for _, command := range step.Meanwhile {
 						host(t, command...)
 					}
-					if err := <-done; !step.judge(err) {
+					if err := <-done; !step.checkResult(err) {
 						t.Fatalf("%+v: %v", step, err)
 					}
 				}

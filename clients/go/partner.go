@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	silentFor     = 400 * time.Millisecond // idle time before pinging a node, and again before probing its other process
-	headStart     = 100 * time.Millisecond // head start of the last serving process before the other is tried too
-	searchPause   = 100 * time.Millisecond // delay between probes while the other process may be taking over
-	searchRounds  = 64
-	searchAttempt = 500 * time.Millisecond // timeout of the first probe, and increment for each retry; short, in case a packet is lost
-	lastWords     = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
+	idleTimeout  = 400 * time.Millisecond // idle time before pinging a node, and again before probing its other process
+	headStart    = 100 * time.Millisecond // head start of the last serving process before the other is tried too
+	probePause   = 100 * time.Millisecond // delay between probes while the other process may be taking over
+	probeRounds  = 64
+	probeTimeout = 500 * time.Millisecond // timeout of the first probe, and increment for each retry; short, in case a packet is lost
+	drainDelay   = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
 )
 
 // A pair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
@@ -28,10 +28,10 @@ type pair struct {
 	serving   atomic.Int32 // index of the process believed to be serving
 	first     sync.Once    // guards the initial DNS lookup
 
-	mu    sync.Mutex
-	found [2][]string // cached "ip:port" resolutions of each address
-	away  [2]bool     // the last connection attempt failed
-	last  [2]*Error   // error from the last attempt
+	mu          sync.Mutex
+	resolved    [2][]string // cached "ip:port" resolutions of each address
+	unreachable [2]bool     // the last connection attempt failed
+	last        [2]*Error   // error from the last attempt
 }
 
 func newPair(home, second string) *pair {
@@ -43,9 +43,9 @@ func newPair(home, second string) *pair {
 
 // resolve resolves the address of a process. It uses the cached result while either process is reachable, because the DNS server may have failed together with
 // the other one.
-func (p *pair) lookUp(ctx context.Context, at int) []string {
+func (p *pair) resolve(ctx context.Context, at int) []string {
 	p.mu.Lock()
-	found, lost := p.found[at], p.away[0] && p.away[1]
+	found, lost := p.resolved[at], p.unreachable[0] && p.unreachable[1]
 	p.mu.Unlock()
 	if found != nil && !lost {
 		return found
@@ -64,13 +64,13 @@ func (p *pair) lookUp(ctx context.Context, at int) []string {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.found[at] = found
+	p.resolved[at] = found
 	return found
 }
 
 // open connects to one of the two processes.
 func (p *pair) open(ctx context.Context, at int) (socket net.Conn, err error) {
-	found := p.lookUp(ctx, at)
+	found := p.resolve(ctx, at)
 	for i, address := range found {
 		limited, cancel := ctx, context.CancelFunc(func() {})
 		if end, there := ctx.Deadline(); there {
@@ -85,11 +85,11 @@ func (p *pair) open(ctx context.Context, at int) (socket net.Conn, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.away[at] = err != nil
+	p.unreachable[at] = err != nil
 	return socket, err
 }
 
-func (p *pair) note(at int, fail *Error) {
+func (p *pair) recordError(at int, fail *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last[at] = fail
@@ -115,7 +115,7 @@ func (p *pair) explain() string {
 
 // connectServing connects to whichever process is serving. It tries both, starting with the one that served last. While one attempt hangs, it keeps retrying
 // the other process.
-func (n *node) find(ctx context.Context) (*conn, *Error) {
+func (n *node) connectServing(ctx context.Context) (*conn, *Error) {
 	type result struct {
 		conn *conn
 		fail *Error
@@ -127,7 +127,7 @@ func (n *node) find(ctx context.Context) (*conn, *Error) {
 		n.grid.work.Add(1) // safe: the connection attempt already holds a count
 		go func() {
 			defer n.grid.work.Done()
-			p.lookUp(n.grid.life, 1-first)
+			p.resolve(n.grid.life, 1-first)
 		}()
 	})
 	failed := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
@@ -142,7 +142,7 @@ func (n *node) find(ctx context.Context) (*conn, *Error) {
 				results <- result{c, fail}
 				return
 			}
-			again := time.NewTimer(searchPause)
+			again := time.NewTimer(probePause)
 			select {
 			case <-failed[1-at]:
 				again.Stop()
@@ -184,128 +184,128 @@ func (n *node) find(ctx context.Context) (*conn, *Error) {
 
 // A watchdog monitors a connection that has requests in flight. If no responses arrive, or only rejections, it probes the node's other process until that one
 // serves or the first responds again. At most one process serves at a time, so the connection can be dropped once the other has taken over.
-type guard struct {
-	conn  *conn
-	heard atomic.Int64 // time of the last input, in Unix nanoseconds
-	moved atomic.Bool  // the other process has taken over
+type watchdog struct {
+	conn      *conn
+	lastInput atomic.Int64 // time of the last input, in Unix nanoseconds
+	moved     atomic.Bool  // the other process has taken over
 
 	// The remaining fields are guarded by conn.mu.
-	timer     *time.Timer // nil before the first request
-	since     time.Time   // when the wait for a response or ping started
-	armed     bool        // the timer or a probe is running
-	asked     bool
-	searching bool
-	refused   bool // a request was rejected since the last check
+	timer   *time.Timer // nil before the first request
+	since   time.Time   // when the wait for a response or ping started
+	armed   bool        // the timer or a probe is running
+	pinged  bool
+	probing bool
+	refused bool // a request was rejected since the last check
 }
 
 // An activityReader records the time of each successful read in its watchdog.
-type ear struct {
+type activityReader struct {
 	io.Reader
-	guard *guard
+	watchdog *watchdog
 }
 
-func (e ear) Read(into []byte) (int, error) {
+func (e activityReader) Read(into []byte) (int, error) {
 	n, err := e.Reader.Read(into)
 	if n > 0 {
-		e.guard.heard.Store(time.Now().UnixNano())
+		e.watchdog.lastInput.Store(time.Now().UnixNano())
 	}
 	return n, err
 }
 
 // trackActivity wraps the connection's input so that its watchdog, if any, sees incoming data.
-func (c *conn) ears(from io.Reader) io.Reader {
-	if c.guard == nil {
+func (c *conn) trackActivity(from io.Reader) io.Reader {
+	if c.watchdog == nil {
 		return from
 	}
-	return ear{from, c.guard}
+	return activityReader{from, c.watchdog}
 }
 
 // arm starts the watchdog if it is idle. It is called for each request, with conn.mu held.
-func (g *guard) listen() {
+func (g *watchdog) arm() {
 	if g.armed {
 		return
 	}
-	g.armed, g.asked, g.since = true, false, time.Now()
+	g.armed, g.pinged, g.since = true, false, time.Now()
 	if int(g.conn.node.pair.serving.Load()) != g.conn.at { // another connection has detected a failover
-		g.search()
+		g.startProbe()
 	} else if g.timer == nil {
-		g.timer = time.AfterFunc(silentFor, g.look)
+		g.timer = time.AfterFunc(idleTimeout, g.check)
 	} else {
-		g.timer.Reset(silentFor)
+		g.timer.Reset(idleTimeout)
 	}
 }
 
-func (g *guard) look() {
+func (g *watchdog) check() {
 	c := g.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	heard := time.Unix(0, g.heard.Load())
+	heard := time.Unix(0, g.lastInput.Load())
 	spoke := heard.After(g.since)
 	if !spoke {
 		heard = g.since
 	}
-	left := silentFor - time.Since(heard)
+	left := idleTimeout - time.Since(heard)
 	switch {
-	case g.searching:
+	case g.probing:
 	case c.closing || len(c.underWay)+len(c.queue) == 0:
 		g.armed = false
-	case left > 0 || g.asked && spoke:
-		g.asked = false
+	case left > 0 || g.pinged && spoke:
+		g.pinged = false
 		g.timer.Reset(left)
-	case !g.asked:
-		g.asked, g.since = true, time.Now()
+	case !g.pinged:
+		g.pinged, g.since = true, time.Now()
 		op, _ := proto.Marshal(&pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}})
 		c.queue = append(c.queue, &request{op: op, accept: func(*pbResponse) bool { return true }, done: make(chan struct{}, 1)})
 		c.wake.Signal()
-		g.timer.Reset(silentFor)
+		g.timer.Reset(idleTimeout)
 	default:
-		g.search()
+		g.startProbe()
 	}
 }
 
 // recordRefusal records that the process rejected a request, and starts probing the other one. The caller must hold conn.mu.
-func (g *guard) refuse() {
-	if g.refused = true; !g.searching && !g.conn.closing {
-		g.search()
+func (g *watchdog) recordRefusal() {
+	if g.refused = true; !g.probing && !g.conn.closing {
+		g.startProbe()
 	}
 }
 
 // startProbe starts probing the other process in the background. The caller must hold conn.mu.
-func (g *guard) search() {
-	g.armed, g.searching = true, true
+func (g *watchdog) startProbe() {
+	g.armed, g.probing = true, true
 	g.conn.node.grid.work.Add(1) // safe: the connection already holds a count
-	go g.ask()
+	go g.probe()
 }
 
 // probe polls the other process, and closes the connection if that process has taken over.
-func (g *guard) ask() {
+func (g *watchdog) probe() {
 	c, n := g.conn, g.conn.node
 	defer n.grid.work.Done()
 	for tries, idle := 1, 0; ; tries++ {
 		began := time.Now()
-		limited, cancel := context.WithTimeout(n.grid.life, shorter(n.grid.connectTimeout(), time.Duration(tries)*searchAttempt))
+		limited, cancel := context.WithTimeout(n.grid.life, minDuration(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout))
 		other, _ := n.reach(limited, 1-c.at)
 		cancel()
 		if other != nil {
 			other.socket.Close()
-			time.Sleep(lastWords)
+			time.Sleep(drainDelay)
 			g.moved.Store(true)
 			c.socket.Close()
 			return
 		}
-		last := searchPause
-		if tries > searchRounds {
+		last := probePause
+		if tries > probeRounds {
 			last = backoffLast
 		}
 		pause(n.grid.life, 1, last, last)
-		if idle++; g.isOver(began, &idle) {
+		if idle++; g.finishProbe(began, &idle) {
 			return
 		}
 	}
 }
 
 // finishProbe ends the probe and returns true if it is no longer needed. idle counts consecutive checks with no requests in flight.
-func (g *guard) isOver(since time.Time, idle *int) bool {
+func (g *watchdog) finishProbe(since time.Time, idle *int) bool {
 	c := g.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -313,22 +313,22 @@ func (g *guard) isOver(since time.Time, idle *int) bool {
 	if waiting {
 		*idle = 0
 	}
-	works := g.heard.Load() > since.UnixNano() && !g.refused
+	works := g.lastInput.Load() > since.UnixNano() && !g.refused
 	g.refused = false
-	if !c.closing && !works && *idle < searchRounds {
+	if !c.closing && !works && *idle < probeRounds {
 		return false
 	}
 	if works {
 		c.node.pair.serving.Store(int32(c.at))
 	}
-	g.searching, g.armed = false, false
+	g.probing, g.armed = false, false
 	if waiting && !c.closing {
-		g.listen()
+		g.arm()
 	}
 	return true
 }
 
-func shorter(a, b time.Duration) time.Duration {
+func minDuration(a, b time.Duration) time.Duration {
 	if a < b {
 		return a
 	}

@@ -28,9 +28,9 @@ type Reader struct {
 }
 
 type aheadPiece struct {
-	room []byte
-	left []byte     // data not consumed yet
-	came chan error // delivers the result of the read; nil once it was received
+	buffer []byte
+	left   []byte     // data not consumed yet
+	done   chan error // delivers the result of the read; nil once it was received
 }
 
 // Reader returns a Reader for size bytes starting at address, valid until ctx is done. Close it unless it is read to the end.
@@ -94,15 +94,15 @@ func (r *Reader) Close() error {
 // next waits for the first piece, and returns its unconsumed bytes.
 func (r *Reader) next() ([]byte, error) {
 	for r.err == nil {
-		r.ask()
+		r.prefetch()
 		if len(r.pieces) == 0 {
 			r.fail(io.EOF)
 			break
 		}
 		first := r.pieces[0]
-		if first.came != nil {
-			err := <-first.came
-			first.came = nil
+		if first.done != nil {
+			err := <-first.done
+			first.done = nil
 			if err != nil {
 				r.fail(err)
 				break
@@ -112,13 +112,13 @@ func (r *Reader) next() ([]byte, error) {
 			return first.left, nil
 		}
 		r.pieces = r.pieces[:copy(r.pieces, r.pieces[1:])]
-		r.free = first.room
+		r.free = first.buffer
 	}
 	return nil, r.err
 }
 
 // prefetch starts reading further pieces, up to the read-ahead limit.
-func (r *Reader) ask() {
+func (r *Reader) prefetch() {
 	for r.at < r.end && len(r.pieces) < aheadPieces {
 		length := r.length
 		if length > r.end-r.at {
@@ -127,12 +127,12 @@ func (r *Reader) ask() {
 		if r.length < aheadLast {
 			r.length *= 2
 		}
-		p := &aheadPiece{room: r.free, came: make(chan error, 1)}
-		if r.free = nil; uint64(cap(p.room)) < length {
-			p.room = make([]byte, length)
+		p := &aheadPiece{buffer: r.free, done: make(chan error, 1)}
+		if r.free = nil; uint64(cap(p.buffer)) < length {
+			p.buffer = make([]byte, length)
 		}
-		p.left = p.room[:length]
-		go func(address uint64, into []byte) { p.came <- r.bytes.Read(r.ctx, address, into) }(r.at, p.left)
+		p.left = p.buffer[:length]
+		go func(address uint64, into []byte) { p.done <- r.bytes.Read(r.ctx, address, into) }(r.at, p.left)
 		r.at += length
 		r.pieces = append(r.pieces, p)
 	}
@@ -145,8 +145,8 @@ func (r *Reader) fail(err error) {
 	}
 	r.stop()
 	for _, p := range r.pieces {
-		if p.came != nil {
-			<-p.came
+		if p.done != nil {
+			<-p.done
 		}
 	}
 	r.pieces = nil

@@ -71,7 +71,7 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-// The next pieces are asked for before the first has come, and end with the reader.
+// Further pieces are requested before the first arrives, and are cancelled when the reader closes.
 func TestReadAhead(t *testing.T) {
 	g, _, receive := dialFake(t)
 	ctx, cancel := context.WithCancel(patient(t))

@@ -22,7 +22,7 @@ func (r *Region) Transact(ctx context.Context, items ...Item) error {
 
 func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 	placed := append([]Item(nil), items...)
-	var own []*Item
+	var regionItems []*Item
 	for i := range placed {
 		item := &placed[i]
 		if item.kind > add || item.fixed {
@@ -33,10 +33,10 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 			return err
 		}
 		item.address = address
-		own = append(own, item)
+		regionItems = append(regionItems, item)
 	}
 	for {
-		epochs, err := r.guard(ctx, own)
+		epochs, err := r.confirmItems(ctx, regionItems)
 		if err != nil {
 			return err
 		}
@@ -49,9 +49,9 @@ func (r *Region) transact(ctx context.Context, op string, items []Item) error {
 }
 
 // confirmItems checks that the region contains the items' ranges, and returns the epochs of only the nodes that they touch.
-func (r *Region) guard(ctx context.Context, own []*Item) (epochs, error) {
+func (r *Region) confirmItems(ctx context.Context, regionItems []*Item) (epochs, error) {
 	seen := make(epochs, len(r.epochs))
-	for _, item := range own {
+	for _, item := range regionItems {
 		if err := r.confirm(ctx, item.address, item.length()); err != nil {
 			return nil, err
 		}

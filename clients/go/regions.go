@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-const lookBytes = 1 << 20 // read size when scanning for bytes in use
+const scanBytes = 1 << 20 // read size when scanning for bytes in use
 
 // A Region is a named range of the grid. Accesses beyond its end fail with OutOfRange. If the region is dropped, or an older snapshot without it is restored,
 // calls fail with NotFound and change nothing, since its bytes may belong to another region. Addresses returned by At do not have this protection.
@@ -18,7 +18,7 @@ type Region struct {
 	RegionInfo
 	bytes  atomic.Uint64 // current length; less than Length if a restored snapshot had a shorter region
 	grid   *Grid
-	place  uint32 // slot of the region's directory entry
+	slot   uint32 // slot of the region's directory entry
 	epochs epochs // node epochs when the region was last seen in the directory (see epochs.go)
 }
 
@@ -51,7 +51,7 @@ func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
 
 // regionOf returns a Region for a directory entry.
 func (g *Grid) regionOf(e *entry) *Region {
-	r := &Region{RegionInfo: e.RegionInfo, grid: g, place: e.place, epochs: make(epochs, len(g.nodes))}
+	r := &Region{RegionInfo: e.RegionInfo, grid: g, slot: e.slot, epochs: make(epochs, len(g.nodes))}
 	r.bytes.Store(r.Length)
 	return r
 }
@@ -74,13 +74,13 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 }
 
 // CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space.
-func (g *Grid) CreateRegion(ctx context.Context, wanted NewRegion) (*Region, error) {
-	return g.createRegion(ctx, wanted, nil)
+func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
+	return g.createRegion(ctx, spec, nil)
 }
 
 // createRegion implements CreateRegion. For a later part of a dictionary, first is the first part, and errMoved is returned if that was dropped.
-func (g *Grid) createRegion(ctx context.Context, wanted NewRegion, first *home) (*Region, error) {
-	e, fail := g.wish(&wanted)
+func (g *Grid) createRegion(ctx context.Context, spec NewRegion, first *partRegion) (*Region, error) {
+	e, fail := g.newEntry(&spec)
 	if fail != nil {
 		return nil, fail.of("create region", nil, nil)
 	}
@@ -88,7 +88,7 @@ func (g *Grid) createRegion(ctx context.Context, wanted NewRegion, first *home) 
 	for {
 		d, err := g.directory(ctx)
 		if errors.Is(err, NotFound) {
-			if err = g.makeDirectory(ctx); err == nil {
+			if err = g.createDirectory(ctx); err == nil {
 				continue
 			}
 		}
@@ -101,25 +101,25 @@ func (g *Grid) createRegion(ctx context.Context, wanted NewRegion, first *home) 
 			}
 		}
 		if there, _ := d.find(e.Name); there != nil {
-			if wanted.OrOpen && there.Length == e.Length && there.Type == e.Type && same(there.Shape, e.Shape) {
+			if spec.OrOpen && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
 				return g.regionOf(there), nil
 			}
 			return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
 		}
-		if done, err := g.tryCreate(ctx, d, &wanted, e, &used); err != nil || done {
+		if done, err := g.tryCreate(ctx, d, &spec, e, &used); err != nil || done {
 			return g.regionOf(e), err
 		}
 	}
 }
 
 // tryCreate makes one attempt to create the region, based on directory d.
-func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e *entry, used *[][2]uint64) (done bool, err error) {
-	place, found := d.freePlace()
-	e.place = place
-	if wanted.InPlace {
-		other := d.meets(e.Address, e.end())
-		if e.Address >= d.begin() || e.Length > d.begin()-e.Address {
-			return false, failf(OutOfRange, "a region may take the bytes up to %#x: behind them is the directory", d.begin()).of("create region", nil, nil)
+func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *entry, used *[][2]uint64) (done bool, err error) {
+	place, found := d.freeSlot()
+	e.slot = place
+	if spec.InPlace {
+		other := d.firstOverlap(e.Address, e.end())
+		if e.Address >= d.start() || e.Length > d.start()-e.Address {
+			return false, failf(OutOfRange, "a region may take the bytes up to %#x: behind them is the directory", d.start()).of("create region", nil, nil)
 		}
 		if other != nil && other.state == regionInUse {
 			return false, failf(AlreadyExists, "region %s has bytes of this range", other.Name).of("create region", nil, nil)
@@ -127,8 +127,8 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e
 		found = found && other == nil
 	} else if found {
 		node := -1
-		if wanted.OnNode {
-			node = wanted.Node
+		if spec.OnNode {
+			node = spec.Node
 		}
 		e.Address, found = d.choose(e.Length, e.Alignment, node, *used)
 	}
@@ -144,16 +144,16 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e
 		}
 		return false, g.clearDropped(ctx, d, 0)
 	}
-	if err = g.renew(ctx, e.Address, e.end()); err != nil {
+	if err = g.advanceEpochs(ctx, e.Address, e.end()); err != nil {
 		return false, err
 	}
-	if !wanted.InPlace {
+	if !spec.InPlace {
 		at, err := g.findUsed(ctx, e.Address, e.end())
 		if err != nil {
 			return false, err
 		}
 		if at < e.end() { // the range has unnamed data
-			to, err := g.findUnused(ctx, at+1, d.begin(), e.Length)
+			to, err := g.findUnused(ctx, at+1, d.start(), e.Length)
 			*used = append(*used, [2]uint64{at / dirPage * dirPage, to})
 			return false, err
 		}
@@ -163,9 +163,9 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, wanted *NewRegion, e
 }
 
 // newEntry validates a region's specification and builds its directory entry.
-func (g *Grid) wish(wanted *NewRegion) (*entry, *Error) {
-	e := &entry{state: regionInUse, RegionInfo: RegionInfo{Name: wanted.Name, Address: wanted.At, Length: wanted.Length, Type: wanted.Type,
-		Shape: append([]uint64(nil), wanted.Shape...), Alignment: wanted.Alignment, Created: time.Now(), InPlace: wanted.InPlace, OneNode: wanted.OnNode}}
+func (g *Grid) newEntry(spec *NewRegion) (*entry, *Error) {
+	e := &entry{state: regionInUse, RegionInfo: RegionInfo{Name: spec.Name, Address: spec.At, Length: spec.Length, Type: spec.Type,
+		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: time.Now(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
 	if !regionName.MatchString(e.Name) {
 		return nil, failf(InvalidArgument, "%q is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter", e.Name)
 	}
@@ -194,9 +194,9 @@ func (g *Grid) wish(wanted *NewRegion) (*entry, *Error) {
 		return nil, failf(InvalidArgument, "the alignment of %d is not a power of 2, or the address %#x no multiple of it", e.Alignment, e.Address)
 	}
 	k := g.config.SegmentSize
-	if wanted.OnNode && (wanted.Node < 0 || wanted.Node >= len(g.nodes) ||
-		(e.InPlace && (e.Address/k != uint64(wanted.Node) || e.Length > k-e.Address%k))) {
-		return nil, failf(InvalidArgument, "there is no node %d, or the bytes do not all lie there", wanted.Node)
+	if spec.OnNode && (spec.Node < 0 || spec.Node >= len(g.nodes) ||
+		(e.InPlace && (e.Address/k != uint64(spec.Node) || e.Length > k-e.Address%k))) {
+		return nil, failf(InvalidArgument, "there is no node %d, or the bytes do not all lie there", spec.Node)
 	}
 	return e, nil
 }
@@ -227,8 +227,8 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 		if length == e.Length {
 			return g.regionOf(&e), nil
 		}
-		limit := d.begin()
-		next := d.meets(e.end(), limit)
+		limit := d.start()
+		next := d.firstOverlap(e.end(), limit)
 		if next != nil {
 			limit = next.Address
 		}
@@ -252,7 +252,7 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 			continue
 		}
 		if fits {
-			if err = g.renew(ctx, e.end(), e.Address+length); err != nil {
+			if err = g.advanceEpochs(ctx, e.end(), e.Address+length); err != nil {
 				return nil, err
 			}
 			if limit, err = g.findUsed(ctx, e.end(), e.Address+length); err != nil {
@@ -281,7 +281,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		all, fail := d.dropped(name)
+		all, fail := d.markDropped(name)
 		if fail != nil {
 			return fail.of("drop region", nil, nil)
 		}
@@ -291,7 +291,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 		}
 		for i := 0; done && i < len(all) && err == nil; i++ {
 			if e := all[i]; e.InPlace {
-				err = g.renew(ctx, e.Address, e.end())
+				err = g.advanceEpochs(ctx, e.Address, e.end())
 			} else {
 				err = g.clearDropped(ctx, d, e.ID)
 			}
@@ -303,7 +303,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 }
 
 // markDropped marks the entries of a region and of its other parts as dropped, and returns them.
-func (d *directory) dropped(name string) (all []*entry, fail *Error) {
+func (d *directory) markDropped(name string) (all []*entry, fail *Error) {
 	found, fail := d.find(name)
 	if fail != nil {
 		return nil, fail
@@ -340,7 +340,7 @@ func (r *Region) Read(ctx context.Context, offset uint64, into []byte) error {
 	if err != nil {
 		return err
 	}
-	return r.move(ctx, "read", Read(address, into))
+	return r.transfer(ctx, "read", Read(address, into))
 }
 
 // Write writes data to the region starting at offset.
@@ -349,7 +349,7 @@ func (r *Region) Write(ctx context.Context, offset uint64, data []byte) error {
 	if err != nil {
 		return err
 	}
-	return r.move(ctx, "write", Write(address, data))
+	return r.transfer(ctx, "write", Write(address, data))
 }
 
 // Watch is like Grid.Watch for a range within the region. It stops with NotFound as soon as the region no longer exists.
@@ -422,7 +422,7 @@ const (
 
 // writeEnd is called before a Section write that may overlap the directory area. It protects an existing directory, or else reserves the area for the Section.
 func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error {
-	reaches, end := address+uint64(len(data)) > g.namesBegin(), g.end.Load()
+	reaches, end := address+uint64(len(data)) > g.directoryStart(), g.end.Load()
 	if end != endUnknown && !reaches {
 		return nil
 	}
@@ -432,12 +432,12 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 			return nil
 		}
 		g.end.Store(endOwn)
-		own := newGrid(g.config, g.identity) // the reservation is sent in the handshake
-		own.end.Store(endOwn)
-		defer own.Close()
-		ctx, cancel := g.limited(ctx)
+		client := newGrid(g.config, g.identity) // the reservation is sent in the handshake
+		client.end.Store(endOwn)
+		defer client.Close()
+		ctx, cancel := g.withTimeout(ctx)
 		defer cancel()
-		return own.Read(ctx, g.namesBegin(), make([]byte, 1))
+		return client.Read(ctx, g.directoryStart(), make([]byte, 1))
 	}
 	g.end.Store(endKnown)
 	if err != nil || !reaches { // if the last node is down, the others are still writable
@@ -446,15 +446,15 @@ func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error 
 	for i := range d.entries {
 		if d.entries[i].state == regionInUse {
 			return failf(FailedPrecondition, "the grid has the names of its regions and locks from %#x on, and this would overwrite them: let the section end "+
-				"there, or create a region", d.begin()).of("write", nil, nil)
+				"there, or create a region", d.start()).of("write", nil, nil)
 		}
 	}
 	return nil
 }
 
 // directoryStart returns the address at which a new directory starts.
-func (g *Grid) namesBegin() uint64 {
-	return g.Size() - dirPage - uint64(newPlaces(g.config.SegmentSize))*dirEntry
+func (g *Grid) directoryStart() uint64 {
+	return g.Size() - dirPage - uint64(initialSlots(g.config.SegmentSize))*dirEntry
 }
 
 // commit runs a transaction, and reports whether its compares succeeded.
@@ -472,26 +472,26 @@ func (g *Grid) store(ctx context.Context, d *directory, entries ...*entry) (bool
 	next.generation++
 	var items []Item
 	for _, e := range entries {
-		if e.place >= next.used {
-			next.used = e.place + 1
+		if e.slot >= next.used {
+			next.used = e.slot + 1
 		}
 		if e.ID >= next.nextID {
 			next.nextID = e.ID + 1
 		}
-		items = append(items, Write(d.entryAddress(e.place), e.encode()))
+		items = append(items, Write(d.entryAddress(e.slot), e.encode()))
 	}
 	return g.commit(ctx, append([]Item{Compare(d.top(), d.header), Write(d.top(), next.encodeHeader())}, items...)...)
 }
 
 // createDirectory creates an empty directory if there is none. Other clients may do so concurrently.
-func (g *Grid) makeDirectory(ctx context.Context) error {
-	places := newPlaces(g.config.SegmentSize)
+func (g *Grid) createDirectory(ctx context.Context) error {
+	places := initialSlots(g.config.SegmentSize)
 	if g.config.SegmentSize < uint64(places)*dirEntry+dirPage {
 		fail := failf(FailedPrecondition, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more")
 		return fail.of("create region", nil, nil)
 	}
-	d := &directory{size: g.Size(), places: places, generation: 1, nextID: 1}
-	used, err := g.findUsed(ctx, d.begin(), g.Size())
+	d := &directory{size: g.Size(), slots: places, generation: 1, nextID: 1}
+	used, err := g.findUsed(ctx, d.start(), g.Size())
 	if err != nil {
 		return err
 	}
@@ -500,7 +500,7 @@ func (g *Grid) makeDirectory(ctx context.Context) error {
 			return err
 		}
 		return failf(FailedPrecondition, "the directory of regions needs the grid from %#x on, and the byte at %#x there is not zero: move what is in use, "+
-			"and overwrite it with zeros", d.begin(), used).of("create region", nil, nil)
+			"and overwrite it with zeros", d.start(), used).of("create region", nil, nil)
 	}
 	_, err = g.commit(ctx, Compare(d.top(), make([]byte, dirHeader)), Write(d.top(), d.encodeHeader()))
 	return err
@@ -518,8 +518,8 @@ func (d *directory) hasDropped() bool {
 // clearDropped completes pending drops: it zeroes the dropped region with this id, or all of them if id is 0, and frees their slots.
 func (g *Grid) clearDropped(ctx context.Context, d *directory, id uint64) error {
 	most := g.config.MaxMessage / 2
-	if most > lookBytes {
-		most = lookBytes
+	if most > scanBytes {
+		most = scanBytes
 	}
 	zeros := make([]byte, most)
 	for i := range d.entries {
@@ -527,7 +527,7 @@ func (g *Grid) clearDropped(ctx context.Context, d *directory, id uint64) error 
 		if e.state != regionDropped || (id != 0 && e.ID != id) {
 			continue
 		}
-		at, err := uint64(0), g.renew(ctx, e.Address, e.end())
+		at, err := uint64(0), g.advanceEpochs(ctx, e.Address, e.end())
 		if err == nil {
 			at, err = g.findUsed(ctx, e.Address, e.end())
 		}
@@ -538,7 +538,7 @@ func (g *Grid) clearDropped(ctx context.Context, d *directory, id uint64) error 
 					length = limit
 				}
 			}
-			there, err = g.commit(ctx, Compare(d.entryAddress(e.place), e.encode()[:dirID]), Write(at, zeros[:length]))
+			there, err = g.commit(ctx, Compare(d.entryAddress(e.slot), e.encode()[:dirID]), Write(at, zeros[:length]))
 			if there {
 				at, err = g.findUsed(ctx, at+length, e.end())
 			}
@@ -574,7 +574,7 @@ func (g *Grid) removeEntry(ctx context.Context, id uint64) error {
 
 // findUsed returns the address of the first non-zero byte in [at, end), or end.
 func (g *Grid) findUsed(ctx context.Context, at, end uint64) (uint64, error) {
-	return g.look(ctx, at, end, func(data []byte) int { return len(data) - len(bytes.TrimLeft(data, "\x00")) })
+	return g.scanRange(ctx, at, end, func(data []byte) int { return len(data) - len(bytes.TrimLeft(data, "\x00")) })
 }
 
 // findUnused returns the start of the first run of zero pages that is long enough for length bytes, or end.
@@ -582,7 +582,7 @@ func (g *Grid) findUnused(ctx context.Context, at, end, length uint64) (uint64, 
 	zeros := make([]byte, dirPage)
 	at = (at + dirPage - 1) / dirPage * dirPage
 	first, next := at, at
-	stopped, err := g.look(ctx, at, end, func(data []byte) int {
+	stopped, err := g.scanRange(ctx, at, end, func(data []byte) int {
 		for page := 0; page < len(data); page += dirPage {
 			next += dirPage
 			if !bytes.HasPrefix(zeros, data[page:page+dirPage]) {
@@ -600,11 +600,11 @@ func (g *Grid) findUnused(ctx context.Context, at, end, length uint64) (uint64, 
 }
 
 // scanRange reads the range in chunks until find returns an offset within a chunk. It returns the corresponding address, or end.
-func (g *Grid) look(ctx context.Context, at, end uint64, find func([]byte) int) (uint64, error) {
-	buffer := make([]byte, lookBytes)
+func (g *Grid) scanRange(ctx context.Context, at, end uint64, find func([]byte) int) (uint64, error) {
+	buffer := make([]byte, scanBytes)
 	for at < end {
 		data := buffer
-		if end-at < lookBytes {
+		if end-at < scanBytes {
 			data = buffer[:end-at]
 		}
 		if err := g.Read(ctx, at, data); err != nil {
@@ -619,7 +619,7 @@ func (g *Grid) look(ctx context.Context, at, end uint64, find func([]byte) int) 
 	return end, nil
 }
 
-func same(a, b []uint64) bool {
+func sameShape(a, b []uint64) bool {
 	for i := range a {
 		if len(a) != len(b) || a[i] != b[i] {
 			return false

@@ -57,7 +57,7 @@ func TestRegionVectors(t *testing.T) {
 		if c.Tail != nil {
 			checkDirectory(t, &c)
 		} else if c.Taken != nil {
-			d := &directory{size: uint64(c.SegmentSize) * uint64(c.Nodes), segment: uint64(c.SegmentSize), places: c.Places}
+			d := &directory{size: uint64(c.SegmentSize) * uint64(c.Nodes), segment: uint64(c.SegmentSize), slots: c.Places}
 			for _, taken := range c.Taken {
 				d.entries = append(d.entries, entry{RegionInfo: RegionInfo{Address: uint64(taken.Address), Length: uint64(taken.Length)}})
 			}
@@ -102,7 +102,7 @@ func checkDirectory(t *testing.T, c *regionCase) {
 	}
 	again := make([]byte, headerAt)
 	for _, e := range d.entries {
-		copy(again[headerAt-(int(e.place)+1)*dirEntry:], e.encode())
+		copy(again[headerAt-(int(e.slot)+1)*dirEntry:], e.encode())
 	}
 	if !bytes.Equal(append(again, d.encodeHeader()...), c.Tail[:headerAt+dirHeader]) {
 		t.Errorf("%s: encoding gives other bytes", c.Name)
@@ -171,7 +171,7 @@ func TestRegions(t *testing.T) {
 		t.Errorf("%q, %+v", mine, all)
 	}
 
-	var small []Item // things without a name, which are passed at once
+	var small []Item // unnamed data, which is skipped in one pass
 	for at := uint64(8192); at < 1<<20; at += 8192 {
 		small = append(small, Write(at, []byte("x")))
 	}
@@ -192,8 +192,8 @@ func TestRegions(t *testing.T) {
 	}
 }
 
-// Whatever is done with a region that is gone fails, and leaves alone what has its bytes now.
-func TestRegionsThatAreGone(t *testing.T) {
+// Every operation on a dropped region fails, and does not touch the new owner of its bytes.
+func TestDroppedRegions(t *testing.T) {
 	s, g := serveWith(t, `{"nodes": 2, "segment_size": "1MiB", "snapd": true}`)
 	other, ctx, length := open(t, s.Config), patient(t), uint64(1<<20+8192) // on both nodes
 	create := func(g *Grid, name string) *Region {
@@ -248,7 +248,7 @@ func TestRegionsThatAreGone(t *testing.T) {
 	}
 	users := create(other, "users")
 	isGone(jobs, "users")
-	for node := range g.nodes { // it is still there
+	for node := range g.nodes { // the region still exists
 		s.do(t, "kill", node)
 		s.do(t, "start", node)
 	}
@@ -273,7 +273,7 @@ func TestRegionsThatAreGone(t *testing.T) {
 		case string(change.After) == "PRICES":
 			s.do(t, "mcomp", "snapshot", "restore", "newest", "--yes")
 		}
-		return err == nil && (change.Kind == ChangeBegin || string(change.After) != "prices") // the restore is told like any change
+		return err == nil && (change.Kind == ChangeBegin || string(change.After) != "prices") // the restore is reported like any other change
 	})
 }
 
@@ -422,8 +422,8 @@ func TestRacingCreators(t *testing.T) {
 	}
 }
 
-// Programs may have data of their own in a region whose name is that of a dictionary. It still grows onto the next node.
-func TestNameOfADictionary(t *testing.T) {
+// An application's own region may be named like a dictionary. It can still grow onto the next node.
+func TestRegionNamedLikeDict(t *testing.T) {
 	_, g := serveWith(t, `{"nodes": 2, "segment_size": "16MiB"}`)
 	ctx := patient(t)
 	own, err := g.CreateRegion(ctx, NewRegion{Name: "dict/own", Length: 10 << 20})
@@ -450,7 +450,7 @@ func TestNameOfADictionary(t *testing.T) {
 	}
 }
 
-// A transaction meets a new epoch, and another call on the same Region confirms that epoch first. The transaction is repeated all the same.
+// A transaction is rejected for a stale epoch, and another call on the same Region confirms the new epoch first. The transaction is still retried.
 func TestRegionIsConfirmedByAnotherCall(t *testing.T) {
 	s, g := serve(t, 1, "1MiB")
 	ctx, other := patient(t), open(t, s.Config)

@@ -63,8 +63,8 @@ type restore struct {
 	begun    bool // data may have been modified
 	serving  int  // number of nodes that have resumed serving
 	result   Restored
-	former   []uint64 // id of each node's previous restore
-	moved    []patch  // patches that relocate the directory, sorted by address
+	previous []uint64 // id of each node's previous restore
+	patches  []patch  // patches that relocate the directory, sorted by address
 
 	mu   sync.Mutex
 	fail *Error // first error
@@ -75,7 +75,7 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 		return failf(OutOfRange, "%s: its array of %d bytes does not fit into this grid of %d: raise segment_size or nodes in mcomp.cfg", r.snapshot.path,
 			r.snapshot.Size(), g.Size())
 	}
-	fail := r.look(ctx, g)
+	fail := r.findResumable(ctx, g)
 	if fail != nil {
 		return fail
 	}
@@ -83,7 +83,7 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 		if err := r.snapshot.verify(ctx); ctx.Err() != nil {
 			return failf(ended(ctx), "the snapshot was still being verified")
 		} else if err != nil {
-			return damaged(err)
+			return dataLossError(err)
 		}
 	}
 	if fail = r.moveRegions(g); fail != nil {
@@ -123,18 +123,18 @@ func (r *restore) moveRegions(g *Grid) *Error {
 	}
 	size, header := uint64(r.snapshot.Size()), make([]byte, dirHeader)
 	if _, err := r.snapshot.ReadAt(header, int64(size-dirPage)); err != nil {
-		return damaged(err)
+		return dataLossError(err)
 	}
 	d, fail := decodeDirectory(size, old.SegmentSize, header)
 	if fail == nil {
 		data := make([]byte, int(d.used)*dirEntry)
 		if _, err := r.snapshot.ReadAt(data, int64(d.top())-int64(len(data))); err != nil {
-			return damaged(err)
+			return dataLossError(err)
 		}
 		fail = d.decode(data)
 	}
 	if fail == nil {
-		r.moved, fail = d.moved(g.Size(), g.config.SegmentSize)
+		r.patches, fail = d.relocate(g.Size(), g.config.SegmentSize)
 	}
 	if fail != nil && fail.Status != NotFound {
 		r.result.RegionsLost = fail.Text
@@ -144,7 +144,7 @@ func (r *restore) moveRegions(g *Grid) *Error {
 
 // parts is like Snapshot.parts, but applies the directory patches.
 func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
-	for _, p := range r.moved {
+	for _, p := range r.patches {
 		end := p.address + p.length
 		if end > to {
 			end = to
@@ -172,7 +172,7 @@ func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, z
 
 // findResumable detects an earlier restore of this file that lacks only the final serve phase. That phase starts only when all nodes are complete, so if each
 // node is complete or serving, all were loaded.
-func (r *restore) look(ctx context.Context, g *Grid) *Error {
+func (r *restore) findResumable(ctx context.Context, g *Grid) *Error {
 	id, waiting, same := uint64(0), false, true
 	for i, n := range g.nodes {
 		response, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}}, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
@@ -180,7 +180,7 @@ func (r *restore) look(ctx context.Context, g *Grid) *Error {
 			return fail
 		}
 		status := response.GetNodeStatus()
-		r.former = append(r.former, status.RestoreId)
+		r.previous = append(r.previous, status.RestoreId)
 		if i == 0 {
 			id = status.RestoreId
 		}
@@ -247,7 +247,7 @@ func (r *restore) endOne(ctx context.Context, n *node, phase pbRestoreEnd_Phase)
 // fails over.
 func (r *restore) fill(ctx context.Context, n *node) *Error {
 	for starts := 1; ; starts++ {
-		fail := r.bring(ctx, n)
+		fail := r.sendSegment(ctx, n)
 		if fail == nil {
 			fail = r.endOne(ctx, n, pbRestoreEnd_PHASE_COMPLETE)
 		}
@@ -269,14 +269,14 @@ func (r *restore) beginAgain(ctx context.Context, n *node) *Error {
 	status := response.GetNodeStatus()
 	own := status.RestoreId == r.id && status.RestoreState != RestoreStateUnspecified
 	lost := status.RestoreId == 0 && status.RestoreState == RestoreStateLost
-	if !own && !lost && status.RestoreId != r.former[n.number] {
+	if !own && !lost && status.RestoreId != r.previous[n.number] {
 		return failf(FailedPrecondition, "node %d has been restored from another snapshot meanwhile", n.number)
 	}
 	return r.beginOne(ctx, n)
 }
 
 // sendSegment sends a node all its data.
-func (r *restore) bring(ctx context.Context, n *node) *Error {
+func (r *restore) sendSegment(ctx context.Context, n *node) *Error {
 	c, fail := n.connect(ctx)
 	if fail != nil {
 		return fail
@@ -284,16 +284,16 @@ func (r *restore) bring(ctx context.Context, n *node) *Error {
 	longest := int(c.maxMessage / pageBytes * pageBytes)
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	room := make(chan struct{}, restoreParts)
+	inFlight := make(chan struct{}, restoreParts)
 	fails := make(chan *Error, restoreParts)
 	send := func(address uint64, data []byte, zeros uint64) error {
 		select {
-		case room <- struct{}{}:
+		case inFlight <- struct{}{}:
 		case <-inner.Done():
 			return inner.Err()
 		}
 		go func() {
-			defer func() { <-room }()
+			defer func() { <-inFlight }()
 			if fail := r.send(inner, n, address, data, zeros); fail != nil {
 				select {
 				case fails <- fail:
@@ -314,7 +314,7 @@ func (r *restore) bring(ctx context.Context, n *node) *Error {
 		return send(address, data, zeros)
 	})
 	for i := 0; i < restoreParts; i++ { // wait for all requests to finish
-		room <- struct{}{}
+		inFlight <- struct{}{}
 	}
 	select {
 	case fail = <-fails:
@@ -325,12 +325,12 @@ func (r *restore) bring(ctx context.Context, n *node) *Error {
 		return n.over(ctx, DeadlineExceeded, "the deadline passed before it had all its bytes", " before it had all its bytes")
 	}
 	if err != nil {
-		return damaged(err)
+		return dataLossError(err)
 	}
 	return nil
 }
 
-func damaged(err error) *Error {
+func dataLossError(err error) *Error {
 	return &Error{Status: DataLoss, Node: -1, Text: err.Error(), Err: err}
 }
 

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 )
 
-// takeSnapshot takes one, however often a round ends because the machine is slow.
+// takeSnapshot takes a snapshot, retrying rounds that abort because the machine is slow.
 func takeSnapshot(t *testing.T, g *Grid) *SnapshotFile {
 	for {
 		file, err := g.TakeSnapshot(patient(t))
@@ -32,7 +32,7 @@ func takeSnapshot(t *testing.T, g *Grid) *SnapshotFile {
 	}
 }
 
-// Taken, listed, fetched and restored, as the command line does it.
+// A snapshot is taken, listed, fetched and restored, as on the command line.
 func TestSnapshots(t *testing.T) {
 	g := open(t, "")
 	ctx, k := patient(t), g.config.SegmentSize
@@ -50,7 +50,7 @@ func TestSnapshots(t *testing.T) {
 	taken := takeSnapshot(t, g)
 	var silent []error
 	files, silent, err := g.Snapshots(ctx)
-	for ; err == nil && len(silent) > 0; files, silent, err = g.Snapshots(ctx) { // where the machine stands still
+	for ; err == nil && len(silent) > 0; files, silent, err = g.Snapshots(ctx) { // retry if the machine stalls
 	}
 	if err != nil || len(files) == 0 || files[0].Name != taken.Name || files[0].Bytes != taken.Bytes || taken.Bytes == 0 ||
 		files[0].Header.Round != taken.Header.Round {
@@ -92,7 +92,7 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// The regions of a grid of another shape keep their names, and their directory is where the command line puts it.
+// Regions restored from a grid of another shape keep their names, and the directory ends up where the command line puts it.
 func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
@@ -138,12 +138,12 @@ func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
 	if fail != nil {
 		t.Fatal(fail)
 	}
-	if _, fail = d.moved(64*dirPage, dirPage); fail == nil || fail.Status != FailedPrecondition {
+	if _, fail = d.relocate(64*dirPage, dirPage); fail == nil || fail.Status != FailedPrecondition {
 		t.Error(fail)
 	}
 }
 
-// One run ends when all nodes have their bytes, and before one serves them. The next run, with the same file, finishes it.
+// A restore stops after all nodes are loaded but before any serves. A second run with the same file completes it.
 func TestRestoreInTwoRuns(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
@@ -189,8 +189,8 @@ func TestRestoreInTwoRuns(t *testing.T) {
 	}
 }
 
-// A server that is started anew in the middle has forgotten which bytes it was sent.
-func TestRestoreOutlivesServers(t *testing.T) {
+// A server that restarts during a restore must be sent its data again.
+func TestRestoreSurvivesServerRestart(t *testing.T) {
 	g := open(t, "")
 	ctx := patient(t)
 	snapshot, err := OpenSnapshot("../../test/compat/golden/snapshot-v1.mcsnap")
@@ -201,14 +201,14 @@ func TestRestoreOutlivesServers(t *testing.T) {
 	r := &restore{snapshot: snapshot}
 	own := newGrid(g.config, g.identity)
 	defer own.Close()
-	if fail := r.look(ctx, g); fail != nil {
+	if fail := r.findResumable(ctx, g); fail != nil {
 		t.Fatal(fail)
 	}
 	r.id = 77
 	if fail := r.begin(ctx, own.nodes); fail != nil {
 		t.Fatal(fail)
 	}
-	if fail := r.bring(ctx, own.nodes[1]); fail != nil {
+	if fail := r.sendSegment(ctx, own.nodes[1]); fail != nil {
 		t.Fatal(fail)
 	}
 	shared.do(t, "kill", 1)
@@ -226,13 +226,13 @@ func TestRestoreOutlivesServers(t *testing.T) {
 	if err = g.Read(ctx, 0, got); err != nil || !bytes.Equal(want, got) {
 		t.Errorf("the grid has other bytes than the snapshot (%v)", err)
 	}
-	r.former[1], r.id = 78, 79
+	r.previous[1], r.id = 78, 79
 	if fail := r.fill(ctx, own.nodes[1]); fail == nil || !strings.Contains(fail.Text, "from another snapshot") {
 		t.Error(fail)
 	}
 }
 
-// playSnapd has the answers of a snapshot process; nil: it closes the connection.
+// playSnapd runs a fake snapshot process. If the callback returns nil, it closes the connection.
 func playSnapd(t *testing.T, answer func(*snapRequest) *snapResponse) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -266,10 +266,10 @@ func playSnapd(t *testing.T, answer func(*snapRequest) *snapResponse) (address s
 	return listener.Addr().String()
 }
 
-// Another node leads by the time it is asked, and then that one is gone.
-func TestSnapshotLeaderGone(t *testing.T) {
-	defer func(usual time.Duration) { snapdLook = usual }(snapdLook)
-	snapdLook = time.Millisecond
+// Leadership moves before the request arrives, and the new leader then disappears.
+func TestSnapshotLeaderLost(t *testing.T) {
+	defer func(usual time.Duration) { snapdPollInterval = usual }(snapdPollInterval)
+	snapdPollInterval = time.Millisecond
 	first := playSnapd(t, func(request *snapRequest) *snapResponse {
 		if request.GetRoundQuery() != nil {
 			return &snapResponse{Status: snapStatus_STATUS_OK, Result: &snapResponse_RoundStatus{RoundStatus: &snapRoundStatus{Leader: 0}}}
@@ -284,7 +284,7 @@ func TestSnapshotLeaderGone(t *testing.T) {
 			close(asked)
 			<-over
 		}
-		<-asked // the look may come first
+		<-asked // the liveness check may arrive first
 		return nil
 	})
 	g := newGrid(Config{Nodes: make([]string, 2), SnapshotAddresses: []string{first, second}}, nil)
@@ -294,7 +294,7 @@ func TestSnapshotLeaderGone(t *testing.T) {
 	<-asked
 }
 
-// The node that leads is served by its second process.
+// The leading node is served by its second process.
 func TestSnapshotOfTwoCopies(t *testing.T) {
 	s, g := serveWith(t, `{"nodes": 3, "segment_size": "1MiB", "copies": 2, "snapd": true}`)
 	ctx, at, found := patient(t), g.config.SegmentSize-3, make([]byte, 6)
@@ -327,8 +327,8 @@ func TestSnapshotOfTwoCopies(t *testing.T) {
 	}
 }
 
-// The journals of two nodes bring back a moment, between two writes to both.
-func TestMomentsOfThePast(t *testing.T) {
+// The journals of two nodes reproduce a point in time between two writes to both.
+func TestFetchPast(t *testing.T) {
 	_, g := serveWith(t, `{"nodes": 2, "segment_size": "1MiB", "journal": "always", "snapd": true}`)
 	ctx := patient(t)
 	path := filepath.Join(t.TempDir(), "past")
@@ -345,7 +345,7 @@ func TestMomentsOfThePast(t *testing.T) {
 		t.Cleanup(func() { snapshot.Close() })
 		return snapshot
 	}
-	known := func() time.Time { // a moment from now on that both have; the journals begin with a copy of the memory
+	known := func() time.Time { // a time, not before now, that both journals cover; each starts with a copy of the memory
 		for begun := time.Now(); ; {
 			if err := g.FetchPast(ctx, time.Now(), path); errors.Is(err, InvalidArgument) {
 				continue
@@ -381,7 +381,7 @@ func TestMomentsOfThePast(t *testing.T) {
 	}
 }
 
-// Files are found with the process that acts for the node, with that which denies to tell, and, where neither acts, with any that is there.
+// Files are listed through the active process, through one that denies the status query, or through any reachable one if neither is active.
 func TestSnapshotsOfTwoProcesses(t *testing.T) {
 	play := func(round snapStatus, name string) string {
 		return playSnapd(t, func(request *snapRequest) *snapResponse {

@@ -27,11 +27,11 @@ type mover interface {
 type regionBytes struct{ region *Region }
 
 func (b regionBytes) Read(ctx context.Context, address uint64, into []byte) error {
-	return b.region.move(ctx, "read", Read(address, into))
+	return b.region.transfer(ctx, "read", Read(address, into))
 }
 
 func (b regionBytes) Write(ctx context.Context, address uint64, data []byte) error {
-	return b.region.move(ctx, "write", Write(address, data))
+	return b.region.transfer(ctx, "write", Write(address, data))
 }
 
 // Section makes one of size bytes from address on, which must lie in the grid. All of its calls have the given context.
@@ -50,7 +50,7 @@ func (s *Section) ReadAt(p []byte, off int64) (int, error) {
 // WriteAt is that of io.WriterAt. What does not fit in is left out, with the error io.ErrShortWrite.
 func (s *Section) WriteAt(p []byte, off int64) (int, error) {
 	write := s.bytes.Write
-	if s.bytes == mover(s.grid) && s.grid.holds(s.address, uint64(s.size)) && s.address+uint64(s.size) > s.grid.namesBegin() {
+	if s.bytes == mover(s.grid) && s.grid.holds(s.address, uint64(s.size)) && s.address+uint64(s.size) > s.grid.directoryStart() {
 		write = func(ctx context.Context, address uint64, data []byte) error {
 			if err := s.grid.writeEnd(ctx, address, data); err != nil {
 				return err

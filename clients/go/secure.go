@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	sealedBytes = 256 << 10 // maximum bytes encrypted per flush
-	userRemedy  = "make one with 'mcomp cert user NAME'"
-	clockForm   = "2006-01-02 15:04 UTC"
+	tlsBatchBytes = 256 << 10 // maximum bytes encrypted per flush
+	userRemedy    = "make one with 'mcomp cert user NAME'"
+	clockForm     = "2006-01-02 15:04 UTC"
 )
 
 // An identity holds the client certificate and the trusted CAs for a secured grid. The files are reloaded when they change.
@@ -33,9 +33,9 @@ type identity struct {
 	authorities   *x509.CertPool   // if set, used instead of the file ca
 	certificate   *tls.Certificate // if set, used instead of the files cert and key
 
-	mu    sync.Mutex
-	files [3]fileState
-	now   *credentials // credentials last loaded from the files
+	mu      sync.Mutex
+	files   [3]fileState
+	current *credentials // credentials last loaded from the files
 }
 
 type credentials struct {
@@ -49,7 +49,7 @@ type fileState struct {
 	size    int64
 }
 
-func distrust(format string, args ...any) *Error { return failf(Unauthenticated, format, args...) }
+func authErrorf(format string, args ...any) *Error { return failf(Unauthenticated, format, args...) }
 
 // identity locates and loads the certificate files. It returns nil if the grid is not secured.
 func (c *Config) identity() (*identity, *Error) {
@@ -67,18 +67,19 @@ func (c *Config) identity() (*identity, *Error) {
 		id.cert, id.key = os.Getenv("MCOMP_CERT"), os.Getenv("MCOMP_KEY")
 	}
 	if (id.cert == "") != (id.key == "") && c.Certificate == nil {
-		return nil, distrust("only one of MCOMP_CERT and MCOMP_KEY is set: set both, or neither")
+		return nil, authErrorf("only one of MCOMP_CERT and MCOMP_KEY is set: set both, or neither")
 	}
 	if id.cert == "" && c.Certificate == nil && c.Grid == "" {
-		return nil, distrust("without the name of the grid, its certificate cannot be found: name its two files in MCOMP_CERT and MCOMP_KEY, or set Config.Grid")
+		return nil, authErrorf("without the name of the grid, its certificate cannot be found: " +
+			"name its two files in MCOMP_CERT and MCOMP_KEY, or set Config.Grid")
 	}
 	if id.cert == "" {
-		folder := os.Getenv("XDG_CONFIG_HOME")
-		if folder == "" {
+		dir := os.Getenv("XDG_CONFIG_HOME")
+		if dir == "" {
 			home, _ := os.UserHomeDir()
-			folder = filepath.Join(home, ".config")
+			dir = filepath.Join(home, ".config")
 		}
-		id.cert, id.key = filepath.Join(folder, "mcomp", c.Grid+".crt"), filepath.Join(folder, "mcomp", c.Grid+".key")
+		id.cert, id.key = filepath.Join(dir, "mcomp", c.Grid+".crt"), filepath.Join(dir, "mcomp", c.Grid+".key")
 	}
 	_, fail := id.credentials()
 	return id, fail
@@ -95,16 +96,16 @@ func (id *identity) credentials() (*credentials, *Error) {
 			files[i] = fileState{info.ModTime(), info.Size()}
 		}
 	}
-	if id.now != nil && files == id.files && time.Now().Before(id.now.leaf.NotAfter) {
-		return id.now, nil
+	if id.current != nil && files == id.files && time.Now().Before(id.current.leaf.NotAfter) {
+		return id.current, nil
 	}
 	loaded, fail := id.load()
 	if fail == nil {
-		id.now, id.files = loaded, files
-	} else if id.now == nil || time.Now().After(id.now.leaf.NotAfter) {
+		id.current, id.files = loaded, files
+	} else if id.current == nil || time.Now().After(id.current.leaf.NotAfter) {
 		return nil, fail
 	}
-	return id.now, nil
+	return id.current, nil
 }
 
 func (id *identity) load() (*credentials, *Error) {
@@ -116,7 +117,7 @@ func (id *identity) load() (*credentials, *Error) {
 		}
 		loaded.authorities = x509.NewCertPool()
 		if !loaded.authorities.AppendCertsFromPEM(text) {
-			return nil, distrust("%s: no certificate of an authority in PEM form: copy ca.crt from a node", id.ca)
+			return nil, authErrorf("%s: no certificate of an authority in PEM form: copy ca.crt from a node", id.ca)
 		}
 	}
 	name := id.cert
@@ -129,11 +130,11 @@ func (id *identity) load() (*credentials, *Error) {
 		name = "Config.Certificate"
 	}
 	if len(loaded.certificate.Certificate) == 0 {
-		return nil, distrust("%s is empty: load it with tls.LoadX509KeyPair", name)
+		return nil, authErrorf("%s is empty: load it with tls.LoadX509KeyPair", name)
 	}
 	leaf, err := x509.ParseCertificate(loaded.certificate.Certificate[0])
 	if err != nil {
-		return nil, distrust("%s: %v: %s", name, err, userRemedy)
+		return nil, authErrorf("%s: %v: %s", name, err, userRemedy)
 	}
 	loaded.leaf = leaf
 	now := time.Now()
@@ -141,13 +142,13 @@ func (id *identity) load() (*credentials, *Error) {
 	names := namesOf(leaf)
 	switch {
 	case now.Before(leaf.NotBefore):
-		return nil, distrust("%s: it is not valid before %s, %s: set the clock that is wrong", name, leaf.NotBefore.UTC().Format(clockForm), clock)
+		return nil, authErrorf("%s: it is not valid before %s, %s: set the clock that is wrong", name, leaf.NotBefore.UTC().Format(clockForm), clock)
 	case now.After(leaf.NotAfter):
-		return nil, distrust("%s: it expired at %s, %s: %s, unless the clock is wrong", name, leaf.NotAfter.UTC().Format(clockForm), clock, userRemedy)
+		return nil, authErrorf("%s: it expired at %s, %s: %s, unless the clock is wrong", name, leaf.NotAfter.UTC().Format(clockForm), clock, userRemedy)
 	case len(names) == 1 && id.grid == "":
 		id.grid = strings.SplitN(strings.TrimPrefix(names[0], "mcomp://"), "/", 2)[0]
 	case len(names) != 1 || !strings.HasPrefix(names[0], "mcomp://"+id.grid+"/"):
-		return nil, distrust("%s: it is for %s, and this is grid %q: %s for this grid", name, list(names), id.grid, userRemedy)
+		return nil, authErrorf("%s: it is for %s, and this is grid %q: %s for this grid", name, joinNames(names), id.grid, userRemedy)
 	}
 	return loaded, nil
 }
@@ -163,16 +164,16 @@ func (id *identity) loadPair() (*tls.Certificate, *Error) {
 		return nil, fail
 	}
 	if !isCertificate(cert) {
-		return nil, distrust("%s: no certificate in PEM form: %s", id.cert, userRemedy)
+		return nil, authErrorf("%s: no certificate in PEM form: %s", id.cert, userRemedy)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	switch {
 	case err == nil:
 		return &pair, nil
 	case strings.Contains(err.Error(), "does not match"):
-		return nil, distrust("%s: this key belongs to another certificate: copy the two files that were made together", id.key)
+		return nil, authErrorf("%s: this key belongs to another certificate: copy the two files that were made together", id.key)
 	}
-	return nil, distrust("%s: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with 'openssl pkey'", id.key)
+	return nil, authErrorf("%s: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with 'openssl pkey'", id.key)
 }
 
 // isCertificate reports whether the first certificate in a PEM file can be parsed.
@@ -194,7 +195,7 @@ func readPEM(path, what, remedy string) ([]byte, *Error) {
 		if errors.As(err, &known) {
 			reason = known.Err
 		}
-		fail := distrust("cannot read %s, %s (%v): %s", what, path, reason, remedy)
+		fail := authErrorf("cannot read %s, %s (%v): %s", what, path, reason, remedy)
 		fail.Err = err
 		return nil, fail
 	}
@@ -211,7 +212,7 @@ func namesOf(leaf *x509.Certificate) (names []string) {
 	return names
 }
 
-func list(names []string) string {
+func joinNames(names []string) string {
 	if len(names) == 0 {
 		return "something other than mcomp"
 	}
@@ -219,7 +220,7 @@ func list(names []string) string {
 }
 
 // verifyCertificate checks that a certificate chain is valid and belongs to this node.
-func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Error {
+func (n *node) verifyCertificate(shown []*x509.Certificate, authorities *x509.CertPool) *Error {
 	leaf, now, number := shown[0], time.Now(), n.number
 	if number < 0 { // accept any node of the grid
 		number = 0
@@ -227,12 +228,15 @@ func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Err
 	}
 	clock := "and the clock of this machine says " + now.UTC().Format(clockForm)
 	remedy := fmt.Sprintf("make a new one with 'mcomp cert node %d'", number)
-	wrong := func(format string, args ...any) *Error { return n.failf(Unauthenticated, nil, format, args...) }
+	reject := func(format string, args ...any) *Error { return n.failf(Unauthenticated, nil, format, args...) }
 	switch {
 	case now.Before(leaf.NotBefore):
-		return wrong("the certificate of node %d is not valid before %s, %s: set the clock that is wrong", number, leaf.NotBefore.UTC().Format(clockForm), clock)
+		return reject("the certificate of node %d is not valid before %s, %s: set the clock that is wrong", number,
+			leaf.NotBefore.UTC().Format(clockForm), clock)
 	case now.After(leaf.NotAfter):
-		return wrong("the certificate of node %d expired at %s, %s: %s, unless the clock is wrong", number, leaf.NotAfter.UTC().Format(clockForm), clock, remedy)
+		return reject("the certificate of node %d expired at %s, %s: %s, unless the clock is wrong", number,
+			leaf.NotAfter.UTC().Format(clockForm), clock,
+			remedy)
 	}
 	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now} // requires serverAuth by default
 	var invalid x509.CertificateInvalidError
@@ -240,37 +244,38 @@ func (n *node) judge(shown []*x509.Certificate, authorities *x509.CertPool) *Err
 		options.Intermediates.AddCert(one)
 	}
 	if _, err := leaf.Verify(options); errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage {
-		return wrong("its certificate may not be used by a node: its extended key usage must have serverAuth, or be absent: %s", remedy)
+		return reject("its certificate may not be used by a node: its extended key usage must have serverAuth, or be absent: %s", remedy)
 	} else if err != nil {
-		fail := wrong("its certificate was not issued by the authority of grid %q: %s where that authority's key is, and see that %s is the same file as there",
+		fail := reject("its certificate was not issued by the authority of grid %q: %s where that authority's key is, "+
+			"and see that %s is the same file as there",
 			n.grid.config.Grid, remedy, n.grid.identity.ca)
 		fail.Err = err
 		return fail
 	}
-	wanted := fmt.Sprintf("mcomp://%s/node/%d", n.grid.config.Grid, number)
-	if names := namesOf(leaf); len(names) != 1 || names[0] != wanted {
-		return wrong("the certificate of %s answers there, not that of %s: compare the addresses in mcomp.cfg with the nodes' certificates, which "+
-			"'mcomp cert node %d' makes", list(names), wanted, number)
+	expected := fmt.Sprintf("mcomp://%s/node/%d", n.grid.config.Grid, number)
+	if names := namesOf(leaf); len(names) != 1 || names[0] != expected {
+		return reject("the certificate of %s answers there, not that of %s: compare the addresses in mcomp.cfg with the nodes' certificates, which "+
+			"'mcomp cert node %d' makes", joinNames(names), expected, number)
 	}
 	return nil
 }
 
 // startTLS performs the TLS handshake if the grid is secured. All later traffic is encrypted.
-func (c *conn) secure(ctx context.Context) *Error {
+func (c *conn) startTLS(ctx context.Context) *Error {
 	id := c.node.grid.identity
 	if id == nil {
 		return nil
 	}
-	own, fail := id.credentials()
+	creds, fail := id.credentials()
 	if fail != nil {
 		return fail
 	}
-	socket := &sealed{TCPConn: c.socket.(*net.TCPConn)}
+	socket := &tlsSocket{TCPConn: c.socket.(*net.TCPConn)}
 	socket.tls = tls.Client(socket, &tls.Config{
 		MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, DynamicRecordSizingDisabled: true, // verifyCertificate replaces the host name check
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.certificate, nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return creds.certificate, nil },
 		VerifyConnection: func(state tls.ConnectionState) error {
-			if fail := c.node.judge(state.PeerCertificates, own.authorities); fail != nil {
+			if fail := c.node.verifyCertificate(state.PeerCertificates, creds.authorities); fail != nil {
 				return fail
 			}
 			return nil
@@ -279,9 +284,9 @@ func (c *conn) secure(ctx context.Context) *Error {
 	if err := socket.tls.HandshakeContext(ctx); err != nil {
 		return c.node.explainEnd(err)
 	}
-	socket.holding = true
-	c.sealed = socket
-	c.in.Reset(c.ears(socket.tls))
+	socket.buffering = true
+	c.tls = socket
+	c.in.Reset(c.trackActivity(socket.tls))
 	return nil
 }
 
@@ -314,18 +319,18 @@ func (n *node) explainTLS(err error) *Error {
 
 // A tlsSocket is a TLS connection that buffers encrypted records until flush. This sends many records in one system call, and lets a blocked write be
 // interrupted, which would break a tls.Conn.
-type sealed struct {
+type tlsSocket struct {
 	*net.TCPConn
-	tls     *tls.Conn
-	holding bool // buffer writes; set after the handshake
+	tls       *tls.Conn
+	buffering bool // buffer writes; set after the handshake
 
 	mu  sync.Mutex // guards out: tls.Conn also writes on its own
 	out []byte
 }
 
 // Write receives encrypted records from tls.Conn, and buffers them after the handshake.
-func (s *sealed) Write(b []byte) (int, error) {
-	if !s.holding {
+func (s *tlsSocket) Write(b []byte) (int, error) {
+	if !s.buffering {
 		return s.TCPConn.Write(b)
 	}
 	s.mu.Lock()
@@ -335,10 +340,10 @@ func (s *sealed) Write(b []byte) (int, error) {
 }
 
 // SetWriteDeadline ignores deadlines set by tls.Conn, since buffered writes never block.
-func (s *sealed) SetWriteDeadline(time.Time) error { return nil }
+func (s *tlsSocket) SetWriteDeadline(time.Time) error { return nil }
 
 // flush sends the buffered records. Unsent bytes stay in the buffer.
-func (s *sealed) flush() error {
+func (s *tlsSocket) flush() error {
 	s.mu.Lock()
 	out := s.out
 	s.out = nil
@@ -355,13 +360,13 @@ func (s *sealed) flush() error {
 }
 
 // send encrypts and sends frames, like net.Buffers.WriteTo. After an error, bytes counted as written may still be buffered.
-func (s *sealed) send(frames *net.Buffers) (written int64, err error) {
+func (s *tlsSocket) send(frames *net.Buffers) (written int64, err error) {
 	for {
-		for sealing := 0; len(*frames) > 0 && sealing < sealedBytes; {
+		for sealing := 0; len(*frames) > 0 && sealing < tlsBatchBytes; {
 			next := &(*frames)[0]
 			n := len(*next)
-			if n > sealedBytes {
-				n = sealedBytes
+			if n > tlsBatchBytes {
+				n = tlsBatchBytes
 			}
 			if _, err = s.tls.Write((*next)[:n]); err != nil {
 				return written, err
@@ -379,10 +384,10 @@ func (s *sealed) send(frames *net.Buffers) (written int64, err error) {
 }
 
 // CloseWrite sends the TLS close alert and shuts down the sending side.
-func (s *sealed) CloseWrite() error {
+func (s *tlsSocket) CloseWrite() error {
 	s.tls.CloseWrite()
 	s.flush()
 	return s.TCPConn.CloseWrite()
 }
 
-var _ io.Writer = (*sealed)(nil)
+var _ io.Writer = (*tlsSocket)(nil)

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// Certificates of the grid "fake", which has one node.
+// certificates holds the certificates of the single-node grid "fake".
 type certificates struct {
 	node   *tls.Config
 	client *tls.Certificate
@@ -42,8 +42,8 @@ func makeCertificates(t *testing.T) *certificates {
 	}}
 }
 
-// New files are taken once they can be used.
-func TestRenewal(t *testing.T) {
+// Renewed certificate files are loaded as soon as they are usable.
+func TestCertificateRenewal(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "tls")
 	if text, err := exec.Command("python3", "../../test/lib/certificates.py", folder, "fake", "1", "user/ana", "user/bo").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
@@ -57,7 +57,7 @@ func TestRenewal(t *testing.T) {
 	if fail != nil {
 		t.Fatal(fail)
 	}
-	first := id.now
+	first := id.current
 	expect := func(when, want string) {
 		t.Helper()
 		if now, fail := id.credentials(); fail != nil || namesOf(now.leaf)[0] != want {
@@ -82,8 +82,8 @@ func TestRenewal(t *testing.T) {
 	expect("with both", "mcomp://fake/user/bo")
 }
 
-// Files may be written as editors of Windows write them.
-func TestFilesOfWindows(t *testing.T) {
+// Certificate files saved by Windows editors are accepted.
+func TestWindowsCertificateFiles(t *testing.T) {
 	s, _ := serveWith(t, `{"nodes": 1, "tls": true}`)
 	for name, path := range s.Environment {
 		text, err := os.ReadFile(path)
@@ -107,12 +107,12 @@ func plainAndSecured(t *testing.T, test func(*testing.T, *certificates)) {
 	t.Run("secured", func(t *testing.T) { test(t, makeCertificates(t)) })
 }
 
-// All that needs no waiting.
+// Runs all test vectors that involve no waiting over TLS.
 func TestPlayVectorsWithTLS(t *testing.T) {
 	playVectors(t, strings.Replace(abilities, "timeouts", "", 1), "--tls")
 }
 
-// test/compat/vectors/untrusted.py has what can be wrong with certificates, and what must be said of it.
+// Checks the invalid certificates and expected errors listed in test/compat/vectors/untrusted.py.
 func TestUntrusted(t *testing.T) {
 	host, err := startHelper(vectors + "/untrusted.py")
 	if err != nil {

@@ -10,36 +10,36 @@ import (
 )
 
 // A singleNodeTxn is the first request of a single-node transaction. Its response usually decides the transaction, so no ballot is allocated.
-type single struct {
+type singleNodeTxn struct {
 	request request
 	voter   voter
 }
 
-var singles = sync.Pool{New: func() any {
-	s := &single{request: request{done: make(chan struct{}, 1)}}
+var singleNodePool = sync.Pool{New: func() any {
+	s := &singleNodeTxn{request: request{done: make(chan struct{}, 1)}}
 	s.request.accept = func(response *pbResponse) bool { return s.voter.fits(response.GetTransaction(), true) }
 	return s
 }}
 
 // free returns s to the pool, keeping its message buffer unless that is unusually large.
-func (s *single) free() {
+func (s *singleNodeTxn) free() {
 	vote := s.voter.vote[:0]
 	if cap(vote) > inlineBytes {
 		vote = nil
 	}
 	s.voter = voter{vote: vote}
 	s.request = request{done: s.request.done, accept: s.request.accept}
-	singles.Put(s)
+	singleNodePool.Put(s)
 }
 
 // executeOnOneNode runs a single-node transaction. It falls back to a ballot unless the first request commits.
-func (g *Grid) ballotOfOne(ctx context.Context, t *transaction) (verdict, *Error) {
+func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *Error) {
 	n := t.shares[0].node
 	c, fail := n.connect(ctx)
 	if fail != nil {
 		return verdict{}, fail
 	}
-	s := singles.Get().(*single)
+	s := singleNodePool.Get().(*singleNodeTxn)
 	r, v := &s.request, &s.voter
 	v.share = t.shares[0]
 	if v.lane, v.id, fail = n.takeLane(ctx, c, t.waitMs > 0); fail != nil {

@@ -17,22 +17,22 @@ func TestPartOfKey(t *testing.T) {
 		Parts                    int
 		Key                      hexBytes
 	}](t, "dictionaries.json") {
-		number := spot{key: string(c.Key)}.among(c.Parts)
+		number := partSelector{key: string(c.Key)}.index(c.Parts)
 		if region := partName(dictPrefix+c.Dictionary, number); region != c.Region {
 			t.Errorf("%s: %s instead of %s", c.Name, region, c.Region)
 		}
-		if whole := wholeName(c.Region); (whole == "") != (number == 0) || (number > 0 && whole != dictPrefix+c.Dictionary) {
+		if whole := firstPartName(c.Region); (whole == "") != (number == 0) || (number > 0 && whole != dictPrefix+c.Dictionary) {
 			t.Errorf("%s: %s is a part of %q", c.Name, c.Region, whole)
 		}
 	}
 	for _, name := range []string{"dict-0/x", "dict-01/x", "dict-256/x", "dict-1/", "dict-1", "dict-/x", "dict-1x/x", "a/dict-1/x"} {
-		if whole := wholeName(name); whole != "" {
+		if whole := firstPartName(name); whole != "" {
 			t.Errorf("%s is a part of %s", name, whole)
 		}
 	}
 }
 
-// regionsOf are the nodes of all regions whose name ends so.
+// regionsOf returns the node of each region whose name has this suffix.
 func regionsOf(t *testing.T, g *Grid, end string) map[string]uint64 {
 	all, err := g.Regions(patient(t))
 	check(t, err)
@@ -45,9 +45,9 @@ func regionsOf(t *testing.T, g *Grid, end string) map[string]uint64 {
 	return nodes
 }
 
-func TestDictOnSeveralNodes(t *testing.T) {
+func TestShardedDict(t *testing.T) {
 	s, g := serve(t, 3, "8MiB")
-	ctx, one, other := patient(t), g.Dict("one", DictNodes(AllNodes)), open(t, s.Config).Dict("one") // which need not know
+	ctx, one, other := patient(t), g.Dict("one", DictNodes(AllNodes)), open(t, s.Config).Dict("one") // the second client needs no DictNodes option
 	const keys = 1000
 	for i := 0; i < keys; i++ {
 		check(t, []*Dict{one, other}[i%2].Put(ctx, fmt.Sprint(i), i))
@@ -82,8 +82,8 @@ func TestDictOnSeveralNodes(t *testing.T) {
 	}
 }
 
-// A part that is full grows; a dictionary that was dropped goes with all its parts, and is made anew, perhaps on fewer nodes.
-func TestDictOnSeveralNodesMoves(t *testing.T) {
+// A full part grows. A dropped dictionary loses all its parts and can be recreated, possibly on fewer nodes.
+func TestShardedDictIsReopened(t *testing.T) {
 	s, g := serve(t, 2, "8MiB")
 	ctx, one, other := patient(t), g.Dict("one", DictNodes(2), DictSize(2<<20)), open(t, s.Config).Dict("one")
 	for i := 0; i < 3000; i++ {
@@ -120,7 +120,7 @@ func TestDictOnSeveralNodesMoves(t *testing.T) {
 	}
 }
 
-// A region that another program has left from an earlier dictionary is not taken for a part of this one.
+// A region left over from an earlier dictionary is not mistaken for a part of this one.
 func TestPartOfAnotherDict(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	ctx := patient(t)
@@ -132,7 +132,7 @@ func TestPartOfAnotherDict(t *testing.T) {
 		if fail != nil {
 			t.Fatal(fail)
 		}
-		first.state = regionDropped // alone, as no client does
+		first.state = regionDropped // drop only the first part, which no real client does
 		done, err := g.store(ctx, d, first)
 		check(t, err)
 		if done {
@@ -146,8 +146,8 @@ func TestPartOfAnotherDict(t *testing.T) {
 	check(t, g.DropRegion(ctx, "dict/one"), g.Dict("one", DictNodes(2)).Put(ctx, "x", 1))
 }
 
-// A node that lost its memory gets its part again, also part 0, which knows how many there are. The others keep theirs.
-func TestDictOnSeveralNodesLosesPart(t *testing.T) {
+// A part is recreated after its node loses its memory, including part 0, which stores the part count. The other parts keep their data.
+func TestShardedDictLosesPart(t *testing.T) {
 	s, g := serve(t, 3, "8MiB")
 	ctx := patient(t)
 	for _, lost := range []string{"dict/one", "dict-2/one"} {
@@ -169,7 +169,7 @@ func TestDictOnSeveralNodesLosesPart(t *testing.T) {
 	}
 }
 
-// Programs may have regions of their own with names like those of parts.
+// An application's own regions may be named like dictionary parts.
 func TestRegionsNamedLikeParts(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	ctx := patient(t)
@@ -187,8 +187,8 @@ func TestRegionsNamedLikeParts(t *testing.T) {
 	}
 }
 
-// Many programs make one at the same time, and count while servers are killed. Each call counts once.
-func TestDictOnSeveralNodesCounts(t *testing.T) {
+// Many clients create a dictionary concurrently, and increment counters while servers are killed. Each call is applied once.
+func TestShardedDictAddIsExactlyOnce(t *testing.T) {
 	s, g := serve(t, 3, "8MiB")
 	const programs, adds, keys = 6, 300, 20
 	visits, ctx := g.Dict("visits"), patient(t)
@@ -243,7 +243,7 @@ func TestServerOfAnEarlierRelease(t *testing.T) {
 	}
 }
 
-// A part may grow between the look at the directory and the question to its node, which does not know the shorter one. That makes it no other dictionary's.
+// A part may grow between the directory lookup and the open request. It must not be mistaken for a part of another dictionary.
 func TestDictIsOpenedWhileItGrows(t *testing.T) {
 	s, g := serve(t, 2, "32MiB")
 	ctx, length := patient(t), uint64(2<<20)
@@ -256,7 +256,7 @@ func TestDictIsOpenedWhileItGrows(t *testing.T) {
 			if call.Op != "open_part" || call.Node != int(region.Address/g.config.SegmentSize) || asked == 4 {
 				return next(ctx)
 			}
-			if asked++; asked%2 == 1 { // the second question is whether to make one
+			if asked++; asked%2 == 1 { // every second request is the one that creates the part
 				length += 64 << 10
 				_, err := g.GrowRegion(ctx, name, length)
 				check(t, err)
@@ -269,8 +269,8 @@ func TestDictIsOpenedWhileItGrows(t *testing.T) {
 	}
 }
 
-// A dictionary is not made in the bytes of another region, which has taken the place of its own meanwhile.
-func TestDictIsNotMadeInAnotherRegion(t *testing.T) {
+// A dictionary is not created inside another region that has replaced its own.
+func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, made := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
 	first, err := g.CreateRegion(ctx, made)
@@ -281,7 +281,7 @@ func TestDictIsNotMadeInAnotherRegion(t *testing.T) {
 		if call.Op == "open_part" {
 			asked++
 		}
-		if call.Op == "open_part" && asked == 2 { // the first question was whether there is one
+		if call.Op == "open_part" && asked == 2 { // the first request only checked for existence
 			made.Name = "data"
 			check(t, g.DropRegion(ctx, "dict/one"))
 			instead, err = g.CreateRegion(ctx, made)
@@ -298,8 +298,8 @@ func TestDictIsNotMadeInAnotherRegion(t *testing.T) {
 	}
 }
 
-// A dictionary is not taken for another one, whose region has taken the place of its own meanwhile.
-func TestDictIsNotTakenForAnother(t *testing.T) {
+// A dictionary is not confused with another one whose region has replaced its own.
+func TestDictIsNotMistakenForAnother(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, made := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
 	first, err := g.CreateRegion(ctx, made)

@@ -30,28 +30,28 @@ func (e *StepError) Is(target error) bool { return target == Aborted || target =
 
 // A stepItem is a transaction item that modifies a dictionary, queue or log.
 type stepItem struct {
-	at   *structure
-	spot spot
-	step *pbStep // Part is set once the region has been looked up
-	in   *home   // region of the part, once looked up
-	fail *Error  // set if the item is invalid
-	text string  // key or name, for error messages
-	take func(*pbStepResult)
-	job  *Job // job that the item completes or requeues, if any
+	at       *structure
+	selector partSelector
+	step     *pbStep     // Part is set once the region has been looked up
+	in       *partRegion // region of the part, once looked up
+	fail     *Error      // set if the item is invalid
+	text     string      // key or name, for error messages
+	onResult func(*pbStepResult)
+	job      *Job // job that the item completes or requeues, if any
 }
 
 func (s *stepItem) item() Item { return Item{kind: step, step: s} }
 
 // PutEntry is Dict.Put as an item of Transact. If its condition does not hold, the transaction aborts with a StepError.
 func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
-	put, fail := d.putOf(key, value, options)
-	return (&stepItem{at: &d.structure, spot: spot{key: key}, step: put, fail: fail, text: key}).item()
+	put, fail := d.newPutStep(key, value, options)
+	return (&stepItem{at: &d.structure, selector: partSelector{key: key}, step: put, fail: fail, text: key}).item()
 }
 
 // AddToEntry is Dict.Add or Dict.AddFloat as an item of Transact. The result is stored in *sum unless sum is nil.
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
-	s := &stepItem{at: &d.structure, spot: spot{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
+	s := &stepItem{at: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
 	change.ExpireMs, _, s.fail = d.settings(options)
 	if _, real := any(delta).(float64); real {
 		change.Delta = &pbDictAdd_Real{Real: float64(delta)}
@@ -59,7 +59,7 @@ func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, o
 		change.Delta = &pbDictAdd_Integer{Integer: int64(delta)}
 	}
 	if sum != nil {
-		s.take = func(found *pbStepResult) {
+		s.onResult = func(found *pbStepResult) {
 			if _, real := any(delta).(float64); real {
 				*sum = N(found.GetSum().GetReal())
 			} else {
@@ -73,7 +73,7 @@ func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, o
 // DeleteEntry is Dict.Delete as an item of Transact.
 func DeleteEntry(d *Dict, key string) Item {
 	remove := &pbDictRemove{Key: []byte(key)}
-	return (&stepItem{at: &d.structure, spot: spot{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
+	return (&stepItem{at: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
 }
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
@@ -109,10 +109,10 @@ func (j *Job) item(step *pbStep) Item {
 
 // A numberedStep is a step in a node's share of a transaction.
 type numberedStep struct {
-	item int    // index among the call's items
-	turn uint64 // address that represents the key in lineLocks
-	step *pbStep
-	take func(*pbStepResult)
+	item        int    // index among the call's items
+	lockAddress uint64 // address that represents the key in lineLocks
+	step        *pbStep
+	onResult    func(*pbStepResult)
 }
 
 // results extracts the data read and the step results, either directly or from a Resolve response. ok is false if the result is malformed.
@@ -152,7 +152,7 @@ type refusedStep struct {
 func (r refusedStep) Error() string { return r.refusal.String() }
 
 // hasUnresolvedSteps reports whether the region of any step still has to be looked up.
-func lacksPlaces(items []Item) bool {
+func hasUnresolvedSteps(items []Item) bool {
 	for i := range items {
 		if items[i].kind == step && items[i].step.step.Part == nil {
 			return true
@@ -167,7 +167,7 @@ func (g *Grid) isSameGrid(other *Grid) bool {
 }
 
 // resolveSteps returns a copy of items in which the region of each step has been looked up.
-func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
+func (g *Grid) resolveSteps(ctx context.Context, items []Item) ([]Item, error) {
 	placed := append([]Item(nil), items...)
 	for i := range placed {
 		if placed[i].kind != step {
@@ -181,7 +181,7 @@ func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 			return nil, failf(InvalidArgument, "item %d: %s was opened with another Grid, whose name or node addresses differ: open it with this one", i,
 				s.at.region).of("transact", nil, nil)
 		}
-		in, err := s.at.home(ctx, s.spot)
+		in, err := s.at.partRegion(ctx, s.selector)
 		if err != nil {
 			return nil, err
 		}
@@ -195,37 +195,37 @@ func (g *Grid) findPlaces(ctx context.Context, items []Item) ([]Item, error) {
 func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epochs epochs) error {
 	for i := range items {
 		if s := items[i].step; s != nil && s.job != nil {
-			s.job.hold.ending.Add(1)
-			defer s.job.hold.ending.Add(-1)
+			s.job.hold.finishing.Add(1)
+			defer s.job.hold.finishing.Add(-1)
 		}
 	}
 	for {
-		placed, err := g.findPlaces(ctx, items)
+		placed, err := g.resolveSteps(ctx, items)
 		if err != nil {
 			return err
 		}
 		err = g.transactWith(ctx, op, placed, epochs)
-		var why refusedStep
-		refused := errors.As(err, &why)
+		var reason refusedStep
+		refused := errors.As(err, &reason)
 		switch {
-		case refused && why.refusal == pbRefusal_REFUSAL_FULL:
-			s := placed[why.item].step
+		case refused && reason.refusal == pbRefusal_REFUSAL_FULL:
+			s := placed[reason.item].step
 			if err := s.at.grow(ctx, s.in); err != nil {
 				return err
 			}
-			s.at.forget(s.in)
+			s.at.invalidate(s.in)
 		case refused:
-			return placed[why.item].step.explain(why)
+			return placed[reason.item].step.explain(reason)
 		case errors.Is(err, NotFound): // a region has grown or was replaced since the lookup
 			for i := range placed {
 				if s := placed[i].step; s != nil {
-					s.at.forget(s.in)
+					s.at.invalidate(s.in)
 				}
 			}
 		default:
 			for i := range placed {
 				if s := placed[i].step; err == nil && s != nil && s.job != nil {
-					s.job.ended()
+					s.job.markFinished()
 				}
 			}
 			return err
@@ -234,17 +234,17 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 }
 
 // lockAddress hashes the key or job to an address in its region, so that this client's transactions on the same key are serialized.
-func (s *stepItem) turn() uint64 {
+func (s *stepItem) lockAddress() uint64 {
 	return s.in.part.Address + uint64(crc32.ChecksumIEEE([]byte(s.text)))%s.in.part.Length
 }
 
 // explain converts a refusal to a StepError.
-func (s *stepItem) explain(why refusedStep) error {
-	if why.refusal == pbRefusal_REFUSAL_JOB_LOST {
-		return &StepError{why.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended"}
+func (s *stepItem) explain(reason refusedStep) error {
+	if reason.refusal == pbRefusal_REFUSAL_JOB_LOST {
+		return &StepError{reason.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended"}
 	}
-	fail := refused(why.refusal).explain(s.text)
-	return &StepError{why.item, fail.Status, fail.Text}
+	fail := refusalError(reason.refusal).explain(s.text)
+	return &StepError{reason.item, fail.Status, fail.Text}
 }
 
 // addSteps adds each step to the share of its node.
@@ -252,7 +252,7 @@ func (g *Grid) addSteps(shares []share, items []Item) []share {
 	for i := range items {
 		if s := items[i].step; s != nil {
 			at := g.shareOf(&shares, int(items[i].address/g.config.SegmentSize))
-			at.steps = append(at.steps, numberedStep{i, s.turn(), s.step, s.take})
+			at.steps = append(at.steps, numberedStep{i, s.lockAddress(), s.step, s.onResult})
 		}
 	}
 	return shares

@@ -76,7 +76,7 @@ func TestStepsFindTheirRegions(t *testing.T) {
 	}
 }
 
-func TestEachJobCountsOnceThoughServersAreKilled(t *testing.T) {
+func TestJobsCountOnceDespiteKills(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, work, counts := patient(t), g.Jobs("work", nil), g.Dict("counts")
 	const all = 300
@@ -115,7 +115,7 @@ func TestEachJobCountsOnceThoughServersAreKilled(t *testing.T) {
 	}
 }
 
-// twoDicts are on different nodes.
+// twoDicts returns two dictionaries on different nodes.
 func twoDicts(t *testing.T, g *Grid) (north, south *Dict) {
 	for node, name := range []string{"dict/north", "dict/south"} {
 		_, err := g.CreateRegion(patient(t), NewRegion{Name: name, Length: 1 << 20, OnNode: true, Node: node})
@@ -156,7 +156,7 @@ func TestStepsOnSeveralNodes(t *testing.T) {
 	}
 }
 
-// A full region grows, and one that was dropped is made anew, also if another node has a part in the transaction.
+// A full region grows and a dropped one is recreated, even in a multi-node transaction.
 func TestStepsOnSeveralNodesFindTheirRegions(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	north, south := twoDicts(t, g)
@@ -178,9 +178,9 @@ func TestStepsOnSeveralNodesFindTheirRegions(t *testing.T) {
 	}
 }
 
-// Many goroutines move amounts between the same keys of two nodes, and of a dictionary on both, while servers are killed. Nothing is lost or made, and what a
-// transaction does is seen at one instant.
-func TestAmountsOnSeveralNodesThoughServersAreKilled(t *testing.T) {
+// Many goroutines transfer amounts between keys on two nodes, and in a sharded dictionary, while servers are killed. The total is conserved, and each
+// transaction is atomic.
+func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 	s, g := serve(t, 2, "8MiB")
 	north, south := twoDicts(t, g)
 	ctx, both := patient(t), g.Dict("both", DictNodes(2))
@@ -236,7 +236,7 @@ func TestAmountsOnSeveralNodesThoughServersAreKilled(t *testing.T) {
 	}
 }
 
-// What is too long for the node is refused at once, and the connection stays. Values that others have stored can be read, whatever Config.MaxMessage is.
+// A step too large for the node is rejected immediately, and the connection stays open. Existing values can be read regardless of Config.MaxMessage.
 func TestStepsThatAreTooLong(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	north, south := twoDicts(t, g)

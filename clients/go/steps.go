@@ -54,8 +54,8 @@ func appendPart(b []byte, part *pbPart) []byte {
 }
 
 func appendStep(b []byte, step *pbStep) []byte {
-	var room [40]byte
-	b = appendBytes(b, 1, appendPart(room[:0], step.Part))
+	var buffer [40]byte
+	b = appendBytes(b, 1, appendPart(buffer[:0], step.Part))
 	if put, is := step.Step.(*pbStep_DictPut); is {
 		var inner [stepBytes]byte
 		return appendBytes(b, 2, appendPut(inner[:0], put.DictPut))

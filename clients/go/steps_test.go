@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// What is encoded by hand is what generated code makes of it.
-func TestStepsAreEncodedAsGeneratedCodeDoes(t *testing.T) {
+// The fast encoder produces the same messages as the generated code.
+func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 	part := &pbPart{Address: 1 << 40, Length: 1 << 20, Id: 5}
 	var steps []*pbStep
 	for _, value := range []*pbValue{{Value: &pbValue_Data{}}, {Value: &pbValue_Data{Data: make([]byte, 3000)}}, {Value: &pbValue_Text{Text: []byte("x")}},
@@ -38,11 +38,11 @@ func TestStepsAreEncodedAsGeneratedCodeDoes(t *testing.T) {
 	}
 }
 
-// The outcome of a step is unknown, then its dictionary is elsewhere, and the node has forgotten the session. The step is not done a second time.
+// A step with an unknown outcome is not repeated after its dictionary has moved and the node has lost the session.
 func TestStepOfUnknownOutcomeIsNotRepeated(t *testing.T) {
 	g, node, receive := dialFake(t)
 	visits, found := g.Dict("visits"), errors.New("the client looks for the dictionary, to add again")
-	visits.known.all = []*home{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	visits.cache.all = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
 	g.AddHook(refuse("read", found))
 	ended := make(chan error)
 	go func() { _, err := visits.Add(patient(t), "n", 1); ended <- err }()
@@ -61,7 +61,7 @@ func TestStepOfUnknownOutcomeIsNotRepeated(t *testing.T) {
 	}
 }
 
-// refuse makes a Hook that fails the calls of one kind.
+// refuse returns a Hook that fails all calls of one operation.
 func refuse(op string, why error) Hook {
 	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if call.Op == op {

@@ -13,18 +13,18 @@ import (
 )
 
 // A refusalError is the reason why a node rejected a step.
-type refused pbRefusal
+type refusalError pbRefusal
 
-func (r refused) Error() string { return pbRefusal(r).String() }
+func (r refusalError) Error() string { return pbRefusal(r).String() }
 
 // A stepWait configures a step that blocks on the node until it can be executed.
-type waiting struct {
+type stepWait struct {
 	until time.Time
 	late  func(*pbStepResult) // receives the result if the step commits after the caller has returned
 }
 
 // ms returns the remaining time, for Execute.wait_ms.
-func (w *waiting) ms() uint32 {
+func (w *stepWait) ms() uint32 {
 	if w == nil {
 		return 0
 	}
@@ -40,50 +40,50 @@ func (w *waiting) ms() uint32 {
 
 // step executes a step, reopening the structure if it has moved and growing it if it is full. If w is nil, the step does not wait. A rejected step returns a
 // refusalError.
-func (s *structure) step(ctx context.Context, op string, at spot, wanted *pbStep, w *waiting) (*pbStepResult, error) {
-	if n, most := valueBytes(wanted.GetDictPut().GetValue())+valueBytes(wanted.GetJobPut().GetValue()), s.grid.config.MaxMessage; uint64(n) > most {
+func (s *structure) step(ctx context.Context, op string, at partSelector, step *pbStep, w *stepWait) (*pbStepResult, error) {
+	if n, most := valueBytes(step.GetDictPut().GetValue())+valueBytes(step.GetJobPut().GetValue()), s.grid.config.MaxMessage; uint64(n) > most {
 		return nil, failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Use 2MiB or more", n, most).of(op, nil, nil)
 	}
 	for {
-		home, err := s.home(ctx, at)
+		region, err := s.partRegion(ctx, at)
 		if err != nil {
 			return nil, err
 		}
-		wanted.Part = home.part
-		result, err := s.grid.step(ctx, op, wanted, w)
+		step.Part = region.part
+		result, err := s.grid.step(ctx, op, step, w)
 		if err == nil {
 			return result, nil
 		}
-		var why refused
+		var reason refusalError
 		switch {
-		case errors.As(err, &why) && pbRefusal(why) == pbRefusal_REFUSAL_FULL:
-			if err = s.grow(ctx, home); err != nil {
+		case errors.As(err, &reason) && pbRefusal(reason) == pbRefusal_REFUSAL_FULL:
+			if err = s.grow(ctx, region); err != nil {
 				return nil, err
 			}
 		case !errors.Is(err, NotFound):
 			return result, err
 		}
-		s.forget(home)
+		s.invalidate(region)
 	}
 }
 
 // query sends a read-only request to the structure, reopening it if it has moved.
-func (s *structure) ask(ctx context.Context, op string, at spot, query func(*pbPart) *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
+func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*pbPart) *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
 	for {
-		home, err := s.home(ctx, at)
+		region, err := s.partRegion(ctx, at)
 		if err != nil {
 			return nil, err
 		}
-		response, err := s.grid.askNode(ctx, op, int(home.part.Address/s.grid.config.SegmentSize), query(home.part), accept)
+		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), query(region.part), accept)
 		if !errors.Is(err, NotFound) {
 			return response, err
 		}
-		s.forget(home)
+		s.invalidate(region)
 	}
 }
 
 // step commits a transaction that consists of one step.
-func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *waiting) (*pbStepResult, error) {
+func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *stepWait) (*pbStepResult, error) {
 	t := new(struct {
 		transaction
 		one [1]share
@@ -100,20 +100,20 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *waiting) (*
 	noJob := false
 	err := g.observe(ctx, op, t.one[0].node.number, nil, func(ctx context.Context) error {
 		err := g.attemptStep(ctx, op, &t.transaction)
-		if noJob = err == refused(pbRefusal_REFUSAL_NO_JOB); noJob { // do not report an empty queue to hooks as a failure
+		if noJob = err == refusalError(pbRefusal_REFUSAL_NO_JOB); noJob { // do not report an empty queue to hooks as a failure
 			return nil
 		}
 		return err
 	})
 	if noJob && err == nil {
-		return nil, refused(pbRefusal_REFUSAL_NO_JOB)
+		return nil, refusalError(pbRefusal_REFUSAL_NO_JOB)
 	}
 	return t.result, err
 }
 
 func (g *Grid) attemptStep(ctx context.Context, op string, t *transaction) error {
-	return g.attempt(ctx, t, math.MaxUint64, conflictLast, func(why *Error, outcome Outcome) error {
-		fail, part := why.within(ctx).of(op, nil, nil), t.shares[0].step.Part
+	return g.attempt(ctx, t, math.MaxUint64, conflictLast, func(reason *Error, outcome Outcome) error {
+		fail, part := reason.within(ctx).of(op, nil, nil), t.shares[0].step.Part
 		fail.Spans, fail.changed = []Span{{part.Address, part.Length, outcome}}, outcome != NotDone
 		return fail
 	})

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestTakeover adds without end while the processes that serve are killed, and stand still. Each addition takes effect once.
+// TestTakeover increments a counter continuously while the serving processes are killed or stopped. Each increment is applied once.
 func TestTakeover(t *testing.T) {
 	if os.Getenv("MCOMP_TEST_TAKEOVER") == "0" {
 		t.Skip("$MCOMP_TEST_TAKEOVER is 0")

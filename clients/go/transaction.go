@@ -96,7 +96,7 @@ func (g *Grid) transact(ctx context.Context, op string, items []Item) error {
 
 // transactWith is for a region that was seen with these epochs; nil: for addresses.
 func (g *Grid) transactWith(ctx context.Context, op string, items []Item, epochs epochs) error {
-	if lacksPlaces(items) {
+	if hasUnresolvedSteps(items) {
 		return g.transactSteps(ctx, op, items, epochs)
 	}
 	if g.hooks.Load() != nil {
@@ -136,13 +136,13 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 				return fail(why, NotDone)
 			}
 		}
-		place, why := g.turns.take(ctx, t.shares)
+		place, why := g.lineLocks.acquire(ctx, t.shares)
 		if why != nil {
 			return fail(why, NotDone)
 		}
 		defer func() {
 			place.late.Stop()
-			g.turns.end(place)
+			g.lineLocks.release(place)
 		}()
 		longest = conflictInTurn
 	}
@@ -172,7 +172,7 @@ func (g *Grid) attempt(ctx context.Context, t *transaction, most uint64, longest
 		case t.refusal != 0 && len(t.items) > 0:
 			return refusedStep{t.refused, t.refusal}
 		case t.refusal != 0:
-			return refused(t.refusal)
+			return refusalError(t.refusal)
 		case len(t.failed) > 0:
 			sort.Slice(t.failed, func(i, j int) bool { return t.failed[i].Item < t.failed[j].Item })
 			return &CompareError{t.failed}
@@ -226,7 +226,7 @@ func (t *transaction) deliver(v *voter, result *pbTransactionResult) {
 	answer, steps, _ := v.results(result)
 	deliverParts(v.parts, answer)
 	for i, found := range steps {
-		if take := v.steps[i].take; take != nil {
+		if take := v.steps[i].onResult; take != nil {
 			take(found)
 		}
 	}

@@ -12,19 +12,19 @@ import (
 const (
 	lineBytes   = 64          // granularity at which nodes lock memory for a transaction
 	endLines    = 32          // for a long range, lock only this many lines at each end
-	turnLongest = time.Second // release the locks after this time, so that a dead node cannot block unrelated transactions
+	lineHoldMax = time.Second // release the locks after this time, so that a dead node cannot block unrelated transactions
 )
 
 // lineLocks serializes this client's transactions that touch the same lines, in FIFO order. Conflicting multi-node transactions abort each other, so under
 // heavy contention few would commit otherwise. Conflicts with other clients are not affected.
-type turns struct {
+type lineLocks struct {
 	mu    sync.Mutex
 	lines map[uint64][]claim // holders and waiters of each line, in arrival order
 }
 
 // A claim is a transaction's request to lock one line.
 type claim struct {
-	*place
+	*lineTicket
 	line   uint64
 	shared bool // the transaction only reads or compares the line
 }
@@ -32,7 +32,7 @@ type claim struct {
 func (c claim) excludes(other claim) bool { return !c.shared || !other.shared }
 
 // A lineTicket is a transaction's position in the queues of all its lines.
-type place struct {
+type lineTicket struct {
 	claims []claim
 	before int           // number of conflicting claims ahead of this ticket
 	ready  chan struct{} // closed when before reaches 0
@@ -40,43 +40,43 @@ type place struct {
 }
 
 // acquire waits until the transaction holds all its lines. The caller must call release.
-func (t *turns) take(ctx context.Context, shares []share) (*place, *Error) {
-	mine := newPlace(shares)
+func (t *lineLocks) acquire(ctx context.Context, shares []share) (*lineTicket, *Error) {
+	ticket := newLineTicket(shares)
 	t.mu.Lock()
 	if t.lines == nil {
 		t.lines = map[uint64][]claim{}
 	}
-	for _, c := range mine.claims {
+	for _, c := range ticket.claims {
 		queue := t.lines[c.line]
 		for _, other := range queue {
 			if other.excludes(c) {
-				mine.before++
+				ticket.before++
 			}
 		}
 		t.lines[c.line] = append(queue, c)
 	}
-	if mine.before == 0 {
-		close(mine.ready)
+	if ticket.before == 0 {
+		close(ticket.ready)
 	}
 	t.mu.Unlock()
 	select {
-	case <-mine.ready:
-		mine.late = time.AfterFunc(turnLongest, func() { t.end(mine) })
-		return mine, nil
+	case <-ticket.ready:
+		ticket.late = time.AfterFunc(lineHoldMax, func() { t.release(ticket) })
+		return ticket, nil
 	case <-ctx.Done():
-		t.end(mine)
+		t.release(ticket)
 		return nil, failf(Aborted, "timed out waiting for earlier transactions of this client on the same bytes; nothing was changed")
 	}
 }
 
 // release removes the ticket's claims and wakes the waiters that they blocked. It is idempotent.
-func (t *turns) end(mine *place) {
+func (t *lineLocks) release(ticket *lineTicket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, c := range mine.claims {
+	for _, c := range ticket.claims {
 		queue := t.lines[c.line]
 		at := 0
-		for queue[at].place != mine {
+		for queue[at].lineTicket != ticket {
 			at++
 		}
 		for _, next := range queue[at+1:] {
@@ -93,11 +93,11 @@ func (t *turns) end(mine *place) {
 			t.lines[c.line] = append(queue[:at], queue[at+1:]...)
 		}
 	}
-	mine.claims = nil
+	ticket.claims = nil
 }
 
-func newPlace(shares []share) *place {
-	mine := &place{ready: make(chan struct{})}
+func newLineTicket(shares []share) *lineTicket {
+	ticket := &lineTicket{ready: make(chan struct{})}
 	for _, s := range shares {
 		for _, p := range s.parts {
 			first, last := p.address/lineBytes, (p.address+p.length()-1)/lineBytes
@@ -105,25 +105,25 @@ func newPlace(shares []share) *place {
 				if line == first+endLines && last-line > endLines {
 					line = last - endLines + 1
 				}
-				mine.claims = append(mine.claims, claim{mine, line, !p.changes()})
+				ticket.claims = append(ticket.claims, claim{ticket, line, !p.changes()})
 			}
 		}
 	}
 	for _, s := range shares {
 		for _, step := range s.steps {
-			mine.claims = append(mine.claims, claim{mine, step.turn / lineBytes, false})
+			ticket.claims = append(ticket.claims, claim{ticket, step.lockAddress / lineBytes, false})
 		}
 	}
-	sort.Slice(mine.claims, func(i, j int) bool {
-		a, b := mine.claims[i], mine.claims[j]
+	sort.Slice(ticket.claims, func(i, j int) bool {
+		a, b := ticket.claims[i], ticket.claims[j]
 		return a.line < b.line || (a.line == b.line && !a.shared && b.shared)
 	})
-	one := mine.claims[:0]
-	for _, c := range mine.claims {
+	one := ticket.claims[:0]
+	for _, c := range ticket.claims {
 		if len(one) == 0 || one[len(one)-1].line != c.line {
 			one = append(one, c)
 		}
 	}
-	mine.claims = one
-	return mine
+	ticket.claims = one
+	return ticket
 }

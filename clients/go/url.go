@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 )
 
-const urlTime = 24 * time.Hour // maximum timeout in a connection string
+const urlTimeoutMax = 24 * time.Hour // maximum timeout in a connection string
 
 // urlFiles holds the certificate files named in a connection string. They take precedence over the environment.
 type urlFiles struct {
@@ -58,7 +58,7 @@ func dropLast(text, last string) string {
 }
 
 // loadConfig returns the configuration for Open, from a connection string, $MCOMP_URL or a file.
-func find(path string) (*Config, error) {
+func loadConfig(path string) (*Config, error) {
 	if variable := os.Getenv("MCOMP_URL"); path == "" && variable != "" {
 		return parseURL(variable, "MCOMP_URL")
 	}
@@ -71,8 +71,8 @@ func find(path string) (*Config, error) {
 // parseURL parses a connection string. Errors never quote it, since it may contain a password by mistake. name identifies its source in errors.
 func parseURL(text, name string) (*Config, error) {
 	c := new(Config)
-	if wrong := c.takeURL(text); wrong != "" {
-		return nil, failf(InvalidArgument, "%s: %s", name, wrong).of("config", nil, nil)
+	if problem := c.applyURL(text); problem != "" {
+		return nil, failf(InvalidArgument, "%s: %s", name, problem).of("config", nil, nil)
 	}
 	if c.CA = c.files.ca; c.CA == "" {
 		c.CA = os.Getenv("MCOMP_CA")
@@ -81,7 +81,7 @@ func parseURL(text, name string) (*Config, error) {
 }
 
 // applyURL fills in the configuration from a connection string. It returns a description of the problem, or "".
-func (c *Config) takeURL(text string) (wrong string) {
+func (c *Config) applyURL(text string) (problem string) {
 	text = trimURL(text)
 	scheme := urlScheme.FindStringIndex(text)
 	if scheme == nil {
@@ -91,13 +91,13 @@ func (c *Config) takeURL(text string) (wrong string) {
 		return "remove what stands before mcomp://, such as a quote, a space or an invisible character"
 	}
 	text = text[scheme[1]:]
-	if wrong := checkURL(text); wrong != "" {
-		return wrong
+	if problem := checkURL(text); problem != "" {
+		return problem
 	}
 	front, options, _ := strings.Cut(text, "?")
 	addresses, grid, _ := strings.Cut(front, "/")
-	if c.Nodes, wrong = urlAddresses(unescape(addresses)); wrong != "" {
-		return wrong
+	if c.Nodes, problem = urlAddresses(unescape(addresses)); problem != "" {
+		return problem
 	}
 	if c.Grid = unescape(dropLast(grid, "/")); c.Grid != "" && !gridName.MatchString(c.Grid) {
 		return "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front"
@@ -112,8 +112,8 @@ func (c *Config) takeURL(text string) (wrong string) {
 		if form == nil {
 			return fmt.Sprintf("option %d is not NAME=VALUE", i+1)
 		}
-		if wrong := c.setURL(form[1], unescape(form[2]), given); wrong != "" {
-			return wrong
+		if problem := c.setURL(form[1], unescape(form[2]), given); problem != "" {
+			return problem
 		}
 		given[form[1]] = true
 	}
@@ -127,7 +127,7 @@ func (c *Config) takeURL(text string) (wrong string) {
 }
 
 // checkURL validates the characters of a connection string. It returns a description of the problem, or "".
-func checkURL(text string) (wrong string) {
+func checkURL(text string) (problem string) {
 	if strings.Contains(text, "@") {
 		return "it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40"
 	}
@@ -152,14 +152,14 @@ func unescape(text string) string {
 	return plain
 }
 
-func urlAddresses(text string) (addresses []string, wrong string) {
+func urlAddresses(text string) (addresses []string, problem string) {
 	first := map[string]int{}
 	for i, one := range strings.Split(text, ",") {
 		if i == nodesMax {
 			return nil, fmt.Sprintf("it has more than %d addresses", nodesMax)
 		}
-		usual, wrong := parseAddress(one)
-		if wrong != "" {
+		usual, problem := parseAddress(one)
+		if problem != "" {
 			return nil, fmt.Sprintf("address %d is not valid: write HOST:PORT, or [IPv6]:PORT", i+1)
 		}
 		if first[usual] > 0 {
@@ -171,7 +171,7 @@ func urlAddresses(text string) (addresses []string, wrong string) {
 	return addresses, ""
 }
 
-func (c *Config) setURL(name, value string, given map[string]bool) (wrong string) {
+func (c *Config) setURL(name, value string, given map[string]bool) (problem string) {
 	most := -1
 	for _, option := range urlOptions {
 		if option.name == name {
@@ -194,7 +194,7 @@ func (c *Config) setURL(name, value string, given map[string]bool) (wrong string
 	form := urlForm.FindStringSubmatch(value)
 	if form != nil {
 		number, err := strconv.ParseUint(form[1], 10, 64)
-		if unit := urlUnits[form[2]]; err == nil && number > 0 && number <= uint64(urlTime/unit) {
+		if unit := urlUnits[form[2]]; err == nil && number > 0 && number <= uint64(urlTimeoutMax/unit) {
 			*map[string]*time.Duration{"timeout": &c.Timeout, "connect_timeout": &c.ConnectTimeout}[name] = time.Duration(number) * unit
 			return ""
 		}
@@ -209,7 +209,7 @@ func urlRemedy(name string) string {
 		least = 2
 	}
 	for _, option := range urlOptions {
-		if edits := distance(name, option.name); edits < least {
+		if edits := editDistance(name, option.name); edits < least {
 			nearest, least = option.name, edits
 		}
 	}
@@ -233,7 +233,7 @@ func (g *Grid) connectTimeout() time.Duration {
 var withoutLimit = map[string]bool{"lock": true, "job_take": true, "take_snapshot": true, "fetch_snapshot": true, "restore_snapshot": true}
 
 // withTimeout applies Config.Timeout to an internal request, which does not pass through the hooks.
-func (g *Grid) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+func (g *Grid) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, limited := ctx.Deadline(); limited || g.config.Timeout <= 0 {
 		return ctx, func() {}
 	}
@@ -241,7 +241,7 @@ func (g *Grid) limited(ctx context.Context) (context.Context, context.CancelFunc
 }
 
 // timeoutHook returns the Hook that enforces Config.Timeout.
-func limit(timeout time.Duration) Hook {
+func timeoutHook(timeout time.Duration) Hook {
 	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if _, limited := ctx.Deadline(); limited || withoutLimit[call.Op] {
 			return next(ctx)

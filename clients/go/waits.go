@@ -61,7 +61,7 @@ func (g *Grid) cancelTakes() {
 		g.taking.Wait()
 		close(returned)
 	}()
-	timer := time.NewTimer(jobReturn)
+	timer := time.NewTimer(jobReleaseTimeout)
 	defer timer.Stop()
 	select {
 	case <-returned:

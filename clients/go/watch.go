@@ -21,7 +21,7 @@ const (
 )
 
 // watchTimeout is how long a node may be unresponsive before it is reported as lost. An idle node responds after a third of this time.
-var watchPatience = 3 * time.Second
+var watchTimeout = 3 * time.Second
 
 // A ChangeKind is the type of a Change.
 type ChangeKind int
@@ -74,23 +74,23 @@ func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region
 			return
 		}
 		inner, stop := context.WithCancel(ctx)
-		news := make(chan news)
+		events := make(chan watchEvent)
 		var parts sync.WaitGroup
 		defer parts.Wait()
 		defer stop()
 		for length > 0 {
 			p := g.watchPart(address, length)
 			p.region = region
-			address, length = address+p.wanted.Length, length-p.wanted.Length
+			address, length = address+p.request.Length, length-p.request.Length
 			parts.Add(1)
 			go func() {
 				defer parts.Done()
-				p.follow(inner, news)
+				p.follow(inner, events)
 			}()
 		}
 		for {
 			select {
-			case n := <-news:
+			case n := <-events:
 				if !yield(n.Change, n.err) || n.err != nil {
 					return
 				}
@@ -113,7 +113,7 @@ func (g *Grid) checkWatch(address, length uint64) *Error {
 }
 
 // A watchEvent is a change, or the error that stops the watch.
-type news struct {
+type watchEvent struct {
 	Change
 	err error
 }
@@ -121,12 +121,12 @@ type news struct {
 // A watchedPart is the portion of a range that one request can watch. A request is always in flight, except while its response is being delivered. Each request
 // carries the page versions seen so far, so a lost connection loses no changes.
 type watchedPart struct {
-	node   *node
-	region *Region // region that contains the part, or nil
-	wanted pbWatch
-	bytes  []byte // contents as last reported
-	begun  bool   // the initial contents have been received
-	lost   bool
+	node    *node
+	region  *Region // region that contains the part, or nil
+	request pbWatch
+	bytes   []byte // contents as last reported
+	begun   bool   // the initial contents have been received
+	lost    bool
 }
 
 // watchPart returns a part that covers as much of the start of the range as possible.
@@ -137,30 +137,30 @@ func (g *Grid) watchPart(address, length uint64) *watchedPart {
 		}
 	}
 	p := &watchedPart{node: g.nodes[address/g.config.SegmentSize], bytes: make([]byte, length)}
-	p.wanted.Address, p.wanted.Length, p.wanted.WaitMs = address, length, uint32(watchPatience.Milliseconds()/3)
-	p.wanted.Seen = make([]uint64, (address+length-1)/pageBytes-address/pageBytes+1)
+	p.request.Address, p.request.Length, p.request.WaitMs = address, length, uint32(watchTimeout.Milliseconds()/3)
+	p.request.Seen = make([]uint64, (address+length-1)/pageBytes-address/pageBytes+1)
 	return p
 }
 
 // pageRange returns the offsets of a page's bytes within the part.
-func (p *watchedPart) share(page uint32) (from, to uint64) {
-	before := p.wanted.Address % pageBytes
+func (p *watchedPart) pageRange(page uint32) (from, to uint64) {
+	before := p.request.Address % pageBytes
 	if page > 0 {
 		from = uint64(page)*pageBytes - before
 	}
-	if to = uint64(page+1)*pageBytes - before; to > p.wanted.Length {
-		to = p.wanted.Length
+	if to = uint64(page+1)*pageBytes - before; to > p.request.Length {
+		to = p.request.Length
 	}
 	return from, to
 }
 
 // isValidResponse reports whether a Watch response is well formed.
-func (p *watchedPart) fits(response *pbResponse) bool {
+func (p *watchedPart) isValidResponse(response *pbResponse) bool {
 	for _, page := range response.GetWatch().GetPages() {
-		if int(page.Index) >= len(p.wanted.Seen) || page.Version == 0 {
+		if int(page.Index) >= len(p.request.Seen) || page.Version == 0 {
 			return false
 		}
-		if from, to := p.share(page.Index); uint64(len(page.Data)) != to-from {
+		if from, to := p.pageRange(page.Index); uint64(len(page.Data)) != to-from {
 			return false
 		}
 	}
@@ -168,10 +168,10 @@ func (p *watchedPart) fits(response *pbResponse) bool {
 }
 
 // follow sends the part's events until ctx is done or a permanent error occurs.
-func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
-	w := p.node.watch(len(p.wanted.Seen))
-	defer p.node.unwatch(w, len(p.wanted.Seen))
-	tell := func(what news) bool {
+func (p *watchedPart) follow(ctx context.Context, to chan<- watchEvent) {
+	w := p.node.watch(len(p.request.Seen))
+	defer p.node.unwatch(w, len(p.request.Seen))
+	emit := func(what watchEvent) bool {
 		select {
 		case to <- what:
 			return what.err == nil
@@ -179,12 +179,12 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
 			return false
 		}
 	}
-	part := func(kind ChangeKind) news {
-		return news{Change: Change{Kind: kind, Node: p.node.number, Address: p.wanted.Address, Length: p.wanted.Length}}
+	part := func(kind ChangeKind) watchEvent {
+		return watchEvent{Change: Change{Kind: kind, Node: p.node.number, Address: p.request.Address, Length: p.request.Length}}
 	}
 	for going := true; going; {
-		limited, cancel := context.WithTimeout(ctx, watchPatience)
-		response, fail := p.ask(limited, w.node)
+		limited, cancel := context.WithTimeout(ctx, watchTimeout)
+		response, fail := p.poll(limited, w.node)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
@@ -192,41 +192,41 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- news) {
 		case fail == nil:
 			if p.lost {
 				p.lost = false
-				going = tell(part(ChangeBack))
+				going = emit(part(ChangeBack))
 			}
-			going = going && p.take(response.GetWatch(), tell)
+			going = going && p.applyResult(response.GetWatch(), emit)
 			if going && !p.begun && p.complete() {
 				p.begun = true
 				begin := part(ChangeBegin)
 				begin.After = append([]byte(nil), p.bytes...)
-				going = tell(begin)
+				going = emit(begin)
 			}
 		case fail.Status == Aborted && p.region != nil: // the next poll rechecks that the region exists
 		case fail.Status != Unavailable && fail.Status != DeadlineExceeded && fail.Status != ResourceExhausted: // permanent error
-			going = tell(news{err: fail.of("watch", nil, nil)})
+			going = emit(watchEvent{err: fail.of("watch", nil, nil)})
 		case !p.lost:
 			p.lost = true
 			lost := part(ChangeLost)
 			lost.Err = fail.of("watch", nil, nil)
-			going = tell(lost)
+			going = emit(lost)
 		}
 	}
 }
 
 // poll waits for changes. It fails if the part's region no longer exists.
-func (p *watchedPart) ask(ctx context.Context, n *node) (response *pbResponse, fail *Error) {
-	request := &pbRequest{Op: &pbRequest_Watch{Watch: &p.wanted}}
+func (p *watchedPart) poll(ctx context.Context, n *node) (response *pbResponse, fail *Error) {
+	request := &pbRequest{Op: &pbRequest_Watch{Watch: &p.request}}
 	if p.region != nil {
-		if err := p.region.confirm(ctx, p.wanted.Address, p.wanted.Length); errors.As(err, &fail) {
+		if err := p.region.confirm(ctx, p.request.Address, p.request.Length); errors.As(err, &fail) {
 			return nil, fail
 		}
 		request.RegionEpoch = p.region.epochs.of(n.number)
 	}
-	return n.ask(ctx, request, p.fits)
+	return n.ask(ctx, request, p.isValidResponse)
 }
 
 func (p *watchedPart) complete() bool {
-	for _, version := range p.wanted.Seen {
+	for _, version := range p.request.Seen {
 		if version == 0 {
 			return false
 		}
@@ -235,15 +235,15 @@ func (p *watchedPart) complete() bool {
 }
 
 // applyResult reports the changes in a response. It returns false if the consumer has stopped.
-func (p *watchedPart) take(result *pbWatchResult, tell func(news) bool) bool {
-	if result.SegmentId != p.wanted.SegmentId { // the segment was replaced, so the old versions are meaningless
-		p.wanted.SegmentId = result.SegmentId
-		p.wanted.Seen = make([]uint64, len(p.wanted.Seen))
+func (p *watchedPart) applyResult(result *pbWatchResult, emit func(watchEvent) bool) bool {
+	if result.SegmentId != p.request.SegmentId { // the segment was replaced, so the old versions are meaningless
+		p.request.SegmentId = result.SegmentId
+		p.request.Seen = make([]uint64, len(p.request.Seen))
 	}
 	for _, page := range result.Pages {
-		from, to := p.share(page.Index)
+		from, to := p.pageRange(page.Index)
 		known, writes := p.bytes[from:to], uint64(0)
-		if seen := p.wanted.Seen[page.Index]; seen != 0 {
+		if seen := p.request.Seen[page.Index]; seen != 0 {
 			writes = page.Version - seen
 		}
 		for at, found := 0, 0; p.begun; found++ {
@@ -256,14 +256,14 @@ func (p *watchedPart) take(result *pbWatchResult, tell func(news) bool) bool {
 				break
 			}
 			at = end
-			change := Change{Kind: ChangeBytes, Node: p.node.number, Address: p.wanted.Address + from + uint64(begin), Length: uint64(end - begin),
+			change := Change{Kind: ChangeBytes, Node: p.node.number, Address: p.request.Address + from + uint64(begin), Length: uint64(end - begin),
 				Before: append([]byte(nil), known[begin:end]...), After: page.Data[begin:end:end], Writes: writes}
-			if !tell(news{Change: change}) {
+			if !emit(watchEvent{Change: change}) {
 				return false
 			}
 		}
 		copy(known, page.Data)
-		p.wanted.Seen[page.Index] = page.Version
+		p.request.Seen[page.Index] = page.Version
 	}
 	return true
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// A range on two nodes, one of which is away for a while.
+// Watches a range on two nodes, one of which is temporarily down.
 func TestWatch(t *testing.T) {
-	defer func(usual time.Duration) { watchPatience = usual }(watchPatience)
-	watchPatience = 300 * time.Millisecond
+	defer func(usual time.Duration) { watchTimeout = usual }(watchTimeout)
+	watchTimeout = 300 * time.Millisecond
 	g := open(t, "")
 	k := g.config.SegmentSize
 	address, text := k-pageBytes-4, []byte("on node 0 and 1")
@@ -109,25 +109,25 @@ func TestWatchRefused(t *testing.T) {
 	}
 }
 
-// What pages have when they come, without a node.
+// Tests how incoming pages are turned into changes, without a node.
 func TestWatchedPages(t *testing.T) {
 	p := &watchedPart{node: &node{}, bytes: make([]byte, pageBytes), begun: true}
-	p.wanted = pbWatch{Length: pageBytes, Seen: []uint64{7}, SegmentId: 1}
+	p.request = pbWatch{Length: pageBytes, Seen: []uint64{7}, SegmentId: 1}
 	for _, c := range []struct {
 		segment, version, writes uint64
 		set                      []int // bytes that are 1
 		want                     [][2]uint64
 	}{
-		{1, 9, 2, []int{0, 9, 19, 30}, [][2]uint64{{0, 10}, {19, 1}, {30, 1}}}, // 8 equal bytes do not end a difference, 9 do
+		{1, 9, 2, []int{0, 9, 19, 30}, [][2]uint64{{0, 10}, {19, 1}, {30, 1}}}, // a gap of 8 equal bytes is merged, one of 9 is not
 		{1, 10, 1, nil, [][2]uint64{{0, 10}, {19, 1}, {30, 1}}},
-		{2, 3, 0, []int{0, 100, 200, 300, 400, 4095}, [][2]uint64{{0, 1}, {100, 1}, {200, 1}, {300, 3796}}}, // other memory
+		{2, 3, 0, []int{0, 100, 200, 300, 400, 4095}, [][2]uint64{{0, 1}, {100, 1}, {200, 1}, {300, 3796}}}, // the segment was replaced
 	} {
 		data := make([]byte, pageBytes)
 		for _, at := range c.set {
 			data[at] = 1
 		}
 		var told [][2]uint64
-		p.take(&pbWatchResult{SegmentId: c.segment, Pages: []*pbWatchedPage{{Version: c.version, Data: data}}}, func(n news) bool {
+		p.applyResult(&pbWatchResult{SegmentId: c.segment, Pages: []*pbWatchedPage{{Version: c.version, Data: data}}}, func(n watchEvent) bool {
 			told = append(told, [2]uint64{n.Address, n.Length})
 			if n.Writes != c.writes || bytes.Equal(n.Before, n.After) || uint64(len(n.Before)) != n.Length || uint64(len(n.After)) != n.Length {
 				t.Errorf("%+v", n)

@@ -14,7 +14,7 @@ type Writer struct {
 	bytes   mover // the grid or a region
 	ctx     context.Context
 	at, end uint64
-	room    []byte // buffer of the next piece; the first `filled` bytes are valid
+	buffer  []byte // buffer of the next piece; the first `filled` bytes are valid
 	filled  int
 	pieces  []writtenPiece // writes in flight
 	free    [][]byte
@@ -22,8 +22,8 @@ type Writer struct {
 }
 
 type writtenPiece struct {
-	room []byte
-	done chan error
+	buffer []byte
+	done   chan error
 }
 
 // Writer returns a Writer for up to size bytes starting at address, valid until ctx is done. Excess data is rejected with io.ErrShortWrite. The caller must
@@ -47,11 +47,11 @@ func (r *Region) Writer(ctx context.Context) *Writer {
 func (w *Writer) Write(p []byte) (int, error) {
 	taken := 0
 	for len(p) > taken {
-		room, err := w.next()
+		buffer, err := w.next()
 		if err != nil {
 			return taken, err
 		}
-		n := copy(room, p[taken:])
+		n := copy(buffer, p[taken:])
 		taken += n
 		w.filled += n
 	}
@@ -61,16 +61,16 @@ func (w *Writer) Write(p []byte) (int, error) {
 // ReadFrom implements io.ReaderFrom. When the range is full, it reads one more byte to detect excess data.
 func (w *Writer) ReadFrom(r io.Reader) (int64, error) {
 	for taken := int64(0); ; {
-		room, err := w.next()
+		buffer, err := w.next()
 		if err == io.ErrShortWrite {
 			if n, end := io.ReadFull(r, make([]byte, 1)); n == 0 && end == io.EOF {
 				err = nil
 			}
 		}
-		if err != nil || len(room) == 0 {
+		if err != nil || len(buffer) == 0 {
 			return taken, err
 		}
-		n, err := r.Read(room)
+		n, err := r.Read(buffer)
 		taken += int64(n)
 		w.filled += n
 		if err == io.EOF {
@@ -100,25 +100,25 @@ func (w *Writer) Close() error {
 
 // next returns the free space in the current buffer, starting a new piece if necessary.
 func (w *Writer) next() ([]byte, error) {
-	if w.filled == len(w.room) {
+	if w.filled == len(w.buffer) {
 		w.send()
 	}
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.room == nil {
+	if w.buffer == nil {
 		if w.at == w.end {
 			return nil, io.ErrShortWrite
 		}
 		if len(w.free) == 0 {
 			w.free = append(w.free, make([]byte, aheadLast))
 		}
-		w.room, w.free = w.free[0][:aheadLast], w.free[1:]
+		w.buffer, w.free = w.free[0][:aheadLast], w.free[1:]
 		if left := w.end - w.at; left < aheadLast {
-			w.room = w.room[:left]
+			w.buffer = w.buffer[:left]
 		}
 	}
-	return w.room[w.filled:], nil
+	return w.buffer[w.filled:], nil
 }
 
 // send starts writing the current piece, if any. It first waits if too many writes are in flight.
@@ -132,11 +132,11 @@ func (w *Writer) send() {
 			return
 		}
 	}
-	done, address, data := make(chan error, 1), w.at, w.room[:w.filled]
+	done, address, data := make(chan error, 1), w.at, w.buffer[:w.filled]
 	go func() { done <- w.bytes.Write(w.ctx, address, data) }()
-	w.pieces = append(w.pieces, writtenPiece{w.room, done})
+	w.pieces = append(w.pieces, writtenPiece{w.buffer, done})
 	w.at += uint64(w.filled)
-	w.room, w.filled = nil, 0
+	w.buffer, w.filled = nil, 0
 }
 
 // await waits for the oldest write in flight.
@@ -144,6 +144,6 @@ func (w *Writer) await() {
 	if err := <-w.pieces[0].done; err != nil && w.err == nil {
 		w.err = err
 	}
-	w.free = append(w.free, w.pieces[0].room)
+	w.free = append(w.free, w.pieces[0].buffer)
 	w.pieces = w.pieces[1:]
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package examples has programs that use the client. They run as tests of it.
+// Package examples contains example programs for the client, which also run as tests.
 package examples
 
 import (
@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("MCOMP_EXAMPLES") == "" {
-		os.Exit(0) // they want a grid of their own: TestExamples of the client has one
+		os.Exit(0) // the examples need their own grid, which the client's TestExamples provides
 	}
 	os.Exit(m.Run())
 }
@@ -52,7 +52,7 @@ func Example() {
 	// Output: hello, visitor 1
 }
 
-// Money goes from one account to another, if there is enough.
+// Transfer money between two accounts if the balance is sufficient.
 func ExampleRegion_Transact() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -81,14 +81,14 @@ func ExampleRegion_Transact() {
 		if !errors.As(err, &changed) {
 			break
 		}
-		balance = changed.Failed[0].Found // somebody was quicker
+		balance = changed.Failed[0].Found // another client changed the balance
 	}
 	left, _ := accounts.FetchAdd(ctx, from, 0)
 	fmt.Println(err, left)
 	// Output: <nil> 60
 }
 
-// Of many programs with this code one does the work. If it dies, another one takes over.
+// Of all programs running this code, only one does the work. If it dies, another takes over.
 func ExampleGrid_Lock() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -112,7 +112,7 @@ func ExampleGrid_Lock() {
 	// Output: <nil> true
 }
 
-// Whatever reads or writes files at random places can use a region.
+// A region can be used wherever a random-access file is expected.
 func ExampleRegion_Section() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -134,7 +134,7 @@ func ExampleRegion_Section() {
 	// Output: world!
 }
 
-// A worker does the jobs that other programs have put into a queue.
+// A worker processes the jobs that other programs have added to a queue.
 func ExampleQueue_Work() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -152,10 +152,10 @@ func ExampleQueue_Work() {
 	err = mails.Work(ctx, func(ctx context.Context, job *mcomp.Job) error {
 		var m mail
 		if err := job.Decode(&m); err != nil {
-			return err // it is tried again later
+			return err // the job is retried later
 		}
 		fmt.Println("mail to", m.To)
-		cancel() // or else it waits for the next one
+		cancel() // otherwise Work waits for the next job
 		return nil
 	})
 	fmt.Println(errors.Is(err, context.Canceled))
@@ -164,7 +164,7 @@ func ExampleQueue_Work() {
 	// true
 }
 
-// What became of a call that has failed.
+// Find out what a failed call has changed.
 func ExampleError() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -185,7 +185,7 @@ func ExampleError() {
 	// true
 }
 
-// What the grid had at the instant of a snapshot.
+// Read the contents of the grid from a snapshot.
 func ExampleOpenSnapshot() {
 	snapshot, err := mcomp.OpenSnapshot("../../../test/compat/golden/snapshot-v1.mcsnap")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-// Waiting for a flag that somebody sets.
+// Wait for another client to set a flag.
 func ExampleRegion_Watch() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -35,7 +35,7 @@ func ExampleRegion_Watch() {
 		if change.Kind == mcomp.ChangeBytes {
 			break
 		}
-		if err = flag.Write(ctx, 0, []byte{1}); err != nil { // here it is this program itself
+		if err = flag.Write(ctx, 0, []byte{1}); err != nil { // in this example, we set it ourselves
 			log.Fatal(err)
 		}
 	}

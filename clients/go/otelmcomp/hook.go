@@ -22,8 +22,7 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-// Hook makes a span of each call, and a histogram of their durations, with the names of the semantic conventions for databases. nil stands for the provider of
-// the whole program.
+// Hook records a span for each call and a histogram of call durations, following the semantic conventions for databases. A nil provider selects the global one.
 func Hook(tracers trace.TracerProvider, meters metric.MeterProvider) mcomp.Hook {
 	if tracers == nil {
 		tracers = otel.GetTracerProvider()
@@ -34,7 +33,7 @@ func Hook(tracers trace.TracerProvider, meters metric.MeterProvider) mcomp.Hook 
 	tracer := tracers.Tracer("mcomp")
 	durations, err := meters.Meter("mcomp").Float64Histogram("db.client.operation.duration", metric.WithUnit("s"),
 		metric.WithDescription("Duration of database client operations."),
-		metric.WithExplicitBucketBoundaries(0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)) // the default ones are meant for milliseconds
+		metric.WithExplicitBucketBoundaries(0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10)) // the default buckets are meant for milliseconds
 	if err != nil {
 		otel.Handle(err)
 	}

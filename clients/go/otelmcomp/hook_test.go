@@ -20,7 +20,7 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-// A call that succeeds and one that fails, as the hook of a grid sees them.
+// The hook records both a successful and a failed call.
 func TestHook(t *testing.T) {
 	spans, reader := tracetest.NewSpanRecorder(), metric.NewManualReader()
 	hook := Hook(trace.NewTracerProvider(trace.WithSpanProcessor(spans)), metric.NewMeterProvider(metric.WithReader(reader)))
@@ -52,7 +52,7 @@ func TestHook(t *testing.T) {
 		t.Fatal(err)
 	}
 	histogram, is := measured.ScopeMetrics[0].Metrics[0].Data.(metricdata.Histogram[float64])
-	if !is || len(histogram.DataPoints) != 2 || histogram.DataPoints[0].Count != 1 { // with an error and without
+	if !is || len(histogram.DataPoints) != 2 || histogram.DataPoints[0].Count != 1 { // one data point with an error, one without
 		t.Error(measured)
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command old is a program that knows the client as "mcomp". It prints "all is well", or panics.
+// Command old imports the client under its former path, "mcomp". It prints "all is well", or panics.
 package main
 
 import (

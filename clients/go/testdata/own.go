@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command own has messages that are named as those of the client. To register them a second time is a panic, as in generated code.
+// Command own registers messages with the same names as the client's. As in generated code, a duplicate registration panics.
 package main
 
 import (

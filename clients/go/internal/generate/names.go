@@ -17,7 +17,7 @@ package mcomp
 
 `
 
-// What go doc says first.
+// Leading doc comments of the generated types.
 var about = map[string]string{
 	"ConnectedUser":  "is a user of a secured grid, and where it connects from",
 	"CopyRole":       "says what a server process is for its node",
@@ -28,7 +28,7 @@ var about = map[string]string{
 	"StatusResult":   "is the state of a node",
 }
 
-// writeNames writes the names that users have for the enums and messages of a file.
+// writeNames writes the public names for the enums and messages of a file.
 func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 	for _, enum := range file.Enums {
 		name := s.shownName(enum.Desc)
@@ -56,7 +56,7 @@ func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 
 func (s source) shownName(d protoreflect.Descriptor) string { return s.prefix + string(d.Name()) }
 
-// camel makes CopyRolePrimary of COPY_ROLE_PRIMARY.
+// camel converts a name such as COPY_ROLE_PRIMARY to CopyRolePrimary.
 func camel(name string) (out string) {
 	for _, word := range strings.Split(name, "_") {
 		out += word[:1] + strings.ToLower(word[1:])
@@ -83,7 +83,7 @@ func (s source) typeOf(field *protogen.Field) (name string) {
 		name = "uint64"
 	case protoreflect.Fixed32Kind:
 		name = "uint32"
-	default: // bool, string, and integers, which Go names as protobuf does
+	default: // bool, string and integers have the same names in Go and protobuf
 		name = field.Desc.Kind().String()
 	}
 	if field.Desc.IsList() {
