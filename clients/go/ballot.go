@@ -152,7 +152,7 @@ func (b *ballot) encodeVotes() {
 	for i := range b.voters {
 		v := &b.voters[i]
 		prepare := &pbPrepare{Id: v.id.message(), Items: v.items(), Participants: participants}
-		request := &pbRequest{RegionEpoch: b.txn.epochs.of(v.node.number), Op: &pbRequest_Prepare{Prepare: prepare}}
+		request := &pbRequest{RegionEpoch: b.txn.epochs.forRequest(v.node.number), Op: &pbRequest_Prepare{Prepare: prepare}}
 		if v.hasSteps() {
 			request.Op = &pbRequest_PrepareSteps{PrepareSteps: prepare}
 		}
@@ -281,7 +281,7 @@ func (v *voter) encode(to message, wantAnswer bool) []byte {
 // fits says whether a result can be one of this transaction.
 func (v *voter) fits(result *pbTransactionResult, withAnswer bool) bool {
 	if v.step != nil {
-		return v.fitsStep(result, withAnswer)
+		return v.isValidStepResult(result, withAnswer)
 	}
 	bytes, compares := uint64(0), uint32(0)
 	for _, p := range v.parts {

@@ -68,7 +68,7 @@ func (c *call) transfer(ctx context.Context, n *node, parts []part) {
 				break
 			}
 			p := pieces.Get().(*piece)
-			parts = p.take(parts, c.ranges, conn.maxMessage, c.epochs.of(n.number))
+			parts = p.take(parts, c.ranges, conn.maxMessage, c.epochs.forRequest(n.number))
 			p.conn = conn
 			p.deadline, _ = ctx.Deadline()
 			conn.begin(&p.request)

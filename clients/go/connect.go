@@ -110,7 +110,7 @@ func (n *node) discoverPair(reported *pbWrongNode) {
 	second, wrongToo := parseAddress(reported.GetSecondAddress())
 	if n.number < 0 && n.pair == nil && problem+wrongToo == "" {
 		n.mu.Lock()
-		n.pair = newPair(home, second)
+		n.pair = newServerPair(home, second)
 		n.mu.Unlock()
 	}
 }

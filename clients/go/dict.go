@@ -90,7 +90,7 @@ func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOp
 // newPutStep builds the step for Put, with one allocation for its nested messages.
 func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep, *Error) {
 	encoded, fail := encodeValue(value)
-	expireMs, only, problem := d.settings(options)
+	expireMs, only, problem := d.resolveOptions(options)
 	if fail == nil {
 		fail = problem
 	}
@@ -119,11 +119,11 @@ func (d *Dict) Delete(ctx context.Context, key string) (found bool, err error) {
 // Pop atomically removes a key and decodes its value as Get does. The key is removed even if the value does not fit the variable.
 func (d *Dict) Pop(ctx context.Context, key string, into any) (found bool, err error) {
 	remove := &pbDictRemove{Key: []byte(key), WantBefore: into != nil}
-	return d.change(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, into)
+	return d.executeAndDecode(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, into)
 }
 
-// change executes a step that returns the key's value, and decodes the value as Get does.
-func (d *Dict) change(ctx context.Context, op, key string, step *pbStep, into any) (found bool, err error) {
+// executeAndDecode executes a step that returns the key's value, and decodes the value as Get does.
+func (d *Dict) executeAndDecode(ctx context.Context, op, key string, step *pbStep, into any) (found bool, err error) {
 	if err = checkVariable(op, into); err != nil {
 		return false, err
 	}
@@ -153,7 +153,7 @@ func (d *Dict) AddFloat(ctx context.Context, key string, delta float64, options 
 
 func (d *Dict) add(ctx context.Context, key string, add *pbDictAdd, options []DictOption) (*pbValue, error) {
 	var fail *Error
-	if add.ExpireMs, _, fail = d.settings(options); fail != nil {
+	if add.ExpireMs, _, fail = d.resolveOptions(options); fail != nil {
 		return nil, fail.of("dict_add", nil, nil)
 	}
 	add.Key = []byte(key)
@@ -163,11 +163,11 @@ func (d *Dict) add(ctx context.Context, key string, add *pbDictAdd, options []Di
 
 // Renew resets an entry's time to live, and decodes its value as Get does.
 func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into any) (found bool, err error) {
-	expireMs, fail := milliseconds(expire)
+	expireMs, fail := ttlMilliseconds(expire)
 	if fail != nil {
 		return false, fail.of("dict_renew", nil, nil)
 	}
-	return d.change(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
+	return d.executeAndDecode(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
 }
 
 // Len returns the number of entries that have not expired.
@@ -274,7 +274,7 @@ func (l *Limiter) Allow(ctx context.Context, key string) (Allowance, error) {
 
 // AllowN counts `count` events if the limit permits all of them, and otherwise none.
 func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowance, error) {
-	periodMs, fail := milliseconds(l.per)
+	periodMs, fail := ttlMilliseconds(l.per)
 	if fail != nil {
 		return Allowance{}, fail.of("dict_allow", nil, nil)
 	}
@@ -315,15 +315,15 @@ func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOp
 	return e
 }
 
-func milliseconds(after time.Duration) (uint64, *Error) {
+func ttlMilliseconds(after time.Duration) (uint64, *Error) {
 	if after <= 0 {
 		return 0, failf(InvalidArgument, "%v is no time after which something can end", after)
 	}
 	return uint64((after-1)/time.Millisecond) + 1, nil
 }
 
-// settings resolves the options of a call, falling back to the dictionary's defaults.
-func (e *dictBase) settings(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
+// resolveOptions resolves the options of a call, falling back to the dictionary's defaults.
+func (e *dictBase) resolveOptions(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
 	expire := e.expire
 	for _, o := range options {
 		if o.expire != nil {
@@ -334,13 +334,13 @@ func (e *dictBase) settings(options []DictOption) (expireMs uint64, only pbRefus
 		}
 	}
 	if expire != nil {
-		expireMs, fail = milliseconds(*expire)
+		expireMs, fail = ttlMilliseconds(*expire)
 	}
 	return expireMs, only, fail
 }
 
-// explain converts the refusal to an error for the caller.
-func (r refusalError) explain(key string) *Error {
+// toError converts the refusal to an error for the caller.
+func (r refusalError) toError(key string) *Error {
 	switch pbRefusal(r) {
 	case pbRefusal_REFUSAL_PRESENT:
 		return failf(AlreadyExists, "there is a key %q already", key)
@@ -362,7 +362,7 @@ func (e *dictBase) step(ctx context.Context, op, key string, step *pbStep) (*pbS
 	}
 	var reason refusalError
 	if errors.As(err, &reason) {
-		err = reason.explain(key).of(op, nil, nil)
+		err = reason.toError(key).of(op, nil, nil)
 	}
 	return nil, err
 }

@@ -32,8 +32,8 @@ func TestPartOfKey(t *testing.T) {
 	}
 }
 
-// regionsOf returns the node of each region whose name has this suffix.
-func regionsOf(t *testing.T, g *Grid, end string) map[string]uint64 {
+// regionNodes returns the node of each region whose name has this suffix.
+func regionNodes(t *testing.T, g *Grid, end string) map[string]uint64 {
 	all, err := g.Regions(patient(t))
 	check(t, err)
 	nodes := map[string]uint64{}
@@ -52,7 +52,7 @@ func TestShardedDict(t *testing.T) {
 	for i := 0; i < keys; i++ {
 		check(t, []*Dict{one, other}[i%2].Put(ctx, fmt.Sprint(i), i))
 	}
-	nodes := regionsOf(t, g, "/one")
+	nodes := regionNodes(t, g, "/one")
 	if len(nodes) != 3 || nodes["dict/one"] == nodes["dict-1/one"] || nodes["dict-1/one"] == nodes["dict-2/one"] || nodes["dict-2/one"] == nodes["dict/one"] {
 		t.Error(nodes)
 	}
@@ -97,7 +97,7 @@ func TestShardedDictIsReopened(t *testing.T) {
 	}
 	for _, parts := range []int{2, 1} {
 		check(t, g.DropRegion(ctx, "dict/one"))
-		if left := regionsOf(t, g, "/one"); len(left) > 0 {
+		if left := regionNodes(t, g, "/one"); len(left) > 0 {
 			t.Error(left)
 		}
 		check(t, g.Dict("one", DictNodes(parts)).Put(ctx, "ana", 5))
@@ -109,7 +109,7 @@ func TestShardedDictIsReopened(t *testing.T) {
 				t.Error(parts, length, err)
 			}
 		}
-		if nodes := regionsOf(t, g, "/one"); len(nodes) != parts {
+		if nodes := regionNodes(t, g, "/one"); len(nodes) != parts {
 			t.Error(nodes)
 		}
 	}
@@ -133,7 +133,7 @@ func TestPartOfAnotherDict(t *testing.T) {
 			t.Fatal(fail)
 		}
 		first.state = regionDropped // drop only the first part, which no real client does
-		done, err := g.store(ctx, d, first)
+		done, err := g.storeEntries(ctx, d, first)
 		check(t, err)
 		if done {
 			break
@@ -163,7 +163,7 @@ func TestShardedDictLosesPart(t *testing.T) {
 			t.Error(lost, length, err)
 		}
 		check(t, other.Put(ctx, "0", 0), one.Put(ctx, "0", 0))
-		if nodes := regionsOf(t, g, "/one"); len(nodes) != 3 {
+		if nodes := regionNodes(t, g, "/one"); len(nodes) != 3 {
 			t.Error(nodes)
 		}
 	}
@@ -180,7 +180,7 @@ func TestRegionsNamedLikeParts(t *testing.T) {
 			}
 		}
 		check(t, g.DropRegion(ctx, names[0]))
-		if left := regionsOf(t, g, "/words"); len(left) != 1 {
+		if left := regionNodes(t, g, "/words"); len(left) != 1 {
 			t.Error(names, left)
 		}
 		check(t, g.DropRegion(ctx, names[1]))
@@ -215,7 +215,7 @@ func TestShardedDictAddIsExactlyOnce(t *testing.T) {
 		}
 		return all
 	}
-	until(func() bool { return len(regionsOf(t, g, "/visits")) == 3 || t.Failed() })
+	until(func() bool { return len(regionNodes(t, g, "/visits")) == 3 || t.Failed() })
 	for i := 0; i < 6; i++ {
 		until(func() bool { return counted(ctx) >= i*programs*adds/12 || t.Failed() })
 		s.do(t, "kill", i%3)
@@ -238,7 +238,7 @@ func TestServerOfAnEarlierRelease(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if left := regionsOf(t, g, "/x"); len(left) > 0 {
+	if left := regionNodes(t, g, "/x"); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
 }

@@ -135,8 +135,8 @@ func setInteger(variable reflect.Value, integer int64) bool {
 		variable.SetInt(integer)
 	case variable.CanUint() && integer >= 0 && !variable.OverflowUint(uint64(integer)):
 		variable.SetUint(uint64(integer))
-	case variable.Kind() == reflect.Float64 && isExactly(float64(integer), integer),
-		variable.Kind() == reflect.Float32 && isExactly(float64(float32(integer)), integer):
+	case variable.Kind() == reflect.Float64 && isExactFloat(float64(integer), integer),
+		variable.Kind() == reflect.Float32 && isExactFloat(float64(float32(integer)), integer):
 		variable.SetFloat(float64(integer))
 	default:
 		return false
@@ -144,7 +144,7 @@ func setInteger(variable reflect.Value, integer int64) bool {
 	return true
 }
 
-func isExactly(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
+func isExactFloat(real float64, integer int64) bool { return real < 1<<63 && int64(real) == integer }
 
 // naturalValue converts a value to its default Go type. Malformed JSON, which clients up to 0.3 could store, is returned as []byte.
 func naturalValue(value *pbValue) (natural any, err error) {

@@ -91,7 +91,7 @@ type RegionInfo struct {
 
 func (r *RegionInfo) end() uint64 { return r.Address + r.Length }
 
-type entry struct {
+type regionEntry struct {
 	RegionInfo
 	slot, state uint32
 }
@@ -100,8 +100,8 @@ type directory struct {
 	size, segment      uint64
 	slots, used        uint32
 	generation, nextID uint64
-	header             []byte  // raw header as read from the grid
-	entries            []entry // entries that are not free, sorted by address
+	header             []byte        // raw header as read from the grid
+	entries            []regionEntry // entries that are not free, sorted by address
 }
 
 // typeBytes returns the element size of a type, or 0 if the type is invalid.
@@ -133,8 +133,8 @@ var (
 	timeType  = regexp.MustCompile(`^(?:(datetime64|M8)|timedelta64|m8)(.*)$`)
 )
 
-// findType converts a numpy alias such as "f8", "float64" or "double" to its canonical form, "<f8". An unknown name is returned unchanged.
-func findType(name string) string {
+// canonicalType converts a numpy alias such as "f8", "float64" or "double" to its canonical form, "<f8". An unknown name is returned unchanged.
+func canonicalType(name string) string {
 	parts := typeParts.FindStringSubmatch(name)
 	if parts == nil || typeBytes(name) != 0 {
 		return name
@@ -180,11 +180,15 @@ func arrayBytes(name string, shape []uint64) uint64 {
 	return all
 }
 
-func (d *directory) top() uint64 { return d.size - dirPage }
+func (d *directory) headerAddress() uint64 { return d.size - dirPage }
 
-func (d *directory) start() uint64 { return (d.top() - uint64(d.slots)*dirEntry) / dirPage * dirPage }
+func (d *directory) start() uint64 {
+	return (d.headerAddress() - uint64(d.slots)*dirEntry) / dirPage * dirPage
+}
 
-func (d *directory) entryAddress(place uint32) uint64 { return d.top() - (uint64(place)+1)*dirEntry }
+func (d *directory) entryAddress(place uint32) uint64 {
+	return d.headerAddress() - (uint64(place)+1)*dirEntry
+}
 
 // initialSlots returns the number of entry slots in a new directory.
 func initialSlots(segment uint64) uint32 {
@@ -224,7 +228,7 @@ func (d *directory) relocate(size, segment uint64) ([]patch, *Error) {
 	for i := range d.entries {
 		copy(data[m.entryAddress(d.entries[i].slot)-m.start():], d.entries[i].encode())
 	}
-	copy(data[m.top()-m.start():], m.encodeHeader())
+	copy(data[m.headerAddress()-m.start():], m.encodeHeader())
 	if end > m.start() {
 		end = m.start()
 	}
@@ -281,7 +285,7 @@ func decodeString(field []byte) (string, bool) {
 	return string(trimmed), bytes.IndexByte(trimmed, 0) < 0
 }
 
-func (d *directory) decodeEntry(data []byte) (e entry, valid bool) {
+func (d *directory) decodeEntry(data []byte) (e regionEntry, valid bool) {
 	le := binary.LittleEndian
 	e.ID, e.state = le.Uint64(data), le.Uint32(data[8:])
 	if e.ID == 0 && e.state == regionFree {
@@ -304,7 +308,7 @@ func (d *directory) decodeEntry(data []byte) (e entry, valid bool) {
 	return e, (e.Type == "" && dimensions == 0) || arrayBytes(e.Type, e.Shape) == e.Length
 }
 
-func (e *entry) encode() []byte {
+func (e *regionEntry) encode() []byte {
 	le, out := binary.LittleEndian, make([]byte, dirEntry)
 	if e.state == regionFree {
 		return out
@@ -333,7 +337,7 @@ func (e *entry) encode() []byte {
 }
 
 // find returns the named region, or an error that suggests the closest existing name.
-func (d *directory) find(name string) (*entry, *Error) {
+func (d *directory) find(name string) (*regionEntry, *Error) {
 	nearest, least := "", len(name)/3+2
 	for i := range d.entries {
 		e := &d.entries[i]
@@ -395,7 +399,7 @@ func (d *directory) freeSlot() (place uint32, found bool) {
 }
 
 // firstOverlap returns the first entry that overlaps [from, to), or nil.
-func (d *directory) firstOverlap(from, to uint64) *entry {
+func (d *directory) firstOverlap(from, to uint64) *regionEntry {
 	for i := range d.entries {
 		if d.entries[i].Address < to && d.entries[i].end() > from {
 			return &d.entries[i]
@@ -404,9 +408,9 @@ func (d *directory) firstOverlap(from, to uint64) *entry {
 	return nil
 }
 
-// choose picks the address of a new region on the given node. If node is -1, it prefers any single node and otherwise spans nodes. used lists unnamed ranges
-// that are in use.
-func (d *directory) choose(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
+// chooseAddress picks the address of a new region on the given node. If node is -1, it prefers any single node and otherwise spans nodes. used lists unnamed
+// ranges that are in use.
+func (d *directory) chooseAddress(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
 	end := d.start()
 	for first := uint64(0); first < end; first += d.segment {
 		border := first + d.segment
@@ -416,17 +420,17 @@ func (d *directory) choose(length, alignment uint64, node int, used [][2]uint64)
 		if node >= 0 && uint64(node) != first/d.segment {
 			continue
 		}
-		if at, found := d.fit(length, alignment, first, border, used); found {
+		if at, found := d.firstFit(length, alignment, first, border, used); found {
 			return at, true
 		}
 	}
 	if node >= 0 {
 		return 0, false
 	}
-	return d.fit(length, alignment, 0, end, used)
+	return d.firstFit(length, alignment, 0, end, used)
 }
 
-func (d *directory) fit(length, alignment, from, to uint64, used [][2]uint64) (uint64, bool) {
+func (d *directory) firstFit(length, alignment, from, to uint64, used [][2]uint64) (uint64, bool) {
 	for at := from; ; {
 		aligned := (at + alignment - 1) &^ (alignment - 1)
 		if aligned < at || aligned > to || to-aligned < length {

@@ -28,8 +28,8 @@ func (e epochs) record(node int, reported uint64) {
 	}
 }
 
-// of returns the value of Request.region_epoch for a node.
-func (e epochs) of(node int) uint64 {
+// forRequest returns the value of Request.region_epoch for a node.
+func (e epochs) forRequest(node int) uint64 {
 	if e == nil {
 		return 0
 	}
@@ -42,7 +42,7 @@ func (e epochs) of(node int) uint64 {
 // differ reports whether any node's epoch has changed from the one sent with a request.
 func (e epochs) differ(sent epochs) bool {
 	for node := range sent {
-		if epoch := sent.of(node); epoch != 0 && epoch != e.of(node) {
+		if epoch := sent.forRequest(node); epoch != 0 && epoch != e.forRequest(node) {
 			return true
 		}
 	}
@@ -75,8 +75,8 @@ func (g *Grid) advanceEpochs(ctx context.Context, from, to uint64) error {
 	return nil
 }
 
-// nodes returns the first and last node that a range spans.
-func (r *Region) nodes(from, length uint64) (first, last uint64) {
+// nodeSpan returns the first and last node that a range spans.
+func (r *Region) nodeSpan(from, length uint64) (first, last uint64) {
 	first = from / r.grid.config.SegmentSize
 	if length == 0 {
 		return first, first
@@ -97,7 +97,7 @@ func (r *Region) isCurrent(first, last uint64) bool {
 // confirm checks that the region still exists, unless the epochs of the range's nodes are unchanged since the last check. It returns OutOfRange if a restore
 // has made the region too short for the range.
 func (r *Region) confirm(ctx context.Context, from, length uint64) error {
-	if first, last := r.nodes(from, length); length > 0 && !r.isCurrent(first, last) {
+	if first, last := r.nodeSpan(from, length); length > 0 && !r.isCurrent(first, last) {
 		if err := r.revalidate(ctx, first, last); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 	}
 	d := &directory{size: g.Size(), segment: g.config.SegmentSize}
 	header, data := make([]byte, dirHeader), make([]byte, dirEntry)
-	if err := g.Multi(ctx, Read(d.top(), header), Read(d.entryAddress(r.slot), data)); err != nil {
+	if err := g.Multi(ctx, Read(d.headerAddress(), header), Read(d.entryAddress(r.slot), data)); err != nil {
 		return err
 	}
 	d, fail := decodeDirectory(g.Size(), g.config.SegmentSize, header)
@@ -193,7 +193,7 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 // Fence returns items that make a transaction fail with a CompareError if the region no longer exists.
 func (r *Region) Fence() []Item {
 	d := &directory{size: r.grid.Size(), segment: r.grid.config.SegmentSize}
-	e := entry{RegionInfo: r.RegionInfo, state: regionInUse, slot: r.slot}
+	e := regionEntry{RegionInfo: r.RegionInfo, state: regionInUse, slot: r.slot}
 	data, at := e.encode(), d.entryAddress(r.slot)
 	const placeBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
 	return []Item{{kind: compare, address: at, data: data[:placeBytes], fixed: true},

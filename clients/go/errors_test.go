@@ -15,9 +15,9 @@ import (
 	"testing"
 )
 
-type reason struct{ Unmarshalled func() } // cannot be encoded as JSON
+type opaqueCause struct{ Unmarshalled func() } // cannot be encoded as JSON
 
-func (reason) Error() string { return "the service is stopping" }
+func (opaqueCause) Error() string { return "the service is stopping" }
 
 // Calls that take a context.
 var calls = map[string]func(context.Context, *Grid) error{
@@ -52,7 +52,7 @@ var calls = map[string]func(context.Context, *Grid) error{
 func checkCancelled(t *testing.T, err error) {
 	t.Helper()
 	var failure *Error
-	var why reason
+	var why opaqueCause
 	var status Status
 	if !errors.Is(err, context.Canceled) || !errors.Is(err, Cancelled) || !errors.As(err, &failure) || !errors.As(err, &why) || !errors.As(err, &status) {
 		t.Fatalf("%#v", err)
@@ -83,7 +83,7 @@ func TestCancelled(t *testing.T) {
 			ended := make(chan error)
 			go func() { ended <- do(ctx, g) }()
 			receive()
-			cancel(reason{})
+			cancel(opaqueCause{})
 			checkCancelled(t, <-ended) // while waiting for a response
 			checkCancelled(t, do(ctx, g))
 			node.Close()
@@ -92,7 +92,7 @@ func TestCancelled(t *testing.T) {
 			ctx, cancel = context.WithCancelCause(patient(t))
 			go func() { ended <- do(ctx, g) }()
 			until(func() bool { return g.nodes[0].failed() > 1 })
-			cancel(reason{})
+			cancel(opaqueCause{})
 			checkCancelled(t, <-ended) // while connecting
 		})
 	}
@@ -123,7 +123,7 @@ func TestOpenCancelled(t *testing.T) {
 		if err == nil {
 			defer node.Close()
 		}
-		cancel(reason{})
+		cancel(opaqueCause{})
 		silent.Accept() // until it is closed
 	}()
 	_, err = config.Open(ctx)

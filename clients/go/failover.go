@@ -22,8 +22,8 @@ const (
 	drainDelay   = 10 * time.Millisecond  // time to receive responses that the old process sent before the failover
 )
 
-// A pair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
-type pair struct {
+// A serverPair holds the addresses of the two server processes of a replicated node. One process serves the node, and the other rejects requests.
+type serverPair struct {
 	addresses [2]string
 	serving   atomic.Int32 // index of the process believed to be serving
 	first     sync.Once    // guards the initial DNS lookup
@@ -34,16 +34,16 @@ type pair struct {
 	last        [2]*Error   // error from the last attempt
 }
 
-func newPair(home, second string) *pair {
+func newServerPair(home, second string) *serverPair {
 	if second == "" {
 		return nil
 	}
-	return &pair{addresses: [2]string{home, second}}
+	return &serverPair{addresses: [2]string{home, second}}
 }
 
 // resolve resolves the address of a process. It uses the cached result while either process is reachable, because the DNS server may have failed together with
 // the other one.
-func (p *pair) resolve(ctx context.Context, at int) []string {
+func (p *serverPair) resolve(ctx context.Context, at int) []string {
 	p.mu.Lock()
 	found, lost := p.resolved[at], p.unreachable[0] && p.unreachable[1]
 	p.mu.Unlock()
@@ -68,8 +68,8 @@ func (p *pair) resolve(ctx context.Context, at int) []string {
 	return found
 }
 
-// open connects to one of the two processes.
-func (p *pair) open(ctx context.Context, at int) (socket net.Conn, err error) {
+// dial connects to one of the two processes.
+func (p *serverPair) dial(ctx context.Context, at int) (socket net.Conn, err error) {
 	found := p.resolve(ctx, at)
 	for i, address := range found {
 		limited, cancel := ctx, context.CancelFunc(func() {})
@@ -89,14 +89,14 @@ func (p *pair) open(ctx context.Context, at int) (socket net.Conn, err error) {
 	return socket, err
 }
 
-func (p *pair) recordError(at int, fail *Error) {
+func (p *serverPair) recordError(at int, fail *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last[at] = fail
 }
 
-// explain describes why neither process is serving.
-func (p *pair) explain() string {
+// describeErrors describes why neither process is serving.
+func (p *serverPair) describeErrors() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	text := ""

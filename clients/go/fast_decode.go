@@ -61,14 +61,14 @@ func (f *fieldReader) next() (field protowire.Number, number uint64, data []byte
 	return field, number, data
 }
 
-// inner consumes the next field, and reports whether it is the expected submessage and the last field.
-func (f *fieldReader) inner(expected protowire.Number) (fieldReader, bool) {
+// lastMessage consumes the next field, and reports whether it is the expected submessage and the last field.
+func (f *fieldReader) lastMessage(expected protowire.Number) (fieldReader, bool) {
 	field, _, data := f.next()
 	return fieldReader{rest: data}, field == expected && data != nil && len(f.rest) == 0
 }
 
-// number consumes and returns the next field if it is the expected varint field. Otherwise it returns 0.
-func (f *fieldReader) number(expected protowire.Number) uint64 {
+// varint consumes and returns the next field if it is the expected varint field. Otherwise it returns 0.
+func (f *fieldReader) varint(expected protowire.Number) uint64 {
 	before := *f
 	field, number, data := f.next()
 	if field != expected || data != nil {
@@ -81,7 +81,7 @@ func (f *fieldReader) number(expected protowire.Number) uint64 {
 // fastDecodeResponse decodes a response, or returns nil if the generated decoder must handle it.
 func fastDecodeResponse(body []byte) *pbResponse {
 	f := fieldReader{rest: body}
-	id, status := f.number(1), f.number(2)
+	id, status := f.varint(1), f.varint(2)
 	if id == 0 || status != uint64(pbStatus_STATUS_OK) {
 		return nil
 	}
@@ -96,14 +96,14 @@ func fastDecodeResponse(body []byte) *pbResponse {
 }
 
 func fastDecodeStep(id uint64, f fieldReader) *pbResponse {
-	if f.number(1) != uint64(pbTransactionResult_OUTCOME_COMMITTED) {
+	if f.varint(1) != uint64(pbTransactionResult_OUTCOME_COMMITTED) {
 		return nil
 	}
-	step, ok := f.inner(7)
+	step, ok := f.lastMessage(7)
 	if !ok {
 		return nil
 	}
-	found, version, number := step.number(1), step.number(2), step.number(6)
+	found, version, number := step.varint(1), step.varint(2), step.varint(6)
 	if len(step.rest) > 0 {
 		return nil
 	}
@@ -117,7 +117,7 @@ func fastDecodeStep(id uint64, f fieldReader) *pbResponse {
 }
 
 func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
-	entry, ok := f.inner(1)
+	entry, ok := f.lastMessage(1)
 	if !ok {
 		return nil
 	}
@@ -126,7 +126,7 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 		return nil
 	}
 	a := new(entryResponse)
-	a.entry.Version, a.entry.LeftMs = entry.number(3), entry.number(4)
+	a.entry.Version, a.entry.LeftMs = entry.varint(3), entry.varint(4)
 	inner := fieldReader{rest: value}
 	field, _, data := inner.next()
 	if data == nil || len(inner.rest) > 0 || len(entry.rest) > 0 {

@@ -42,7 +42,7 @@ func TestFastEncoderMatchesGeneratedCode(t *testing.T) {
 func TestStepOfUnknownOutcomeIsNotRepeated(t *testing.T) {
 	g, node, receive := dialFake(t)
 	visits, found := g.Dict("visits"), errors.New("the client looks for the dictionary, to add again")
-	visits.cache.all = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	visits.cache.parts = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
 	g.AddHook(refuse("read", found))
 	ended := make(chan error)
 	go func() { _, err := visits.Add(patient(t), "n", 1); ended <- err }()

@@ -46,13 +46,13 @@ func (g *Grid) FetchPast(ctx context.Context, moment time.Time, path string) err
 	})
 }
 
-// pullFile builds a request for a file's header, or for its chunks starting at address.
-func pullFile(name string, address uint64, header bool) *snapRequest {
+// newPullRequest builds a request for a file's header, or for its chunks starting at address.
+func newPullRequest(name string, address uint64, header bool) *snapRequest {
 	return &snapRequest{Op: &snapRequest_PullFile{PullFile: &snapPullFile{Name: name, Address: address, Header: header}}}
 }
 
 func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
-	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return pullFile(name, 0, true) },
+	responses, fails := g.callAllSnapd(ctx, func() *snapRequest { return newPullRequest(name, 0, true) },
 		func(r *snapResponse) bool { return r.GetPull().GetHeader() != nil })
 	var holders []int
 	fail := failf(NotFound, "no node has a snapshot %q: Snapshots lists all", name)
@@ -75,7 +75,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 			if len(holders) == 0 {
 				return fail
 			}
-			if address, complete, fail = g.pull(ctx, holders[0], w, name, address); fail != nil && fail.Node < 0 {
+			if address, complete, fail = g.pullChunks(ctx, holders[0], w, name, address); fail != nil && fail.Node < 0 {
 				return fail
 			}
 		}
@@ -102,15 +102,15 @@ func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snaps
 	return nil
 }
 
-// pull downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume.
-func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
+// pullChunks downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume.
+func (g *Grid) pullChunks(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
 	x, fail := g.openSnapd(ctx, number, 0)
 	if fail != nil {
 		return from, false, fail
 	}
 	defer x.close()
 	for next = from; !complete; {
-		response, fail := x.call(ctx, pullFile(name, next, false))
+		response, fail := x.call(ctx, newPullRequest(name, next, false))
 		if fail != nil {
 			return next, false, fail
 		}
@@ -118,7 +118,7 @@ func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name str
 		if fail = x.checkResponse(response, part != nil && (part.Complete || part.NextOffset > next)); fail != nil {
 			return next, false, fail
 		}
-		if problem, err := w.put(part.Chunk); err != nil {
+		if problem, err := w.addChunks(part.Chunk); err != nil {
 			return next, false, localError(err)
 		} else if problem != "" {
 			return w.last, false, x.node.failf(DataLoss, nil, "its snapshot %s: damaged chunk: %s", name, problem)
@@ -131,7 +131,7 @@ func (g *Grid) pull(ctx context.Context, number int, w *snapshotWriter, name str
 // preparePast has a node reconstruct its data at an earlier time from its journal. The returned header has the actual time.
 func (g *Grid) preparePast(ctx context.Context, number int, name string) (*SnapshotHeader, *Error) {
 	for {
-		response, fail := g.callSnapd(ctx, number, pullFile(name, 0, true), func(r *snapResponse) bool { return r.GetPull() != nil })
+		response, fail := g.callSnapd(ctx, number, newPullRequest(name, 0, true), func(r *snapResponse) bool { return r.GetPull() != nil })
 		if fail != nil {
 			return nil, fail
 		}
@@ -173,7 +173,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 		header.PagesStored = pages
 		return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
 			for i := range g.nodes { // each node supplies its own segment
-				if _, _, fail := g.pull(ctx, i, w, name, uint64(i)*g.config.SegmentSize); fail != nil {
+				if _, _, fail := g.pullChunks(ctx, i, w, name, uint64(i)*g.config.SegmentSize); fail != nil {
 					return fail
 				}
 			}
@@ -221,8 +221,8 @@ func newSnapshotWriter(path string, header *SnapshotHeader) (*snapshotWriter, er
 	return w, err
 }
 
-// put validates and appends encoded chunks. It stops at the first invalid chunk and describes the problem; earlier chunks remain written.
-func (w *snapshotWriter) put(chunks []*snapChunk) (problem string, err error) {
+// addChunks validates and appends encoded chunks. It stops at the first invalid chunk and describes the problem; earlier chunks remain written.
+func (w *snapshotWriter) addChunks(chunks []*snapChunk) (problem string, err error) {
 	for _, chunk := range chunks {
 		if chunk.Address < w.last || chunk.Address >= w.header.SegmentSize*uint64(w.header.Nodes) {
 			return "its address is invalid", nil

@@ -98,7 +98,7 @@ func newGrid(config Config, id *identity) *Grid {
 	for i, address := range config.Nodes {
 		n := &node{grid: g, number: i, address: address, turns: make(chan struct{}, lanesUsual)}
 		if i < len(config.SecondAddresses) {
-			n.pair = newPair(address, config.SecondAddresses[i])
+			n.pair = newServerPair(address, config.SecondAddresses[i])
 		}
 		g.nodes = append(g.nodes, n)
 	}

@@ -42,13 +42,13 @@ func (j *Job) Decode(into any) error { return decodeValue("job_take", j.String()
 // Done removes the job. found is false if the lease expired and another worker took the job. Within Work, returning nil is sufficient.
 func (j *Job) Done(ctx context.Context) (found bool, err error) {
 	j.hold.isDone.Store(true)
-	return j.finish(func() (bool, error) { return j.hold.queue.done(ctx, j.Number, j.hold.token) })
+	return j.finish(func() (bool, error) { return j.hold.queue.sendDone(ctx, j.Number, j.hold.token) })
 }
 
 // Retry returns the job to the queue, to become available after delay. A failed job starts over. found has the same meaning as for Done.
 func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err error) {
 	j.hold.isDone.Store(false)
-	return j.finish(func() (bool, error) { return j.hold.queue.retry(ctx, j.Number, j.hold.token, delay, false) })
+	return j.finish(func() (bool, error) { return j.hold.queue.sendRetry(ctx, j.Number, j.hold.token, delay, false) })
 }
 
 // Lost returns a channel that is closed when this program no longer holds the job, because it is finished or another worker may have taken it.
@@ -141,7 +141,7 @@ func (h *jobHold) renewLoop() {
 			return
 		case <-timer.C:
 		}
-		found, err := h.queue.change(h.life, "job_keep", keep) // blocks while the node is down
+		found, err := h.queue.updateJob(h.life, "job_keep", keep) // blocks while the node is down
 		// While Done or Retry is in flight, a refusal does not mean that another worker has the job.
 		if err == nil && !found && h.finishing.Load() == 0 {
 			return
@@ -171,9 +171,9 @@ func (g *Grid) releaseJobs() {
 			defer giving.Done()
 			h.release()
 			if h.isDone.Load() {
-				h.queue.done(ctx, h.number, h.token)
+				h.queue.sendDone(ctx, h.number, h.token)
 			} else {
-				h.queue.retry(ctx, h.number, h.token, 0, true)
+				h.queue.sendRetry(ctx, h.number, h.token, 0, true)
 			}
 		}(h)
 	}

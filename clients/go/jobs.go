@@ -185,7 +185,7 @@ func (q *Queue) requeue(taken *pbStepResult) {
 	ctx, cancel := context.WithTimeout(q.grid.life, jobGracePeriod)
 	defer cancel()
 	for _, one := range taken.Jobs {
-		q.retry(ctx, one.Number, one.Token, 0, true) // on failure, the job is released when its lease expires
+		q.sendRetry(ctx, one.Number, one.Token, 0, true) // on failure, the job is released when its lease expires
 	}
 }
 
@@ -199,7 +199,7 @@ func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job)
 	for {
 		job, err := q.Take(ctx, jobForever)
 		if err == nil {
-			err = q.work(ctx, job, do)
+			err = q.processJob(ctx, job, do)
 		}
 		if err != nil {
 			return err
@@ -207,7 +207,7 @@ func (q *Queue) Work(ctx context.Context, do func(ctx context.Context, job *Job)
 	}
 }
 
-func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Job) error) error {
+func (q *Queue) processJob(ctx context.Context, job *Job, do func(context.Context, *Job) error) error {
 	defer job.hold.release()
 	reason := ctx.Err()
 	if reason == nil {
@@ -242,17 +242,17 @@ func (q *Queue) work(ctx context.Context, job *Job, do func(context.Context, *Jo
 	} else {
 		q.failed(job, reason)
 	}
-	_, err := q.retry(ctx, job.Number, job.hold.token, pause, stopped)
+	_, err := q.sendRetry(ctx, job.Number, job.hold.token, pause, stopped)
 	for awaitRetry(ctx, err) {
-		_, err = q.retry(ctx, job.Number, job.hold.token, pause, stopped)
+		_, err = q.sendRetry(ctx, job.Number, job.hold.token, pause, stopped)
 	}
 	return err
 }
 
 // ---- worker steps ----
 
-// change executes a step on a job, and reports whether the worker still held the job.
-func (q *Queue) change(ctx context.Context, op string, step *pbStep) (found bool, err error) {
+// updateJob executes a step on a job, and reports whether the worker still held the job.
+func (q *Queue) updateJob(ctx context.Context, op string, step *pbStep) (found bool, err error) {
 	_, err = q.step(ctx, op, partSelector{}, step, nil)
 	var reason refusalError
 	if errors.As(err, &reason) {
@@ -261,17 +261,17 @@ func (q *Queue) change(ctx context.Context, op string, step *pbStep) (found bool
 	return err == nil, err
 }
 
-func (q *Queue) done(ctx context.Context, number, token uint64) (found bool, err error) {
-	return q.change(ctx, "job_done", &pbStep{Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: number, Token: token}}})
+func (q *Queue) sendDone(ctx context.Context, number, token uint64) (found bool, err error) {
+	return q.updateJob(ctx, "job_done", &pbStep{Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: number, Token: token}}})
 }
 
-func (q *Queue) retry(ctx context.Context, number, token uint64, delay time.Duration, unused bool) (found bool, err error) {
+func (q *Queue) sendRetry(ctx context.Context, number, token uint64, delay time.Duration, unused bool) (found bool, err error) {
 	retry := &pbJobRetry{Number: number, Token: token, DelayMs: delayMs(delay), Unused: unused}
-	return q.change(ctx, "job_retry", &pbStep{Step: &pbStep_JobRetry{JobRetry: retry}})
+	return q.updateJob(ctx, "job_retry", &pbStep{Step: &pbStep_JobRetry{JobRetry: retry}})
 }
 
 func (q *Queue) leaseMs() (uint32, *Error) {
-	ms, fail := milliseconds(q.lease)
+	ms, fail := ttlMilliseconds(q.lease)
 	if ms > math.MaxUint32 {
 		ms = math.MaxUint32 // the node will reject this value
 	}

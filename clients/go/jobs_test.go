@@ -188,7 +188,7 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 		if job := take(t, mails); job.Attempts != 1 {
 			t.Error(what, job.Attempts)
 		} else {
-			mails.retry(ctx, job.Number, job.hold.token, 0, true)
+			mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
 		}
 	}
 	working, stop := context.WithCancel(ctx)
@@ -217,9 +217,9 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 			ended <- job
 		}()
 		go stop()
-		mails.retry(ctx, job.Number, job.hold.token, 0, true)
+		mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
 		if job := <-ended; job != nil {
-			mails.retry(ctx, job.Number, job.hold.token, 0, true)
+			mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
 		}
 	}
 	again("a context that ended while a job was taken")
@@ -308,8 +308,8 @@ func TestWorkersSurviveOutage(t *testing.T) {
 	}
 }
 
-// leaseHolds reports whether a program keeps its job across a server kill and for longer than the lease.
-func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
+// leaseSurvivesKill reports whether a program keeps its job across a server kill and for longer than the lease.
+func leaseSurvivesKill(t *testing.T, s *servers, mails *Queue) bool {
 	ctx := patient(t)
 	_, err := mails.Put(ctx, "x")
 	check(t, err)
@@ -333,7 +333,7 @@ func leaseHolds(t *testing.T, s *servers, mails *Queue) bool {
 // The lease is renewed while the program holds the job, even across a server kill. A garbage-collected job is released.
 func TestJobsLease(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
-	for lease := 5 * time.Second; !leaseHolds(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})); lease *= 3 { // the machine may be slow
+	for lease := 5 * time.Second; !leaseSurvivesKill(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})); lease *= 3 { // the machine may be slow
 		if lease > time.Minute {
 			t.Fatal("the lease is not extended")
 		}
@@ -372,7 +372,7 @@ func TestJobsLost(t *testing.T) {
 	defer stop()
 	mails.Work(working, func(ctx context.Context, job *Job) error {
 		if job.Number == 1 {
-			_, err := mails.retry(working, 1, job.hold.token, 1000*time.Hour, false)
+			_, err := mails.sendRetry(working, 1, job.hold.token, 1000*time.Hour, false)
 			check(t, err)
 			<-ctx.Done()
 			_, err = mails.Put(working, "y")

@@ -19,21 +19,21 @@ const (
 // heavy contention few would commit otherwise. Conflicts with other clients are not affected.
 type lineLocks struct {
 	mu    sync.Mutex
-	lines map[uint64][]claim // holders and waiters of each line, in arrival order
+	lines map[uint64][]lineClaim // holders and waiters of each line, in arrival order
 }
 
-// A claim is a transaction's request to lock one line.
-type claim struct {
+// A lineClaim is a transaction's request to lock one line.
+type lineClaim struct {
 	*lineTicket
 	line   uint64
 	shared bool // the transaction only reads or compares the line
 }
 
-func (c claim) excludes(other claim) bool { return !c.shared || !other.shared }
+func (c lineClaim) conflictsWith(other lineClaim) bool { return !c.shared || !other.shared }
 
 // A lineTicket is a transaction's position in the queues of all its lines.
 type lineTicket struct {
-	claims []claim
+	claims []lineClaim
 	before int           // number of conflicting claims ahead of this ticket
 	ready  chan struct{} // closed when before reaches 0
 	late   *time.Timer   // releases the locks after lineHoldMax
@@ -44,12 +44,12 @@ func (t *lineLocks) acquire(ctx context.Context, shares []share) (*lineTicket, *
 	ticket := newLineTicket(shares)
 	t.mu.Lock()
 	if t.lines == nil {
-		t.lines = map[uint64][]claim{}
+		t.lines = map[uint64][]lineClaim{}
 	}
 	for _, c := range ticket.claims {
 		queue := t.lines[c.line]
 		for _, other := range queue {
-			if other.excludes(c) {
+			if other.conflictsWith(c) {
 				ticket.before++
 			}
 		}
@@ -80,7 +80,7 @@ func (t *lineLocks) release(ticket *lineTicket) {
 			at++
 		}
 		for _, next := range queue[at+1:] {
-			if c.excludes(next) {
+			if c.conflictsWith(next) {
 				next.before--
 				if next.before == 0 {
 					close(next.ready)
@@ -105,13 +105,13 @@ func newLineTicket(shares []share) *lineTicket {
 				if line == first+endLines && last-line > endLines {
 					line = last - endLines + 1
 				}
-				ticket.claims = append(ticket.claims, claim{ticket, line, !p.changes()})
+				ticket.claims = append(ticket.claims, lineClaim{ticket, line, !p.changes()})
 			}
 		}
 	}
 	for _, s := range shares {
 		for _, step := range s.steps {
-			ticket.claims = append(ticket.claims, claim{ticket, step.lockAddress / lineBytes, false})
+			ticket.claims = append(ticket.claims, lineClaim{ticket, step.lockAddress / lineBytes, false})
 		}
 	}
 	sort.Slice(ticket.claims, func(i, j int) bool {

@@ -62,7 +62,7 @@ func (k *lockOwner) connect(ctx context.Context) (*conn, *Error) {
 	if k.conn != c {
 		k.conn = c
 		for l := range k.locks {
-			k.claim(c, l)
+			k.reclaim(c, l)
 		}
 	}
 	return c, nil
@@ -112,7 +112,7 @@ func (k *lockOwner) wakeRenewer() {
 
 // ---- acquiring ----
 
-func isTake(r *pbResponse) bool { return r.GetTake() != nil }
+func isTakeResponse(r *pbResponse) bool { return r.GetTake() != nil }
 
 func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 	l := &Lock{owner: k, address: take.Address, shared: take.Shared, take: take, lost: make(chan struct{})}
@@ -128,7 +128,7 @@ func (k *lockOwner) acquire(ctx context.Context, take *pbTake) (*Lock, *Error) {
 			return nil, fail
 		}
 		take.WaitedUs = uint64((sinceBoot() - begun).Microseconds())
-		s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
+		s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
 		c.begin(&s.request)
 		c.wait(ctx, &s.request)
 		sent = sent || s.outcome == Maybe
@@ -195,11 +195,11 @@ func (k *lockOwner) applyTakeResult(l *Lock, s *timedRequest) bool {
 	return result.Taken
 }
 
-// claim reclaims a held lock on a new connection. The caller must hold k.mu.
-func (k *lockOwner) claim(c *conn, l *Lock) {
+// reclaim reclaims a held lock on a new connection. The caller must hold k.mu.
+func (k *lockOwner) reclaim(c *conn, l *Lock) {
 	take := proto.Clone(l.take).(*pbTake)
 	take.Value, take.Memory, take.LeaseMs = l.value, l.memory, k.requestedMs
-	s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTake)
+	s := newTimedRequest(&pbRequest{Op: &pbRequest_Take{Take: take}}, isTakeResponse)
 	c.begin(&s.request)
 	go func() {
 		c.wait(k.node.grid.life, &s.request)
@@ -211,12 +211,12 @@ func (k *lockOwner) claim(c *conn, l *Lock) {
 		case s.outcome == Done, !s.again && k.node.grid.life.Err() == nil:
 			k.markLost(l)
 		case s.refused: // a restore is in progress
-			time.AfterFunc(renewRetryDelay, k.claimAgain)
+			time.AfterFunc(renewRetryDelay, k.retryReclaim)
 		}
 	}()
 }
 
-func (k *lockOwner) claimAgain() {
+func (k *lockOwner) retryReclaim() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.conn = nil
@@ -280,12 +280,12 @@ func (k *lockOwner) release(l *Lock) {
 
 // run renews the lease and reconnects as needed, for as long as any lock is held or awaited.
 func (k *lockOwner) run() {
-	for k.isNeeded() {
+	for k.expireAndCheckActive() {
 		k.renew()
 	}
 }
 
-func (k *lockOwner) isNeeded() bool {
+func (k *lockOwner) expireAndCheckActive() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := sinceBoot()

@@ -18,7 +18,7 @@ func (e *Error) MarshalJSON() ([]byte, error) {
 		Unchanged  bool
 		Err        any
 		Cause      any `json:",omitempty"`
-	}{e.Error(), e.Op, e.Status, e.Status.Error(), e.Node, e.address, e.Text, e.Spans, e.Unchanged(), textOf(e.Err), textOf(e.Cause)})
+	}{e.Error(), e.Op, e.Status, e.Status.Error(), e.Node, e.address, e.Text, e.Spans, e.Unchanged(), errorText(e.Err), errorText(e.Cause)})
 }
 
 // MarshalJSON includes the span as text, which preserves the exact address for readers that round numbers beyond 2^53.
@@ -38,8 +38,8 @@ func (e *CompareError) MarshalJSON() ([]byte, error) {
 	}{e.Error(), e.Failed})
 }
 
-// textOf returns the text of err, or nil. Arbitrary errors have no JSON encoding.
-func textOf(err error) any {
+// errorText returns the text of err, or nil. Arbitrary errors have no JSON encoding.
+func errorText(err error) any {
 	if err == nil {
 		return nil
 	}

@@ -168,7 +168,7 @@ func TestWaitingForALogWithTimeout(t *testing.T) {
 func TestLogReadRetryKeepsDeadline(t *testing.T) {
 	g, node, receive := dialFake(t)
 	orders := g.Log("orders")
-	orders.cache.all = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
+	orders.cache.parts = []*partRegion{{part: &pbPart{Length: 1 << 20, Id: 1}}}
 	go orders.Read(patient(t), 0, jobForever)
 	first := receive()
 	protodelim.MarshalTo(node, &pbResponse{Id: first.Id, Status: pbStatus_STATUS_UNAVAILABLE})

@@ -33,7 +33,7 @@ type node struct {
 	grid    *Grid
 	number  int // -1: not known yet
 	address string
-	pair    *pair // where it has two server processes, the first of them at address; nil: it has one
+	pair    *serverPair // where it has two server processes, the first of them at address; nil: it has one
 
 	mu       sync.Mutex
 	attempt  *attempt // the latest; nil before the first
@@ -168,7 +168,7 @@ func (n *node) reach(ctx context.Context, at int) (c *conn, fail *Error) {
 		socket, err = dialer.DialContext(ctx, "tcp", n.address)
 	} else {
 		defer func() { n.pair.recordError(at, fail) }()
-		socket, err = n.pair.open(ctx, at)
+		socket, err = n.pair.dial(ctx, at)
 	}
 	if err != nil {
 		return nil, n.explainEnd(err)
@@ -373,7 +373,7 @@ func (n *node) unreachable(ctx context.Context) *Error {
 	defer n.mu.Unlock()
 	last := "still waiting for an answer"
 	if n.pair != nil {
-		last = n.pair.explain()
+		last = n.pair.describeErrors()
 	} else if n.last != nil {
 		last = n.last.Text
 	}

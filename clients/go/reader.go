@@ -22,12 +22,12 @@ type Reader struct {
 	stop    context.CancelFunc
 	at, end uint64 // range not requested yet
 	length  uint64 // length of the next piece
-	pieces  []*aheadPiece
+	pieces  []*readAheadPiece
 	free    []byte
 	err     error // sticky error
 }
 
-type aheadPiece struct {
+type readAheadPiece struct {
 	buffer []byte
 	left   []byte     // data not consumed yet
 	done   chan error // delivers the result of the read; nil once it was received
@@ -127,7 +127,7 @@ func (r *Reader) prefetch() {
 		if r.length < aheadLast {
 			r.length *= 2
 		}
-		p := &aheadPiece{buffer: r.free, done: make(chan error, 1)}
+		p := &readAheadPiece{buffer: r.free, done: make(chan error, 1)}
 		if r.free = nil; uint64(cap(p.buffer)) < length {
 			p.buffer = make([]byte, length)
 		}

@@ -55,7 +55,7 @@ func (r *Region) confirmItems(ctx context.Context, regionItems []*Item) (epochs,
 		if err := r.confirm(ctx, item.address, item.length()); err != nil {
 			return nil, err
 		}
-		first, last := r.nodes(item.address, item.length())
+		first, last := r.nodeSpan(item.address, item.length())
 		for n := first; n <= last && n < uint64(len(seen)); n++ {
 			seen[n].Store(r.epochs[n].Load())
 		}

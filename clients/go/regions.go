@@ -50,7 +50,7 @@ func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
 }
 
 // regionOf returns a Region for a directory entry.
-func (g *Grid) regionOf(e *entry) *Region {
+func (g *Grid) regionOf(e *regionEntry) *Region {
 	r := &Region{RegionInfo: e.RegionInfo, grid: g, slot: e.slot, epochs: make(epochs, len(g.nodes))}
 	r.bytes.Store(r.Length)
 	return r
@@ -113,7 +113,7 @@ func (g *Grid) createRegion(ctx context.Context, spec NewRegion, first *partRegi
 }
 
 // tryCreate makes one attempt to create the region, based on directory d.
-func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *entry, used *[][2]uint64) (done bool, err error) {
+func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *regionEntry, used *[][2]uint64) (done bool, err error) {
 	place, found := d.freeSlot()
 	e.slot = place
 	if spec.InPlace {
@@ -130,7 +130,7 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 		if spec.OnNode {
 			node = spec.Node
 		}
-		e.Address, found = d.choose(e.Length, e.Alignment, node, *used)
+		e.Address, found = d.chooseAddress(e.Length, e.Alignment, node, *used)
 	}
 	if !found {
 		if !d.hasDropped() {
@@ -159,18 +159,18 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 		}
 	}
 	e.ID = d.nextID
-	return g.store(ctx, d, e)
+	return g.storeEntries(ctx, d, e)
 }
 
 // newEntry validates a region's specification and builds its directory entry.
-func (g *Grid) newEntry(spec *NewRegion) (*entry, *Error) {
-	e := &entry{state: regionInUse, RegionInfo: RegionInfo{Name: spec.Name, Address: spec.At, Length: spec.Length, Type: spec.Type,
+func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
+	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: spec.Name, Address: spec.At, Length: spec.Length, Type: spec.Type,
 		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: time.Now(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
 	if !regionName.MatchString(e.Name) {
 		return nil, failf(InvalidArgument, "%q is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning with a letter", e.Name)
 	}
 	if e.Type != "" || len(e.Shape) > 0 {
-		e.Type = findType(e.Type)
+		e.Type = canonicalType(e.Type)
 		taken := arrayBytes(e.Type, e.Shape)
 		if taken == 0 || (e.Length != 0 && e.Length != taken) {
 			return nil, failf(InvalidArgument, "an array of type %q and shape %v takes %d bytes", e.Type, e.Shape, taken)
@@ -267,7 +267,7 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 		if e.Type != "" {
 			e.Shape = append([]uint64{length / row}, e.Shape[1:]...)
 		}
-		if done, err := g.store(ctx, d, &e); err != nil || done {
+		if done, err := g.storeEntries(ctx, d, &e); err != nil || done {
 			return g.regionOf(&e), err
 		}
 	}
@@ -285,7 +285,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 		if fail != nil {
 			return fail.of("drop region", nil, nil)
 		}
-		done, err := g.store(ctx, d, all...)
+		done, err := g.storeEntries(ctx, d, all...)
 		if err != nil {
 			return err
 		}
@@ -303,7 +303,7 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 }
 
 // markDropped marks the entries of a region and of its other parts as dropped, and returns them.
-func (d *directory) markDropped(name string) (all []*entry, fail *Error) {
+func (d *directory) markDropped(name string) (all []*regionEntry, fail *Error) {
 	found, fail := d.find(name)
 	if fail != nil {
 		return nil, fail
@@ -396,11 +396,11 @@ func (g *Grid) directory(ctx context.Context) (*directory, error) {
 			if end > len(data) {
 				end = len(data)
 			}
-			if err := read(d.top()-uint64(len(data)-at), data[at:end]); err != nil {
+			if err := read(d.headerAddress()-uint64(len(data)-at), data[at:end]); err != nil {
 				return nil, err
 			}
 		}
-		if err := read(d.top(), again); err != nil {
+		if err := read(d.headerAddress(), again); err != nil {
 			return nil, err
 		}
 		if bytes.Equal(header, again) {
@@ -420,8 +420,9 @@ const (
 	endOwn     // a Section uses it, so nodes refuse to create a directory there; only a restore can add one
 )
 
-// writeEnd is called before a Section write that may overlap the directory area. It protects an existing directory, or else reserves the area for the Section.
-func (g *Grid) writeEnd(ctx context.Context, address uint64, data []byte) error {
+// checkDirectoryOverlap is called before a Section write that may overlap the directory area. It protects an existing directory, or else reserves the area for
+// the Section.
+func (g *Grid) checkDirectoryOverlap(ctx context.Context, address uint64, data []byte) error {
 	reaches, end := address+uint64(len(data)) > g.directoryStart(), g.end.Load()
 	if end != endUnknown && !reaches {
 		return nil
@@ -466,8 +467,8 @@ func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
 	return err == nil, err
 }
 
-// store atomically writes entries to their slots. It returns false, and changes nothing, if the directory was modified since d was read.
-func (g *Grid) store(ctx context.Context, d *directory, entries ...*entry) (bool, error) {
+// storeEntries atomically writes entries to their slots. It returns false, and changes nothing, if the directory was modified since d was read.
+func (g *Grid) storeEntries(ctx context.Context, d *directory, entries ...*regionEntry) (bool, error) {
 	next := *d
 	next.generation++
 	var items []Item
@@ -480,7 +481,7 @@ func (g *Grid) store(ctx context.Context, d *directory, entries ...*entry) (bool
 		}
 		items = append(items, Write(d.entryAddress(e.slot), e.encode()))
 	}
-	return g.commit(ctx, append([]Item{Compare(d.top(), d.header), Write(d.top(), next.encodeHeader())}, items...)...)
+	return g.commit(ctx, append([]Item{Compare(d.headerAddress(), d.header), Write(d.headerAddress(), next.encodeHeader())}, items...)...)
 }
 
 // createDirectory creates an empty directory if there is none. Other clients may do so concurrently.
@@ -502,7 +503,7 @@ func (g *Grid) createDirectory(ctx context.Context) error {
 		return failf(FailedPrecondition, "the directory of regions needs the grid from %#x on, and the byte at %#x there is not zero: move what is in use, "+
 			"and overwrite it with zeros", d.start(), used).of("create region", nil, nil)
 	}
-	_, err = g.commit(ctx, Compare(d.top(), make([]byte, dirHeader)), Write(d.top(), d.encodeHeader()))
+	_, err = g.commit(ctx, Compare(d.headerAddress(), make([]byte, dirHeader)), Write(d.headerAddress(), d.encodeHeader()))
 	return err
 }
 
@@ -563,7 +564,7 @@ func (g *Grid) removeEntry(ctx context.Context, id uint64) error {
 		for i := range d.entries {
 			if e := &d.entries[i]; e.ID == id {
 				e.state = regionFree
-				done, err = g.store(ctx, d, e)
+				done, err = g.storeEntries(ctx, d, e)
 			}
 		}
 		if done || err != nil {

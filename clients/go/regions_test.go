@@ -59,13 +59,13 @@ func TestRegionVectors(t *testing.T) {
 		} else if c.Taken != nil {
 			d := &directory{size: uint64(c.SegmentSize) * uint64(c.Nodes), segment: uint64(c.SegmentSize), slots: c.Places}
 			for _, taken := range c.Taken {
-				d.entries = append(d.entries, entry{RegionInfo: RegionInfo{Address: uint64(taken.Address), Length: uint64(taken.Length)}})
+				d.entries = append(d.entries, regionEntry{RegionInfo: RegionInfo{Address: uint64(taken.Address), Length: uint64(taken.Length)}})
 			}
 			node := -1
 			if c.Node != nil {
 				node = *c.Node
 			}
-			at, found := d.choose(uint64(c.Length), uint64(c.Alignment), node, nil)
+			at, found := d.chooseAddress(uint64(c.Length), uint64(c.Alignment), node, nil)
 			if found != (c.Address != nil) || (found && at != uint64(*c.Address)) {
 				t.Errorf("%s: it goes to %d (%v)", c.Name, at, found)
 			}
@@ -81,7 +81,7 @@ func TestRegionVectors(t *testing.T) {
 			}
 		}
 		for _, one := range c.TypeNames {
-			if got := findType(one.Name); got != one.Type && (one.Type != "" || typeBytes(got) != 0) {
+			if got := canonicalType(one.Name); got != one.Type && (one.Type != "" || typeBytes(got) != 0) {
 				t.Errorf("type %q is %q, want %q", one.Name, got, one.Type)
 			}
 		}

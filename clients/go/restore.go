@@ -31,15 +31,15 @@ type Restored struct {
 // All nodes must be up. During the restore they reject other clients with Unavailable and take no snapshots. If the restore fails partway, the error says so,
 // and the nodes keep rejecting requests until it is run again.
 func (g *Grid) RestoreSnapshot(ctx context.Context, snapshot *Snapshot) (*Restored, error) {
-	r := &restore{snapshot: snapshot}
-	if err := g.observed(ctx, "restore_snapshot", -1, func(ctx context.Context) error { return r.explain(ctx, g, r.run(ctx, g)) }); err != nil {
+	r := &restoreRun{snapshot: snapshot}
+	if err := g.observed(ctx, "restore_snapshot", -1, func(ctx context.Context) error { return r.wrapError(ctx, g, r.run(ctx, g)) }); err != nil {
 		return nil, err
 	}
 	return &r.result, nil
 }
 
-// explain adds the resulting state of the nodes to a restore error.
-func (r *restore) explain(ctx context.Context, g *Grid, fail *Error) error {
+// wrapError adds the resulting state of the nodes to a restore error.
+func (r *restoreRun) wrapError(ctx context.Context, g *Grid, fail *Error) error {
 	if fail == nil {
 		return nil
 	}
@@ -56,8 +56,8 @@ func (r *restore) explain(ctx context.Context, g *Grid, fail *Error) error {
 	return whole
 }
 
-// A restore is the state of a restore in progress. docs/protocol.md describes the invariants between its phases.
-type restore struct {
+// A restoreRun is the state of a restore in progress. docs/protocol.md describes the invariants between its phases.
+type restoreRun struct {
 	snapshot *Snapshot
 	id       uint64
 	begun    bool // data may have been modified
@@ -70,7 +70,7 @@ type restore struct {
 	fail *Error // first error
 }
 
-func (r *restore) run(ctx context.Context, g *Grid) *Error {
+func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 	if r.snapshot.Size() > int64(g.Size()) {
 		return failf(OutOfRange, "%s: its array of %d bytes does not fit into this grid of %d: raise segment_size or nodes in mcomp.cfg", r.snapshot.path,
 			r.snapshot.Size(), g.Size())
@@ -109,14 +109,14 @@ func (r *restore) run(ctx context.Context, g *Grid) *Error {
 		return fail
 	}
 	r.begun = true
-	if fail = r.each(ctx, own.nodes, r.fill); fail == nil {
+	if fail = r.forEachNode(ctx, own.nodes, r.loadNode); fail == nil {
 		fail = r.end(ctx, own.nodes, pbRestoreEnd_PHASE_SERVE)
 	}
 	return fail
 }
 
 // moveRegions relocates the region directory if the snapshot comes from a grid of another shape.
-func (r *restore) moveRegions(g *Grid) *Error {
+func (r *restoreRun) moveRegions(g *Grid) *Error {
 	old := r.snapshot.header
 	if r.id != 0 || (old.SegmentSize == g.config.SegmentSize && int(old.Nodes) == len(g.nodes)) {
 		return nil
@@ -128,7 +128,7 @@ func (r *restore) moveRegions(g *Grid) *Error {
 	d, fail := decodeDirectory(size, old.SegmentSize, header)
 	if fail == nil {
 		data := make([]byte, int(d.used)*dirEntry)
-		if _, err := r.snapshot.ReadAt(data, int64(d.top())-int64(len(data))); err != nil {
+		if _, err := r.snapshot.ReadAt(data, int64(d.headerAddress())-int64(len(data))); err != nil {
 			return dataLossError(err)
 		}
 		fail = d.decode(data)
@@ -142,8 +142,8 @@ func (r *restore) moveRegions(g *Grid) *Error {
 	return nil
 }
 
-// parts is like Snapshot.parts, but applies the directory patches.
-func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
+// forEachRun is like Snapshot.forEachRun, but applies the directory patches.
+func (r *restoreRun) forEachRun(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
 	for _, p := range r.patches {
 		end := p.address + p.length
 		if end > to {
@@ -153,7 +153,7 @@ func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, z
 			continue
 		}
 		if from < p.address {
-			if err := r.snapshot.parts(from, p.address, put); err != nil {
+			if err := r.snapshot.forEachRun(from, p.address, put); err != nil {
 				return err
 			}
 			from = p.address
@@ -167,12 +167,12 @@ func (r *restore) parts(from, to uint64, put func(address uint64, data []byte, z
 		}
 		from = end
 	}
-	return r.snapshot.parts(from, to, put)
+	return r.snapshot.forEachRun(from, to, put)
 }
 
 // findResumable detects an earlier restore of this file that lacks only the final serve phase. That phase starts only when all nodes are complete, so if each
 // node is complete or serving, all were loaded.
-func (r *restore) findResumable(ctx context.Context, g *Grid) *Error {
+func (r *restoreRun) findResumable(ctx context.Context, g *Grid) *Error {
 	id, waiting, same := uint64(0), false, true
 	for i, n := range g.nodes {
 		response, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}}, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
@@ -195,8 +195,8 @@ func (r *restore) findResumable(ctx context.Context, g *Grid) *Error {
 	return nil
 }
 
-// each runs do for all nodes concurrently, and cancels the rest on the first error.
-func (r *restore) each(ctx context.Context, nodes []*node, do func(context.Context, *node) *Error) *Error {
+// forEachNode runs do for all nodes concurrently, and cancels the rest on the first error.
+func (r *restoreRun) forEachNode(ctx context.Context, nodes []*node, do func(context.Context, *node) *Error) *Error {
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var all sync.WaitGroup
@@ -218,21 +218,21 @@ func (r *restore) each(ctx context.Context, nodes []*node, do func(context.Conte
 	return r.fail
 }
 
-func (r *restore) begin(ctx context.Context, nodes []*node) *Error {
-	return r.each(ctx, nodes, r.beginOne)
+func (r *restoreRun) begin(ctx context.Context, nodes []*node) *Error {
+	return r.forEachNode(ctx, nodes, r.beginOne)
 }
 
-func (r *restore) beginOne(ctx context.Context, n *node) *Error {
+func (r *restoreRun) beginOne(ctx context.Context, n *node) *Error {
 	request := &pbRequest{Op: &pbRequest_RestoreBegin{RestoreBegin: &pbRestoreBegin{RestoreId: r.id, File: r.snapshot.identity, Round: r.snapshot.header.Round}}}
 	_, fail := n.ask(ctx, request, func(answer *pbResponse) bool { return answer.GetRestoreBegin() != nil })
 	return fail
 }
 
-func (r *restore) end(ctx context.Context, nodes []*node, phase pbRestoreEnd_Phase) *Error {
-	return r.each(ctx, nodes, func(ctx context.Context, n *node) *Error { return r.endOne(ctx, n, phase) })
+func (r *restoreRun) end(ctx context.Context, nodes []*node, phase pbRestoreEnd_Phase) *Error {
+	return r.forEachNode(ctx, nodes, func(ctx context.Context, n *node) *Error { return r.endOne(ctx, n, phase) })
 }
 
-func (r *restore) endOne(ctx context.Context, n *node, phase pbRestoreEnd_Phase) *Error {
+func (r *restoreRun) endOne(ctx context.Context, n *node, phase pbRestoreEnd_Phase) *Error {
 	request := &pbRequest{Op: &pbRequest_RestoreEnd{RestoreEnd: &pbRestoreEnd{RestoreId: r.id, Phase: phase}}}
 	_, fail := n.ask(ctx, request, func(answer *pbResponse) bool { return answer.GetRestoreEnd() != nil })
 	if fail == nil && phase == pbRestoreEnd_PHASE_SERVE {
@@ -243,9 +243,9 @@ func (r *restore) endOne(ctx context.Context, n *node, phase pbRestoreEnd_Phase)
 	return fail
 }
 
-// fill loads a node and marks it complete. A single server process must store all the data, so the transfer starts over if the server restarts or the node
+// loadNode loads a node and marks it complete. A single server process must store all the data, so the transfer starts over if the server restarts or the node
 // fails over.
-func (r *restore) fill(ctx context.Context, n *node) *Error {
+func (r *restoreRun) loadNode(ctx context.Context, n *node) *Error {
 	for starts := 1; ; starts++ {
 		fail := r.sendSegment(ctx, n)
 		if fail == nil {
@@ -254,14 +254,14 @@ func (r *restore) fill(ctx context.Context, n *node) *Error {
 		if fail == nil || fail.Status != FailedPrecondition || starts == restoreStarts {
 			return fail
 		}
-		if fail = r.beginAgain(ctx, n); fail != nil {
+		if fail = r.restartNode(ctx, n); fail != nil {
 			return fail
 		}
 	}
 }
 
-// beginAgain restarts the restore on the node's current server, unless another snapshot was restored in the meantime.
-func (r *restore) beginAgain(ctx context.Context, n *node) *Error {
+// restartNode restarts the restore on the node's current server, unless another snapshot was restored in the meantime.
+func (r *restoreRun) restartNode(ctx context.Context, n *node) *Error {
 	response, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}}, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
 	if fail != nil {
 		return fail
@@ -276,7 +276,7 @@ func (r *restore) beginAgain(ctx context.Context, n *node) *Error {
 }
 
 // sendSegment sends a node all its data.
-func (r *restore) sendSegment(ctx context.Context, n *node) *Error {
+func (r *restoreRun) sendSegment(ctx context.Context, n *node) *Error {
 	c, fail := n.connect(ctx)
 	if fail != nil {
 		return fail
@@ -305,7 +305,7 @@ func (r *restore) sendSegment(ctx context.Context, n *node) *Error {
 		return nil
 	}
 	size := n.grid.config.SegmentSize
-	err := r.parts(uint64(n.number)*size, uint64(n.number+1)*size, func(address uint64, data []byte, zeros uint64) error {
+	err := r.forEachRun(uint64(n.number)*size, uint64(n.number+1)*size, func(address uint64, data []byte, zeros uint64) error {
 		for ; len(data) > longest; address, data = address+uint64(longest), data[longest:] {
 			if err := send(address, data[:longest], 0); err != nil {
 				return err
@@ -334,7 +334,7 @@ func dataLossError(err error) *Error {
 	return &Error{Status: DataLoss, Node: -1, Text: err.Error(), Err: err}
 }
 
-func (r *restore) send(ctx context.Context, n *node, address uint64, data []byte, zeros uint64) *Error {
+func (r *restoreRun) send(ctx context.Context, n *node, address uint64, data []byte, zeros uint64) *Error {
 	head := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, address), zeros)
 	request := &pbRequest{Op: &pbRequest_RestoreData{RestoreData: &pbRestoreData{RestoreId: r.id, Address: address, Zeros: zeros, Data: data,
 		Crc32C: crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, data)}}}
@@ -348,8 +348,8 @@ func (r *restore) send(ctx context.Context, n *node, address uint64, data []byte
 	return fail
 }
 
-// parts calls put, in address order, for each run of non-zero pages in [from, to), with the number of zero bytes that follow the run.
-func (s *Snapshot) parts(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
+// forEachRun calls put, in address order, for each run of non-zero pages in [from, to), with the number of zero bytes that follow the run.
+func (s *Snapshot) forEachRun(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
 	at := from
 	zerosUpTo := func(end uint64) error {
 		for at < end {
@@ -385,7 +385,7 @@ func (s *Snapshot) parts(from, to uint64, put func(address uint64, data []byte, 
 				end = to
 			}
 			for err == nil && at < end {
-				data, zeros := w.run(at, end)
+				data, zeros := w.nextRun(at, end)
 				err = put(at, data, zeros)
 				at += uint64(len(data)) + zeros
 			}
@@ -397,8 +397,8 @@ func (s *Snapshot) parts(from, to uint64, put func(address uint64, data []byte, 
 	return zerosUpTo(to)
 }
 
-// run returns the consecutive stored pages starting at `at`, and the number of zero bytes that follow them.
-func (w *window) run(at, end uint64) (data []byte, zeros uint64) {
+// nextRun returns the consecutive stored pages starting at `at`, and the number of zero bytes that follow them.
+func (w *window) nextRun(at, end uint64) (data []byte, zeros uint64) {
 	page, last := (at-w.address)/pageBytes, (end-w.address)/pageBytes
 	first := w.stored(page)
 	for page < last && w.pages>>page&1 == 1 {

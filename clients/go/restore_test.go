@@ -152,12 +152,12 @@ func TestRestoreInTwoRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer snapshot.Close()
-	first := &restore{snapshot: snapshot, id: 1}
+	first := &restoreRun{snapshot: snapshot, id: 1}
 	own := newGrid(g.config, g.identity)
 	if fail := first.begin(ctx, own.nodes); fail != nil {
 		t.Fatal(fail)
 	}
-	if fail := first.each(ctx, own.nodes, first.fill); fail != nil {
+	if fail := first.forEachNode(ctx, own.nodes, first.loadNode); fail != nil {
 		t.Fatal(fail)
 	}
 	own.Close()
@@ -198,7 +198,7 @@ func TestRestoreSurvivesServerRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer snapshot.Close()
-	r := &restore{snapshot: snapshot}
+	r := &restoreRun{snapshot: snapshot}
 	own := newGrid(g.config, g.identity)
 	defer own.Close()
 	if fail := r.findResumable(ctx, g); fail != nil {
@@ -213,7 +213,7 @@ func TestRestoreSurvivesServerRestart(t *testing.T) {
 	}
 	shared.do(t, "kill", 1)
 	shared.do(t, "start", 1)
-	if fail := r.each(ctx, own.nodes, r.fill); fail != nil {
+	if fail := r.forEachNode(ctx, own.nodes, r.loadNode); fail != nil {
 		t.Fatal(fail)
 	}
 	if fail := r.end(ctx, own.nodes, pbRestoreEnd_PHASE_SERVE); fail != nil {
@@ -227,7 +227,7 @@ func TestRestoreSurvivesServerRestart(t *testing.T) {
 		t.Errorf("the grid has other bytes than the snapshot (%v)", err)
 	}
 	r.previous[1], r.id = 78, 79
-	if fail := r.fill(ctx, own.nodes[1]); fail == nil || !strings.Contains(fail.Text, "from another snapshot") {
+	if fail := r.loadNode(ctx, own.nodes[1]); fail == nil || !strings.Contains(fail.Text, "from another snapshot") {
 		t.Error(fail)
 	}
 }

@@ -52,7 +52,7 @@ func (s *Section) WriteAt(p []byte, off int64) (int, error) {
 	write := s.bytes.Write
 	if s.bytes == mover(s.grid) && s.grid.holds(s.address, uint64(s.size)) && s.address+uint64(s.size) > s.grid.directoryStart() {
 		write = func(ctx context.Context, address uint64, data []byte) error {
-			if err := s.grid.writeEnd(ctx, address, data); err != nil {
+			if err := s.grid.checkDirectoryOverlap(ctx, address, data); err != nil {
 				return err
 			}
 			return s.grid.Write(ctx, address, data)

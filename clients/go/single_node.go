@@ -71,7 +71,7 @@ func (v *voter) encodeExecute(t *transaction) {
 		return
 	}
 	execute := &pbExecute{Id: v.id.message(), Items: v.items(), WaitMs: t.waitMs}
-	request := &pbRequest{RegionEpoch: t.epochs.of(v.node.number), Op: &pbRequest_Execute{Execute: execute}}
+	request := &pbRequest{RegionEpoch: t.epochs.forRequest(v.node.number), Op: &pbRequest_Execute{Execute: execute}}
 	if len(v.steps) > 0 {
 		request.Op = &pbRequest_ExecuteSteps{ExecuteSteps: execute}
 	}

@@ -30,10 +30,10 @@ func (e *StepError) Is(target error) bool { return target == Aborted || target =
 
 // A stepItem is a transaction item that modifies a dictionary, queue or log.
 type stepItem struct {
-	at       *structure
+	target   *structure
 	selector partSelector
 	step     *pbStep     // Part is set once the region has been looked up
-	in       *partRegion // region of the part, once looked up
+	region   *partRegion // region of the part, once looked up
 	fail     *Error      // set if the item is invalid
 	text     string      // key or name, for error messages
 	onResult func(*pbStepResult)
@@ -45,14 +45,14 @@ func (s *stepItem) item() Item { return Item{kind: step, step: s} }
 // PutEntry is Dict.Put as an item of Transact. If its condition does not hold, the transaction aborts with a StepError.
 func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
 	put, fail := d.newPutStep(key, value, options)
-	return (&stepItem{at: &d.structure, selector: partSelector{key: key}, step: put, fail: fail, text: key}).item()
+	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: put, fail: fail, text: key}).item()
 }
 
 // AddToEntry is Dict.Add or Dict.AddFloat as an item of Transact. The result is stored in *sum unless sum is nil.
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
-	s := &stepItem{at: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
-	change.ExpireMs, _, s.fail = d.settings(options)
+	s := &stepItem{target: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
+	change.ExpireMs, _, s.fail = d.resolveOptions(options)
 	if _, real := any(delta).(float64); real {
 		change.Delta = &pbDictAdd_Real{Real: float64(delta)}
 	} else {
@@ -73,21 +73,21 @@ func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, o
 // DeleteEntry is Dict.Delete as an item of Transact.
 func DeleteEntry(d *Dict, key string) Item {
 	remove := &pbDictRemove{Key: []byte(key)}
-	return (&stepItem{at: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
+	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
 }
 
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
 	encoded, fail := encodeValue(value)
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
-	return (&stepItem{at: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
+	return (&stepItem{target: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
 }
 
 // AppendToLog appends an entry to a log in a transaction.
 func AppendToLog(l *Log, value any) Item {
 	encoded, fail := encodeValue(value)
 	entry := &pbLogAppend{Value: encoded}
-	return (&stepItem{at: &l.structure, step: &pbStep{Step: &pbStep_LogAppend{LogAppend: entry}}, fail: fail, text: l.name}).item()
+	return (&stepItem{target: &l.structure, step: &pbStep{Step: &pbStep_LogAppend{LogAppend: entry}}, fail: fail, text: l.name}).item()
 }
 
 // EndJob is Job.Done as an item of Transact: the job completes atomically with the other changes. If another worker now holds the job, the transaction aborts
@@ -102,7 +102,7 @@ func RetryJob(job *Job, delay time.Duration) Item {
 }
 
 func (j *Job) item(step *pbStep) Item {
-	return (&stepItem{at: &j.hold.queue.structure, step: step, text: j.String(), job: j}).item()
+	return (&stepItem{target: &j.hold.queue.structure, step: step, text: j.String(), job: j}).item()
 }
 
 // ---- requests and responses ----
@@ -177,15 +177,15 @@ func (g *Grid) resolveSteps(ctx context.Context, items []Item) ([]Item, error) {
 		if s.fail != nil {
 			return nil, s.fail.of("transact", nil, nil)
 		}
-		if !g.isSameGrid(s.at.grid) {
+		if !g.isSameGrid(s.target.grid) {
 			return nil, failf(InvalidArgument, "item %d: %s was opened with another Grid, whose name or node addresses differ: open it with this one", i,
-				s.at.region).of("transact", nil, nil)
+				s.target.region).of("transact", nil, nil)
 		}
-		in, err := s.at.partRegion(ctx, s.selector)
+		in, err := s.target.partRegion(ctx, s.selector)
 		if err != nil {
 			return nil, err
 		}
-		s.in, s.step = in, &pbStep{Part: in.part, Step: s.step.Step}
+		s.region, s.step = in, &pbStep{Part: in.part, Step: s.step.Step}
 		placed[i] = Item{kind: step, address: in.part.Address, delta: in.part.Length, step: &s}
 	}
 	return placed, nil
@@ -210,16 +210,16 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 		switch {
 		case refused && reason.refusal == pbRefusal_REFUSAL_FULL:
 			s := placed[reason.item].step
-			if err := s.at.grow(ctx, s.in); err != nil {
+			if err := s.target.grow(ctx, s.region); err != nil {
 				return err
 			}
-			s.at.invalidate(s.in)
+			s.target.invalidate(s.region)
 		case refused:
-			return placed[reason.item].step.explain(reason)
+			return placed[reason.item].step.toError(reason)
 		case errors.Is(err, NotFound): // a region has grown or was replaced since the lookup
 			for i := range placed {
 				if s := placed[i].step; s != nil {
-					s.at.invalidate(s.in)
+					s.target.invalidate(s.region)
 				}
 			}
 		default:
@@ -235,15 +235,15 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 
 // lockAddress hashes the key or job to an address in its region, so that this client's transactions on the same key are serialized.
 func (s *stepItem) lockAddress() uint64 {
-	return s.in.part.Address + uint64(crc32.ChecksumIEEE([]byte(s.text)))%s.in.part.Length
+	return s.region.part.Address + uint64(crc32.ChecksumIEEE([]byte(s.text)))%s.region.part.Length
 }
 
-// explain converts a refusal to a StepError.
-func (s *stepItem) explain(reason refusedStep) error {
+// toError converts a refusal to a StepError.
+func (s *stepItem) toError(reason refusedStep) error {
 	if reason.refusal == pbRefusal_REFUSAL_JOB_LOST {
 		return &StepError{reason.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended"}
 	}
-	fail := refusalError(reason.refusal).explain(s.text)
+	fail := refusalError(reason.refusal).toError(s.text)
 	return &StepError{reason.item, fail.Status, fail.Text}
 }
 

@@ -134,8 +134,8 @@ func stepResult(result *pbTransactionResult) *pbStepResult {
 	return found
 }
 
-// fitsStep reports whether result is a valid response to a step.
-func (v *voter) fitsStep(result *pbTransactionResult, withAnswer bool) bool {
+// isValidStepResult reports whether result is a valid response to a step.
+func (v *voter) isValidStepResult(result *pbTransactionResult, withAnswer bool) bool {
 	switch result.GetOutcome() {
 	case pbTransactionResult_OUTCOME_UNSPECIFIED, pbTransactionResult_OUTCOME_PREPARED:
 		return false

@@ -32,8 +32,8 @@ type structure struct {
 
 // A partCache caches the regions of a structure. Copies of a Dict or Queue share it.
 type partCache struct {
-	mu  sync.Mutex
-	all []*partRegion // one element per part, or nil if not looked up yet
+	mu    sync.Mutex
+	parts []*partRegion // one element per part, or nil if not looked up yet
 }
 
 // A partRegion is the region that backs one part of a structure.
@@ -60,7 +60,7 @@ func (s partSelector) index(parts int) int {
 func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
 	for {
 		s.cache.mu.Lock()
-		all := s.cache.all
+		all := s.cache.parts
 		s.cache.mu.Unlock()
 		if all != nil {
 			return all, nil
@@ -88,9 +88,9 @@ func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegio
 func (s *structure) invalidate(old *partRegion) {
 	s.cache.mu.Lock()
 	defer s.cache.mu.Unlock()
-	for _, h := range s.cache.all {
+	for _, h := range s.cache.parts {
 		if h == old {
-			s.cache.all = nil
+			s.cache.parts = nil
 			return
 		}
 	}
@@ -103,7 +103,7 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 		if err == nil {
 			s.cache.mu.Lock()
 			defer s.cache.mu.Unlock()
-			s.cache.all = all
+			s.cache.parts = all
 			return found, nil
 		}
 		if !errors.Is(err, errMoved) {
@@ -128,7 +128,7 @@ func (s *structure) openAll(ctx context.Context, count bool) ([]*partRegion, *pb
 	if err != nil {
 		return nil, nil, err
 	}
-	if fail := s.check(found); fail != nil {
+	if fail := s.checkKind(found); fail != nil {
 		return nil, nil, fail.of("open_part", nil, nil)
 	}
 	all := []*partRegion{first}
@@ -205,7 +205,7 @@ func (s *structure) firstPartOptions(ctx context.Context, region *Region, first 
 		return nil, err
 	}
 	made := &pbDictOptions{Cache: s.dict.Cache, Parts: s.dict.Parts}
-	rest := map[string]*entry{}
+	rest := map[string]*regionEntry{}
 	for i := range d.entries {
 		if e := &d.entries[i]; e.state == regionInUse && e.partOf() == s.region && e.ID > region.ID {
 			rest[e.Name] = e
@@ -233,7 +233,7 @@ func (s *structure) firstPartOptions(ctx context.Context, region *Region, first 
 // sendOpen sends an OpenPart request to the region's node. If epochs is nil, the node does not check the epoch.
 func (s *structure) sendOpen(ctx context.Context, open *pbOpenPart, epochs epochs) (*pbOpenPartResult, error) {
 	node := int(open.Part.Address / s.grid.config.SegmentSize)
-	response, err := s.grid.askNode(ctx, "open_part", node, &pbRequest{RegionEpoch: epochs.of(node), Op: &pbRequest_OpenPart{OpenPart: open}},
+	response, err := s.grid.askNode(ctx, "open_part", node, &pbRequest{RegionEpoch: epochs.forRequest(node), Op: &pbRequest_OpenPart{OpenPart: open}},
 		func(r *pbResponse) bool { return r.GetOpenPart() != nil })
 	if errors.Is(err, Unimplemented) {
 		err = s.grid.nodes[node].oldServerError()
@@ -284,8 +284,8 @@ func (n *node) oldServerError() error {
 	return n.failf(Unimplemented, nil, "its server is of an earlier release, which has no dictionaries, queues and logs: upgrade it").of("open_part", nil, nil)
 }
 
-// check returns an error if the region holds a different kind of structure.
-func (s *structure) check(found *pbOpenPartResult) *Error {
+// checkKind returns an error if the region holds a different kind of structure.
+func (s *structure) checkKind(found *pbOpenPartResult) *Error {
 	is, spec := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
 	switch {
 	case s.jobs != nil && found.Jobs == nil:
@@ -338,7 +338,7 @@ func (s *structure) create(ctx context.Context, number int, first *partRegion) (
 		if err = g.nodes[node].checkStructureSupport(ctx); err != nil {
 			return nil, err
 		}
-		spec := NewRegion{Name: name, Length: s.lengthOfPart(d.free(node)), Alignment: partAlignment, OnNode: true, Node: node}
+		spec := NewRegion{Name: name, Length: s.lengthOfPart(d.freeBytes(node)), Alignment: partAlignment, OnNode: true, Node: node}
 		for s.size == 0 && i%2 == 0 && spec.Alignment < partGrowth*spec.Length { // other parts are aligned likewise, which leaves space to grow
 			spec.Alignment *= 2
 		}
@@ -371,8 +371,8 @@ func (s *structure) lengthOfPart(free uint64) uint64 {
 	return length
 }
 
-// free returns the number of bytes on a node that belong to no region.
-func (d *directory) free(node int) uint64 {
+// freeBytes returns the number of bytes on a node that belong to no region.
+func (d *directory) freeBytes(node int) uint64 {
 	begin := uint64(node) * d.segment
 	end := begin + d.segment
 	if end > d.start() {

@@ -139,7 +139,7 @@ func (id *identity) load() (*credentials, *Error) {
 	loaded.leaf = leaf
 	now := time.Now()
 	clock := "and the clock of this machine says " + now.UTC().Format(clockForm)
-	names := namesOf(leaf)
+	names := certificateURIs(leaf)
 	switch {
 	case now.Before(leaf.NotBefore):
 		return nil, authErrorf("%s: it is not valid before %s, %s: set the clock that is wrong", name, leaf.NotBefore.UTC().Format(clockForm), clock)
@@ -202,8 +202,8 @@ func readPEM(path, what, remedy string) ([]byte, *Error) {
 	return bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")), nil // some editors add a byte order mark
 }
 
-// namesOf returns the mcomp URIs that identify a certificate's subject.
-func namesOf(leaf *x509.Certificate) (names []string) {
+// certificateURIs returns the mcomp URIs that identify a certificate's subject.
+func certificateURIs(leaf *x509.Certificate) (names []string) {
 	for _, uri := range leaf.URIs {
 		if uri.Scheme == "mcomp" {
 			names = append(names, uri.String())
@@ -224,7 +224,7 @@ func (n *node) verifyCertificate(shown []*x509.Certificate, authorities *x509.Ce
 	leaf, now, number := shown[0], time.Now(), n.number
 	if number < 0 { // accept any node of the grid
 		number = 0
-		fmt.Sscanf(strings.Join(namesOf(leaf), " "), "mcomp://"+n.grid.config.Grid+"/node/%d", &number)
+		fmt.Sscanf(strings.Join(certificateURIs(leaf), " "), "mcomp://"+n.grid.config.Grid+"/node/%d", &number)
 	}
 	clock := "and the clock of this machine says " + now.UTC().Format(clockForm)
 	remedy := fmt.Sprintf("make a new one with 'mcomp cert node %d'", number)
@@ -253,7 +253,7 @@ func (n *node) verifyCertificate(shown []*x509.Certificate, authorities *x509.Ce
 		return fail
 	}
 	expected := fmt.Sprintf("mcomp://%s/node/%d", n.grid.config.Grid, number)
-	if names := namesOf(leaf); len(names) != 1 || names[0] != expected {
+	if names := certificateURIs(leaf); len(names) != 1 || names[0] != expected {
 		return reject("the certificate of %s answers there, not that of %s: compare the addresses in mcomp.cfg with the nodes' certificates, which "+
 			"'mcomp cert node %d' makes", joinNames(names), expected, number)
 	}

@@ -60,7 +60,7 @@ func TestCertificateRenewal(t *testing.T) {
 	first := id.current
 	expect := func(when, want string) {
 		t.Helper()
-		if now, fail := id.credentials(); fail != nil || namesOf(now.leaf)[0] != want {
+		if now, fail := id.credentials(); fail != nil || certificateURIs(now.leaf)[0] != want {
 			t.Errorf("%s: %v, %v; want %s", when, now, fail, want)
 		}
 	}

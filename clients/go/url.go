@@ -49,8 +49,8 @@ func trimURL(text string) string {
 	return text
 }
 
-// dropLast removes the suffix `last`, unless it is the entire text.
-func dropLast(text, last string) string {
+// trimTrailing removes the suffix `last`, unless it is the entire text.
+func trimTrailing(text, last string) string {
 	if text == last {
 		return text
 	}
@@ -99,7 +99,7 @@ func (c *Config) applyURL(text string) (problem string) {
 	if c.Nodes, problem = urlAddresses(unescape(addresses)); problem != "" {
 		return problem
 	}
-	if c.Grid = unescape(dropLast(grid, "/")); c.Grid != "" && !gridName.MatchString(c.Grid) {
+	if c.Grid = unescape(trimTrailing(grid, "/")); c.Grid != "" && !gridName.MatchString(c.Grid) {
 		return "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front"
 	}
 	c.files.isURL = true
@@ -107,7 +107,7 @@ func (c *Config) applyURL(text string) (problem string) {
 		return ""
 	}
 	given := map[string]bool{}
-	for i, option := range strings.Split(dropLast(options, "&"), "&") {
+	for i, option := range strings.Split(trimTrailing(options, "&"), "&") {
 		form := urlOption.FindStringSubmatch(option)
 		if form == nil {
 			return fmt.Sprintf("option %d is not NAME=VALUE", i+1)
@@ -180,7 +180,7 @@ func (c *Config) setURL(name, value string, given map[string]bool) (problem stri
 	}
 	switch {
 	case most < 0:
-		return fmt.Sprintf("unknown option %q: %s", name, urlRemedy(name))
+		return fmt.Sprintf("unknown option %q: %s", name, suggestOption(name))
 	case given[name]:
 		return name + " is given twice"
 	case most > 0 && len(value) > most:
@@ -202,8 +202,8 @@ func (c *Config) setURL(name, value string, given map[string]bool) (problem stri
 	return name + " is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min"
 }
 
-// urlRemedy returns a hint for an unknown option: the closest valid name, or else the list of options.
-func urlRemedy(name string) string {
+// suggestOption returns a hint for an unknown option: the closest valid name, or else the list of options.
+func suggestOption(name string) string {
 	nearest, least := "", (len(name)+2)/3+1
 	if least < 2 {
 		least = 2

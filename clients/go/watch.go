@@ -195,7 +195,7 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- watchEvent) {
 				going = emit(part(ChangeBack))
 			}
 			going = going && p.applyResult(response.GetWatch(), emit)
-			if going && !p.begun && p.complete() {
+			if going && !p.begun && p.hasAllPages() {
 				p.begun = true
 				begin := part(ChangeBegin)
 				begin.After = append([]byte(nil), p.bytes...)
@@ -220,12 +220,12 @@ func (p *watchedPart) poll(ctx context.Context, n *node) (response *pbResponse, 
 		if err := p.region.confirm(ctx, p.request.Address, p.request.Length); errors.As(err, &fail) {
 			return nil, fail
 		}
-		request.RegionEpoch = p.region.epochs.of(n.number)
+		request.RegionEpoch = p.region.epochs.forRequest(n.number)
 	}
 	return n.ask(ctx, request, p.isValidResponse)
 }
 
-func (p *watchedPart) complete() bool {
+func (p *watchedPart) hasAllPages() bool {
 	for _, version := range p.request.Seen {
 		if version == 0 {
 			return false

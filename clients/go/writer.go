@@ -16,12 +16,12 @@ type Writer struct {
 	at, end uint64
 	buffer  []byte // buffer of the next piece; the first `filled` bytes are valid
 	filled  int
-	pieces  []writtenPiece // writes in flight
+	pieces  []pendingWrite // writes in flight
 	free    [][]byte
 	err     error // sticky error
 }
 
-type writtenPiece struct {
+type pendingWrite struct {
 	buffer []byte
 	done   chan error
 }
@@ -134,7 +134,7 @@ func (w *Writer) send() {
 	}
 	done, address, data := make(chan error, 1), w.at, w.buffer[:w.filled]
 	go func() { done <- w.bytes.Write(w.ctx, address, data) }()
-	w.pieces = append(w.pieces, writtenPiece{w.buffer, done})
+	w.pieces = append(w.pieces, pendingWrite{w.buffer, done})
 	w.at += uint64(w.filled)
 	w.buffer, w.filled = nil, 0
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// A queue of jobs. Start as many workers as you like, and kill them at any moment: no job is lost, and none counts twice.
+// A job queue. Start any number of workers and kill them at any time: no job is lost, and none is counted twice.
 //
 //	go run ./job_queue put 1000    puts the numbers from 1 to 1000
 //	go run ./job_queue work        adds the square of each to a total, without end
@@ -27,7 +27,7 @@ func main() {
 			if err := job.Decode(&number); err != nil {
 				return err
 			}
-			return grid.Transact(ctx, mcomp.EndJob(job), mcomp.AddToEntry(totals, "total", number*number, nil)) // done and counted at one instant
+			return grid.Transact(ctx, mcomp.EndJob(job), mcomp.AddToEntry(totals, "total", number*number, nil)) // completes and counts the job atomically
 		}))
 	}
 	count, err := strconv.Atoi(os.Args[2])

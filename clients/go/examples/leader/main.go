@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Start it several times: one process leads and counts, the others wait. If the leader is killed, another one counts on from where it was.
+// Leader election. Start several processes: one leads and counts while the others wait. If the leader is killed, another continues the count.
 //
 //	go run ./leader NAME
 package main
@@ -28,7 +28,7 @@ func main() {
 		log.Fatal(err)
 	}
 	for {
-		leader, err := grid.Election(ctx, "counter", &mcomp.LockOptions{Name: os.Args[1]}) // waits until we lead
+		leader, err := grid.Election(ctx, "counter", &mcomp.LockOptions{Name: os.Args[1]}) // blocks until we are the leader
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func lead(ctx context.Context, leader *mcomp.Lock, count *mcomp.Region) error {
 		}
 		next := binary.LittleEndian.Uint64(word) + 1
 		binary.LittleEndian.PutUint64(word, next)
-		if err := count.Transact(ctx, leader.Fence(), mcomp.Write(0, word)); err != nil { // it changes nothing if another candidate leads by now
+		if err := count.Transact(ctx, leader.Fence(), mcomp.Write(0, word)); err != nil { // changes nothing if another process is now the leader
 			return err
 		}
 		fmt.Println(os.Args[1], next)

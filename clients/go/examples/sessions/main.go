@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// A web service that keeps its sessions in the grid. Start it on several ports: each process knows all visitors, and any of them may be killed.
+// A web service that stores its sessions in the grid. Start it on several ports: all processes share the sessions, and any of them may be killed.
 //
 //	go run ./sessions PORT
 package main
@@ -20,7 +20,7 @@ import (
 
 const lifetime = 30 * time.Minute
 
-// visit counts a visit. A new visitor gets a new id, and so does one whose session has ended.
+// visit counts a visit. It assigns a new id if the visitor is new or the session has expired.
 func visit(r *http.Request, sessions *mcomp.Dict) (id string, visits int64, err error) {
 	known := false
 	if cookie, missing := r.Cookie("session"); missing == nil && len(cookie.Value) == 32 {
@@ -43,7 +43,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	sessions := grid.Dict("sessions") // the number of visits, under the id of the session
+	sessions := grid.Dict("sessions") // maps a session id to its number of visits
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Args[1], http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, visits, err := visit(r, sessions)
 		if err != nil {

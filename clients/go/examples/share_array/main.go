@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Fill one array with several processes, and print its sum. Start it four times: each process takes rows that no other has. If one is killed, another does its
+// Fills an array from several processes, and prints its sum. Start it four times: each process claims different rows. If one is killed, another takes over its
 // rows.
 //
 //	go run ./share_array
@@ -42,7 +42,7 @@ func main() {
 			if filled[8*part] == 0 {
 				missing = true
 				err = fill(ctx, grid, part, table, done)
-				if !errors.Is(err, mcomp.DeadlineExceeded) && !errors.Is(err, mcomp.Aborted) { // else another process has it
+				if !errors.Is(err, mcomp.DeadlineExceeded) && !errors.Is(err, mcomp.Aborted) { // otherwise another process holds the lock
 					check(err)
 				}
 			}
