@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// A queue of jobs. Start as many workers as you like, and kill them at any moment: no job is lost, and none counts twice.
+// A job queue. Start any number of workers and kill them at any time: no job is lost, and none is counted twice.
 //
 //     node job_queue.mjs put 1000    puts the numbers from 1 to 1000
-//     node job_queue.mjs work        adds the square of each to a total, without end
+//     node job_queue.mjs work        adds the square of each to a total, until it is killed
 import {Grid} from "mcomp";
 
 const [command, count] = process.argv.slice(2);
@@ -12,7 +12,7 @@ const squares = grid.jobs("squares");
 const totals = grid.dict("squares");
 if (command === "work") {
     for await (const job of squares)
-        await job.run((number) => grid.transaction().done(job).add(totals, "total", number ** 2).commit()); // done and counted at one instant
+        await job.run((number) => grid.transaction().done(job).add(totals, "total", number ** 2).commit()); // atomically completes and counts
 }
 for (let number = 1; number <= Number(count); number++)
     await squares.put(number);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Start it several times: one process leads and counts, the others wait. If the leader is killed, another one counts on from where it was.
+// Leader election. Start it several times: one process leads and counts while the others wait. If the leader is killed, another one continues the count.
 //
 //     node leader.mjs NAME
 import {setTimeout} from "node:timers/promises";
@@ -13,14 +13,14 @@ if (!name) {
 const grid = await Grid.open();
 const counter = await grid.createRegion("count", {length: 8, orOpen: true});
 for (;;) {
-    const leader = await grid.election("counter", {name}); // waits until we lead
+    const leader = await grid.election("counter", {name}); // waits until this process is the leader
     while (await count(leader))
         await setTimeout(100);
     leader.release();
     console.log(`${name} no longer leads`);
 }
 
-/** false: nothing was changed, since somebody else leads by now.
+/** Increments the counter. Returns false, and changes nothing, if another process has become the leader.
  *  @param {import("mcomp").Lock} leader */
 async function count(leader) {
     const next = (await counter.read()).readBigUInt64LE() + 1n;

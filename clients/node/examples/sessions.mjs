@@ -7,12 +7,12 @@ import {createServer} from "node:http";
 import {Grid} from "mcomp";
 
 const grid = await Grid.open();
-const sessions = grid.dict("sessions", {expireMs: 30 * 60 * 1000}); // the number of visits, under the id of the session
+const sessions = grid.dict("sessions", {expireMs: 30 * 60 * 1000}); // maps a session id to its number of visits
 
 createServer(async (request, response) => {
     try {
         let session = /session=([0-9a-f]{32})/.exec(request.headers.cookie ?? "")?.[1];
-        if (!session || !(await sessions.renew(session))) // a visitor cannot choose the id
+        if (!session || !(await sessions.renew(session))) // never accept an id that the visitor chose
             session = randomBytes(16).toString("hex");
         const visits = await sessions.add(session);
         response.setHeader("Set-Cookie", `session=${session}; HttpOnly; SameSite=Lax`);

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Fill one array with several processes, and print its sum. Start it four times: each process takes rows that no other has. If one is killed, another does its
-// rows.
+// Fills one array from several processes and prints its sum. Start it four times: each process locks different rows. If one is killed, another fills its rows.
 //
 //     node share_array.mjs
 import {Grid} from "mcomp";
@@ -12,7 +11,7 @@ const table = await grid.createRegion("table", {type: "<f8", shape: [ROWS, COLUM
 const done = await grid.createRegion("table.done", {type: "<u8", shape: [PARTS], orOpen: true}); // 1 for each part whose rows are filled
 await grid.createRegion("table.locks", {length: 8 * PARTS, orOpen: true});
 
-for (let missing = await look(); missing.length > 0; missing = await look()) {
+for (let missing = await findMissing(); missing.length > 0; missing = await findMissing()) {
     for (const part of missing)
         await fill(part);
 }
@@ -21,13 +20,13 @@ new Uint8Array(all.buffer).set(await table.read());
 console.log(all.reduce((sum, number) => sum + number)); // 249500250000
 await grid.close();
 
-/** The parts that are not filled. */
-async function look() {
+/** Returns the parts that are not filled yet. */
+async function findMissing() {
     const filled = await done.read();
     return Array.from({length: PARTS}, (_, part) => part).filter((part) => filled.readBigUInt64LE(8 * part) === 0n);
 }
 
-/** Fill a part, unless another process does.
+/** Fills a part, unless another process has locked it.
  *  @param {number} part */
 async function fill(part) {
     const lock = await grid.lock(`table.locks+${8 * part}`, {wait: false}).catch((error) => {

@@ -11,28 +11,28 @@ import {Connection} from "./conn/connection.js";
 import {type Context, hold, letGo, now} from "./base/context.js";
 import type {RegionInfo} from "./regions/directory.js";
 import {Dictionary, type DictionaryOptions, type Key, Limiter, type LimiterOptions} from "./structures/dictionary.js";
-import {discover, unknownGrid} from "./conn/discover.js";
-import {Entries} from "./structures/entries.js";
+import {discover, provisionalConfig} from "./conn/discover.js";
+import {DictionaryStore} from "./structures/entries.js";
 import {Epochs} from "./base/epochs.js";
 import {McompError, type StatusName} from "./base/errors.js";
 import type {Op} from "./wire/frame.js";
 import type {Response, StatusResult} from "./gen/mcomp_pb.js";
-import type {Access} from "./structures/backing_regions.js";
-import {type ConnectionInfo, operationName, tellConnection} from "./base/hooks.js";
-import {Jobs, Queue, type QueueOptions} from "./structures/jobs.js";
+import type {GridAccess} from "./structures/backing_regions.js";
+import {type ConnectionInfo, operationName, publishConnectionEvent} from "./base/hooks.js";
+import {Queue, type QueueOptions, QueueStore} from "./structures/jobs.js";
 import {withJSON} from "./base/json.js";
-import {giveJobsBack} from "./structures/leases.js";
+import {releaseJobs} from "./structures/leases.js";
 import {List} from "./base/lists.js";
-import {Events, Log, type LogOptions} from "./structures/logs.js";
-import {checkLock, type Lock, type LockOptions, Locks, type LockState, takeHolders} from "./data/locks.js";
-import {checkMap, type Diagnosis, type Fields, fieldsOf, type OperationStats, type PreparedTransaction, takeDiagnosis, takeMap, takePrepared, takeStats,
-    type WriteMap} from "./data/stats.js";
+import {Log, type LogOptions, LogStore} from "./structures/logs.js";
+import {checkLockAddress, decodeLockState, type Lock, type LockOptions, Locks, type LockState} from "./data/locks.js";
+import {checkMapRequest, decodeDiagnosis, decodePrepared, decodeStats, decodeWriteMap, type Diagnosis, type Fields, fieldsOf, type OperationStats,
+    type PreparedTransaction, type WriteMap} from "./data/stats.js";
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./conn/piece.js";
-import {Places} from "./conn/endpoints.js";
+import {NodeEndpoints} from "./conn/endpoints.js";
 import {Plan} from "./txn/plan.js";
-import {roomyFolder} from "./base/platform.js";
+import {largeTempDirectory} from "./base/platform.js";
 import type {Region} from "./regions/region.js";
-import {type NewPart, type NewRegion, Regions} from "./regions/regions.js";
+import {type NewRegion, Regions, type SingleNodeOptions} from "./regions/regions.js";
 import {Restore, type Restored} from "./snapshots/restore.js";
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
@@ -41,7 +41,7 @@ import {type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snaps
 import {checkRange, checkWord, findOverlap, type Integer, nodeOf, splitRange, toBigInt, toLength, toWord, WORD_BYTES} from "./base/split.js";
 import {readStream, writeStream} from "./data/streams.js";
 import {checkBytes, Transaction, wordBytes} from "./data/transaction.js";
-import {Turns} from "./txn/line_locks.js";
+import {LineLocks} from "./txn/line_locks.js";
 import {type CertificateFiles, type ConnectionString, findUrl, isUrl, parseUrl} from "./base/url.js";
 import {Watch, Watches} from "./data/watch.js";
 
@@ -154,10 +154,10 @@ export class Grid extends EventEmitter {
             config, isKnown: config.segmentSize > 0n, clientName, program: options.clientName ?? basename(process.argv[1] ?? process.argv0),
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
-            segmentSize: config.segmentSize, size: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(), turns: new Turns(),
-            places: config.nodes.map((_, node) => new Places(config, node)),
+            segmentSize: config.segmentSize, size: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(), turns: new LineLocks(),
+            places: config.nodes.map((_, node) => new NodeEndpoints(config, node)),
             onConnection: (node, why, address) => config.segmentSize > 0n
-                && tellConnection(config, node, address, why, (event, info) => this.emit(event as keyof GridEvents, info)),
+                && publishConnectionEvent(config, node, address, why, (event, info) => this.emit(event as keyof GridEvents, info)),
             conn: (node) => (this.conns[node] ??= new Connection(this.context, node)),
         };
         this.watches = new Watches(this.context);
@@ -191,7 +191,7 @@ export class Grid extends EventEmitter {
         const {timeoutMs, connectTimeoutMs, clientName} = url.options;
         const options = {...given, timeoutMs: given.timeoutMs ?? timeoutMs, connectTimeoutMs: given.connectTimeoutMs ?? connectTimeoutMs,
             clientName: given.clientName ?? clientName};
-        const asking = new Grid(unknownGrid(url), options, url.files);
+        const asking = new Grid(provisionalConfig(url), options, url.files);
         try {
             return new Grid(await discover(asking.context, asking.timeoutMs), options, url.files);
         } finally {
@@ -357,25 +357,25 @@ export class Grid extends EventEmitter {
 
     /** What a node's server has done since it started, and how long that took. Errors: as {@link nodeStatus}. */
     async nodeStats(node: number, options: CallOptions = {}): Promise<OperationStats[]> {
-        return (await this.ask(node, {case: "stats", value: {}}, "stats", takeStats, options)).value;
+        return (await this.ask(node, {case: "stats", value: {}}, "stats", decodeStats, options)).value;
     }
 
     /** What usually goes wrong, as a node sees it. It tries to reach all others, and needs a second for that if one is away. Errors: as {@link nodeStatus}. */
     async nodeDiagnose(node: number, options: CallOptions = {}): Promise<Diagnosis> {
-        return (await this.ask(node, {case: "diagnose", value: {}}, "diagnose", takeDiagnosis, options)).value;
+        return (await this.ask(node, {case: "diagnose", value: {}}, "diagnose", decodeDiagnosis, options)).value;
     }
 
     /** The transactions that a node has prepared and that are not decided there, the oldest 100. Errors: as {@link nodeStatus}. */
     async nodePrepared(node: number, options: CallOptions = {}): Promise<PreparedTransaction[]> {
-        return (await this.ask(node, {case: "listTransactions", value: {}}, "listTransactions", takePrepared, options)).value;
+        return (await this.ask(node, {case: "listTransactions", value: {}}, "listTransactions", decodePrepared, options)).value;
     }
 
     /** Which memory was written to, when and how often: a cell for each `cellBytes` bytes of a range on one node. All three are multiples of 4096.
      *  sinceRound: of a snapshot, from which `pagesChanged` counts; 0: ever. Errors: INVALID_ARGUMENT, OUT_OF_RANGE. */
     async map(address: Integer, length: Integer, cellBytes: Integer, {sinceRound = 0, ...options}: CallOptions & {sinceRound?: number | undefined} = {}):
         Promise<WriteMap> {
-        const {node, ...wanted} = checkMap(this.context, address, length, cellBytes), count = Number((wanted.length - 1n) / wanted.cellBytes) + 1;
-        return (await this.ask(node, {case: "map", value: {...wanted, sinceRound}}, "map", (result) => takeMap(result, count), options)).value;
+        const {node, ...wanted} = checkMapRequest(this.context, address, length, cellBytes), count = Number((wanted.length - 1n) / wanted.cellBytes) + 1;
+        return (await this.ask(node, {case: "map", value: {...wanted, sinceRound}}, "map", (result) => decodeWriteMap(result, count), options)).value;
     }
 
     /** Follow a range of up to 16 MiB, on however many nodes, as long as the loop runs:
@@ -424,7 +424,7 @@ export class Grid extends EventEmitter {
             const address = await this.findLock(place, {signal: options.signal}), begun = now();
             this.checkOpen();
             try {
-                return await this.locks.take(address, {...options, timeoutMs});
+                return await this.locks.acquire(address, {...options, timeoutMs});
             } catch (error) {
                 if (!(error instanceof McompError && error.status === "NOT_FOUND" && typeof place === "string"))
                     throw error; // else the name may lead elsewhere now
@@ -449,7 +449,7 @@ export class Grid extends EventEmitter {
         for (let address = await this.findLock(place, {timeoutMs, signal}), seen = 0n; ;) {
             const node = nodeOf(this.context, address);
             const value = {address, seen, waitMs: LOCK_LOOK}, options = {timeoutMs: timeoutMs + LOCK_LOOK, signal};
-            const {value: state} = await this.ask(node, {case: "holders", value}, "holders", takeHolders, options, this.watches.place(node, 0).conn);
+            const {value: state} = await this.ask(node, {case: "holders", value}, "holders", decodeLockState, options, this.watches.reserve(node, 0).conn);
             if (state.version !== seen)
                 yield state;
             // While nobody has it, its name may come to lead elsewhere, as after a restore.
@@ -463,7 +463,7 @@ export class Grid extends EventEmitter {
      *  that name, one of 64 bytes is created. Who needs a lock often looks it up once, which takes longer than the lock. */
     async findLock(place: string | Integer, options: CallOptions = {}): Promise<bigint> {
         if (typeof place !== "string")
-            return checkLock(this.context, place);
+            return checkLockAddress(this.context, place);
         const [name, offset] = place.split(/\+(.*)/s, 2) as [string, string?], bytes = parseSize(offset ?? "0");
         if (bytes === undefined)
             throw new McompError({status: "INVALID_ARGUMENT",
@@ -485,7 +485,7 @@ export class Grid extends EventEmitter {
         if (offset === undefined && (region.info.length !== BigInt(LOCK_BYTES) || region.info.type))
             throw new McompError({status: "INVALID_ARGUMENT", text: `region ${name} does not hold a lock: name the lock ${name}.lock, or write `
                 + `${name}+0 if it may take the first ${WORD_BYTES} bytes`});
-        return checkLock(this.context, region.address(bytes, WORD_BYTES));
+        return checkLockAddress(this.context, region.address(bytes, WORD_BYTES));
     }
 
     /** Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told.
@@ -518,7 +518,7 @@ export class Grid extends EventEmitter {
         if (snapshot instanceof SnapshotFile)
             return this.restore(snapshot, options);
         if (typeof snapshot === "object") {
-            const folder = await mkdtemp(join(roomyFolder(), "mcomp-"));
+            const folder = await mkdtemp(join(largeTempDirectory(), "mcomp-"));
             try {
                 return await this.restoreSnapshot(await this.fetchSnapshot(snapshot, folder, options), options);
             } finally {
@@ -601,14 +601,14 @@ export class Grid extends EventEmitter {
     dict<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     dict<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     dict(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
-        return new Dictionary(new Entries(this.access(), name, false, options));
+        return new Dictionary(new DictionaryStore(this.access(), name, false, options));
     }
 
     /** The same, but when it is full, it drops entries that are seldom read. */
     cache<Value = unknown>(name: string, options?: DictionaryOptions & {keys?: "text" | undefined}): Dictionary<Value>;
     cache<Value = unknown>(name: string, options: DictionaryOptions & {keys: "bytes"}): Dictionary<Value, Uint8Array>;
     cache(name: string, options: DictionaryOptions = {}): Dictionary<unknown, Key> {
-        return new Dictionary(new Entries(this.access(), name, true, options));
+        return new Dictionary(new DictionaryStore(this.access(), name, true, options));
     }
 
     /** A rate limit for each key. The period is a second by default. With `strict: true`, no period has more than `limit`:
@@ -617,7 +617,7 @@ export class Grid extends EventEmitter {
      *  const {allowed, retryAfterMs} = await grid.limiter("logins", 10, {perMs: 60000}).allow(address);
      *  ``` */
     limiter(name: string, limit: number, {perMs = 1000, nodes, strict = false}: LimiterOptions = {}): Limiter {
-        return new Limiter(new Entries(this.access(), name, false, {nodes}), limit, perMs, strict);
+        return new Limiter(new DictionaryStore(this.access(), name, false, {nodes}), limit, perMs, strict);
     }
 
     /** The queue of this name, which is made when it is first used:
@@ -629,7 +629,7 @@ export class Grid extends EventEmitter {
      *      await job.run((mail) => send(mail));
      *  ``` */
     jobs<Value = unknown>(name: string, options: QueueOptions = {}): Queue<Value> {
-        return new Queue<Value>(new Jobs(this.access(), name, options));
+        return new Queue<Value>(new QueueStore(this.access(), name, options));
     }
 
     /** The log of this name, which is made when it is first used:
@@ -641,17 +641,17 @@ export class Grid extends EventEmitter {
      *      console.log(number, data.who);
      *  ``` */
     log<Value = unknown>(name: string, options: LogOptions = {}): Log<Value> {
-        return new Log<Value>(new Events(this.access(), name, options));
+        return new Log<Value>(new LogStore(this.access(), name, options));
     }
 
-    private access(): Access {
+    private access(): GridAccess {
         this.checkOpen();
         return {grid: this, context: this.context, defaultMs: this.timeoutMs, checkOpen: () => this.checkOpen(),
-            ask: async (node, op, kind, call) => (await this.ask(node, op, kind, (result) => result as object, call)).value};
+            request: async (node, op, kind, call) => (await this.ask(node, op, kind, (result) => result as object, call)).value};
     }
 
     /** @internal Create a region on one node, or find that of a faster program. */
-    createOnOneNode(name: string, wanted: NewPart, options: CallOptions): Promise<Region> {
+    createOnOneNode(name: string, wanted: SingleNodeOptions, options: CallOptions): Promise<Region> {
         return this.names(options).createOnOneNode(name, wanted);
     }
 
@@ -694,7 +694,7 @@ export class Grid extends EventEmitter {
         const finished = Promise.all(attempts.all().map((attempt) => new Promise<void>((resolve) => (attempt.onEnd = resolve))));
         await Promise.race([finished, new Promise((resolve) => (timer = setTimeout(resolve, CLOSE_TIME)))]);
         clearTimeout(timer);
-        await giveJobsBack(this.context);
+        await releaseJobs(this.context);
         for (const attempt of attempts.all())
             attempt.abandon();
         await Promise.all([watches, this.locks.close(), ...this.conns.map((conn) => conn.close())]);

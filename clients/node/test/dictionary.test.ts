@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Dictionaries, caches and limiters on real servers, also while these are killed.
+// Tests dictionaries, caches and limiters against real servers, including server crashes.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Dictionary, Grid} from "../src/index.js";
@@ -7,13 +7,13 @@ import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, options = {timeoutMs: PATIENCE};
 
-/** Have something happen right before a client sends its OpenPart of this number, counted from 1. */
-function beforeOpenPart(grid: Grid, number: number, happen: () => Promise<void>): void {
+/** Runs `action` just before the client sends its nth OpenPart request, counting from 1. */
+function beforeOpenPart(grid: Grid, number: number, action: () => Promise<void>): void {
     const ask = grid["ask"].bind(grid);
-    let asked = 0;
+    let sent = 0;
     grid["ask"] = async (node, op, ...rest) => {
-        if (op?.case === "openPart" && ++asked === number)
-            await happen();
+        if (op?.case === "openPart" && ++sent === number)
+            await action();
         return ask(node, op, ...rest);
     };
 }
@@ -21,22 +21,22 @@ function beforeOpenPart(grid: Grid, number: number, happen: () => Promise<void>)
 describe("dictionaries", () => {
     const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
 
-    test("keep values with their types", shared(async (grid) => {
-        const one = grid.dict("types"), least = -(2n ** 63n);
-        const values = ["grün", "", 5, 0, -7, 0.1, -0, Infinity, 2 ** 53, true, null, {cart: [3, 7]}, [1, "a"], least, 2n ** 63n - 1n, Buffer.from([0, 255]),
+    test("preserve the types of values", shared(async (grid) => {
+        const dict = grid.dict("types"), min = -(2n ** 63n);
+        const values = ["grün", "", 5, 0, -7, 0.1, -0, Infinity, 2 ** 53, true, null, {cart: [3, 7]}, [1, "a"], min, 2n ** 63n - 1n, Buffer.from([0, 255]),
             "x".repeat(300000), Buffer.alloc(70000, 7), {page: "<p>".repeat(5000)}];
         for (const value of values) {
-            assert.ok(await one.set("x", value, options));
-            assert.deepEqual(await one.get("x", options), value);
+            assert.ok(await dict.set("x", value, options));
+            assert.deepEqual(await dict.get("x", options), value);
         }
-        await one.set("x", 5n, options);
-        assert.equal(await one.get("x", options), 5);
+        await dict.set("x", 5n, options);
+        assert.equal(await dict.get("x", options), 5);
         for (const value of [undefined, () => 1, new Float64Array(1), Symbol("x")])
-            await assert.rejects(one.set("x", value, options), TypeError);
+            await assert.rejects(dict.set("x", value, options), TypeError);
         for (const value of [2n ** 63n, "x".repeat((1 << 20) + 1)])
-            assert.equal((await failure(one.set("x", value, options))).status, "INVALID_ARGUMENT");
-        await assert.rejects(one.get(5 as unknown as string, options), TypeError);
-        assert.equal((await failure(one.set("", 1, options))).status, "INVALID_ARGUMENT");
+            assert.equal((await failure(dict.set("x", value, options))).status, "INVALID_ARGUMENT");
+        await assert.rejects(dict.get(5 as unknown as string, options), TypeError);
+        assert.equal((await failure(dict.set("", 1, options))).status, "INVALID_ARGUMENT");
         const binary = grid.dict<number>("binary", {keys: "bytes"});
         await binary.set(Buffer.from([255]), 1, options);
         assert.deepEqual((await binary.keys(options).next()).value, Buffer.from([255]));
@@ -44,51 +44,51 @@ describe("dictionaries", () => {
     }));
 
     test("have the methods of a Map", shared(async (grid) => {
-        const one = grid.dict<number | string>("one");
-        assert.deepEqual([await one.get("ana", options), await one.has("ana", options), await one.delete("ana", options)], [undefined, false, false]);
-        assert.equal(await one.set("ana", 1, {...options, ifPresent: true}), false);
-        assert.equal(await one.set("ana", 1, {...options, ifAbsent: true}), true);
-        assert.equal(await one.set("ana", 2, {...options, ifAbsent: true}), false);
-        assert.equal(await one.renew("ana", 0.5, options), 1);
-        await until(async () => !await one.has("ana", options)); // the node's clock says when it ends
-        assert.equal(await one.renew("ana", 1000, options), undefined);
-        assert.equal((await failure(one.set("ana", 1, {...options, expireMs: 0}))).status, "INVALID_ARGUMENT");
-        assert.deepEqual([await one.add("n", -5, options), await one.add("n", 2n, options), await one.add("r", 0.5, options), await one.add("r", 1, options)],
-            [-5, -3, 0.5, 1.5]);
-        await one.set("text", "x", options);
-        assert.equal((await failure(one.add("text", 1, options))).status, "FAILED_PRECONDITION");
-        assert.equal((await failure(one.add("n", 0.5, options))).status, "FAILED_PRECONDITION");
-        assert.equal((await failure(one.add("n", -(2n ** 63n), options))).status, "INVALID_ARGUMENT");
-        assert.deepEqual([await one.pop("n", options), await one.pop("n", options)], [-3, undefined]);
+        const dict = grid.dict<number | string>("one");
+        assert.deepEqual([await dict.get("ana", options), await dict.has("ana", options), await dict.delete("ana", options)], [undefined, false, false]);
+        assert.equal(await dict.set("ana", 1, {...options, ifPresent: true}), false);
+        assert.equal(await dict.set("ana", 1, {...options, ifAbsent: true}), true);
+        assert.equal(await dict.set("ana", 2, {...options, ifAbsent: true}), false);
+        assert.equal(await dict.renew("ana", 0.5, options), 1);
+        await until(async () => !await dict.has("ana", options)); // expiry follows the node's clock
+        assert.equal(await dict.renew("ana", 1000, options), undefined);
+        assert.equal((await failure(dict.set("ana", 1, {...options, expireMs: 0}))).status, "INVALID_ARGUMENT");
+        assert.deepEqual([await dict.add("n", -5, options), await dict.add("n", 2n, options), await dict.add("r", 0.5, options),
+            await dict.add("r", 1, options)], [-5, -3, 0.5, 1.5]);
+        await dict.set("text", "x", options);
+        assert.equal((await failure(dict.add("text", 1, options))).status, "FAILED_PRECONDITION");
+        assert.equal((await failure(dict.add("n", 0.5, options))).status, "FAILED_PRECONDITION");
+        assert.equal((await failure(dict.add("n", -(2n ** 63n), options))).status, "INVALID_ARGUMENT");
+        assert.deepEqual([await dict.pop("n", options), await dict.pop("n", options)], [-3, undefined]);
         const all = new Map<string, number | string>();
-        for await (const [key, value] of one)
+        for await (const [key, value] of dict)
             all.set(key, value);
         assert.deepEqual(all, new Map<string, number | string>([["r", 1.5], ["text", "x"]].sort() as [string, number | string][]));
         const visited = new Map<string, number | string>();
-        await one.forEach((value, key) => visited.set(key, value));
+        await dict.forEach((value, key) => visited.set(key, value));
         assert.deepEqual(visited, all);
-        await one.clear(options);
-        assert.ok((await one.values(options).next()).done);
+        await dict.clear(options);
+        assert.ok((await dict.values(options).next()).done);
         assert.match((await failure(grid.cache("one").get("x", options))).message, /grid\.dict\(\)/);
         assert.throws(() => grid.dict("small", {size: 65536}), /1 MiB or more/);
-        await grid.dropRegion("dict/one", options); // it may lie in the middle
+        await grid.dropRegion("dict/one", options); // it may occupy the middle of the grid
         await grid.createRegion("dict/long", {length: 17 * MIB}, options);
         assert.match((await failure(grid.dict("long").get("x", options))).message, /--node/);
         assert.equal((await failure(grid.dict("no names").get("x", options))).status, "INVALID_ARGUMENT");
     }));
 
-    test("give their entries to a loop that makes other calls", shared(async (grid) => {
-        const one = grid.dict<string>("one"), stored = new Map(["ana", "bo", "cy"].map((key) => [key, `value of ${key}`])), found = new Map<string, string>();
+    test("can be iterated while the loop makes other calls", shared(async (grid) => {
+        const dict = grid.dict<string>("one"), stored = new Map(["ana", "bo", "cy"].map((key) => [key, `value of ${key}`])), found = new Map<string, string>();
         for (const [key, value] of stored)
-            await one.set(key, value, options);
-        for await (const [key, value] of one) {
+            await dict.set(key, value, options);
+        for await (const [key, value] of dict) {
             found.set(key, value);
-            await grid.read(0, 1000, options); // its answer arrives in the same memory as the entries did
+            await grid.read(0, 1000, options); // reuses the receive buffer that held the entries
         }
         assert.deepEqual(found, stored);
     }));
 
-    test("limit", shared(async (grid) => {
+    test("enforce a token-bucket rate limit", shared(async (grid) => {
         const logins = grid.limiter("logins", 3, {perMs: 1e9});
         for (let left = 2; left >= 0; left--)
             assert.deepEqual(await logins.allow("address", 1, options), {allowed: true, left, retryAfterMs: 0});
@@ -98,43 +98,43 @@ describe("dictionaries", () => {
         assert.equal((await failure(logins.allow("text", 1, options))).status, "FAILED_PRECONDITION");
     }));
 
-    test("limit strictly", shared(async (grid) => {
+    test("enforce a strict rate limit", shared(async (grid) => {
         const logins = grid.limiter("strict", 3, {perMs: 1e9, strict: true});
         assert.deepEqual(await logins.allow("address", 3, options), {allowed: true, left: 0, retryAfterMs: 0});
         const {allowed, retryAfterMs} = await logins.allow("address", 1, options);
         assert.ok(!allowed && retryAfterMs > 0.9e9, `${retryAfterMs}`);
     }));
 
-    test("are found again after they were dropped, made anew, or made longer", shared(async (grid) => {
-        const one = grid.dict("moves", {size: MIB}), other = grid.dict("moves");
+    test("are reopened after they were dropped, recreated or grown", shared(async (grid) => {
+        const dict = grid.dict("moves", {size: MIB}), other = grid.dict("moves");
         const changes = [() => grid.dropRegion("dict/moves", options), async () => {
             await grid.dropRegion("dict/moves", options);
             await other.get("ana", options);
         }, () => grid.growRegion("dict/moves", 2 * MIB, options)];
         for (const [i, change] of changes.entries()) {
             await other.set("ana", 1, options);
-            await one.set("bo", 1, options);
+            await dict.set("bo", 1, options);
             await change();
-            assert.equal(await one.add("bo", 1, options), i === 2 ? 2 : 1);
+            assert.equal(await dict.add("bo", 1, options), i === 2 ? 2 : 1);
             assert.equal(await other.has("ana", options), i === 2);
         }
     }));
 
-    test("are not made in another region that takes the place of their own", shared(async (grid, servers) => {
+    test("are not created in another region that reuses their address", shared(async (grid, servers) => {
         const length = MIB, first = await grid.createRegion("dict/one", {length, node: 0}, options);
         const other = await servers.open();
-        beforeOpenPart(other, 2, async () => { // the first question is whether there is one
+        beforeOpenPart(other, 2, async () => { // the first request only checks for existence
             await grid.dropRegion("dict/one", options);
             await grid.createRegion("data", {length, node: 0}, options);
         });
         await other.dict("one").set("x", 1, options).finally(() => other.close());
-        const instead = await grid.region("data", options);
-        assert.equal(instead.info.address, first.info.address);
-        assert.ok((await instead.read()).equals(Buffer.alloc(length)), "the other region was written to");
+        const replacement = await grid.region("data", options);
+        assert.equal(replacement.info.address, first.info.address);
+        assert.ok((await replacement.read()).equals(Buffer.alloc(length)), "the other region was written to");
         assert.equal(await grid.dict("one").get("x", options), 1);
     }));
 
-    test("are not taken for another one whose region takes the place of their own", shared(async (grid, servers) => {
+    test("are not confused with another dictionary that reuses their address", shared(async (grid, servers) => {
         const length = MIB, first = await grid.createRegion("dict/one", {length, node: 0}, options);
         const other = await servers.open();
         beforeOpenPart(other, 1, async () => {
@@ -147,8 +147,8 @@ describe("dictionaries", () => {
         assert.deepEqual([await grid.dict("one").count(options), await grid.dict("two").count(options)], [1, 1]);
     }));
 
-    test("grow, and caches drop their oldest entries", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
-        const one = grid.dict("one", {size: MIB}), cache = grid.cache("cache", {size: MIB}), data = Buffer.alloc(1000);
+    test("grow, and caches evict their oldest entries", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
+        const dict = grid.dict("one", {size: MIB}), cache = grid.cache("cache", {size: MIB}), data = Buffer.alloc(1000);
         const fill = async (into: Dictionary, from: number, to: number) => {
             for (let i = from; i < to; i += 50)
                 await Promise.all(Array.from({length: 50}, (_, n) => into.set(String(i + n), data, options)));
@@ -156,20 +156,20 @@ describe("dictionaries", () => {
         await fill(cache, 0, 1500);
         assert.deepEqual([await cache.has("0", options), await cache.has("1499", options)], [false, true]);
         await grid.dropRegion("dict/cache", options);
-        await fill(one, 0, 3000);
-        assert.equal(await one.count(options), 3000);
-        const full = await failure(fill(one, 3000, 10000));
+        await fill(dict, 0, 3000);
+        assert.equal(await dict.count(options), 3000);
+        const full = await failure(fill(dict, 3000, 10000));
         assert.deepEqual([full.status, /one is full/.test(full.message)], ["RESOURCE_EXHAUSTED", true]);
     }));
 
-    test("have room to grow", () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB}, async (grid) => {
+    test("are placed with space to grow", () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB}, async (grid) => {
         for (const name of ["one", "two"])
             await grid.dict(name).set("x", 1, options);
-        const one = (await grid.region("dict/one")).info, two = (await grid.region("dict/two")).info;
-        assert.ok(two.address >= one.address + 4n * one.length);
+        const dict = (await grid.region("dict/one")).info, two = (await grid.region("dict/two")).info;
+        assert.ok(two.address >= dict.address + 4n * dict.length);
     }));
 
-    test("are on several nodes", () => TestGrid.withClient({nodes: 3, segment_size: 16 * MIB}, async (grid, servers) => {
+    test("can span several nodes", () => TestGrid.withClient({nodes: 3, segment_size: 16 * MIB}, async (grid, servers) => {
         const spread = grid.dict<number>("spread", {nodes: "all", size: 3 * MIB}), keys = Array.from({length: 300}, (_, i) => `key ${i}`);
         const names = async () => (await grid.regions()).map(({name}) => name).sort();
         await Promise.all(keys.map((key, i) => spread.set(key, i, options)));
@@ -177,7 +177,7 @@ describe("dictionaries", () => {
         assert.equal(new Set((await grid.regions()).map(({address}) => Number(address) / (16 * MIB) >> 0)).size, 3);
         const second = await servers.open();
         try {
-            const other = second.dict<number>("spread"); // it finds out where it is
+            const other = second.dict<number>("spread"); // discovers the parts by itself
             assert.equal(await other.count(options), 300);
             assert.deepEqual(await Promise.all(keys.map((key) => other.get(key, options))), keys.map((_, i) => i));
             const found = new Map<string, number>();
@@ -197,11 +197,11 @@ describe("dictionaries", () => {
         assert.throws(() => grid.dict("x".repeat(56), {nodes: 2}), /up to 55 characters/);
     }));
 
-    test("go on if a node has lost its part", () => TestGrid.withClient({nodes: 3, segment_size: 8 * MIB}, async (grid, servers) => {
+    test("keep working after a node has lost its part", () => TestGrid.withClient({nodes: 3, segment_size: 8 * MIB}, async (grid, servers) => {
         const keys = Array.from({length: 300}, (_, i) => `key ${i}`);
         for (const lost of ["dict/one", "dict-1/one"]) {
-            const one = grid.dict("one", {nodes: 3, size: 3 * MIB});
-            await Promise.all(keys.map((key, i) => one.set(key, i, options)));
+            const dict = grid.dict("one", {nodes: 3, size: 3 * MIB});
+            await Promise.all(keys.map((key, i) => dict.set(key, i, options)));
             const {info: {address, length}} = await grid.region(lost);
             await grid.write(address, Buffer.alloc(Number(length)), options);
             const second = await servers.open();
@@ -211,11 +211,11 @@ describe("dictionaries", () => {
             } finally {
                 await second.close();
             }
-            await one.set("key 0", 0, options);
+            await dict.set("key 0", 0, options);
         }
     }));
 
-    test("leave regions alone that only have names like theirs", shared(async (grid) => {
+    test("ignore ordinary regions with similar names", shared(async (grid) => {
         const names = async () => (await grid.regions()).map(({name}) => name).filter((name) => name.endsWith("/words"));
         for (const [first, second] of [["dict/words", "dict-1/words"], ["dict-1/words", "dict/words"]] as const) {
             await grid.createRegion(first, {length: 1000, node: 0});
@@ -226,15 +226,15 @@ describe("dictionaries", () => {
         }
     }));
 
-    test("are completed if their creator was not, and not mixed with what is left of others", shared(async (grid) => {
-        const place = async (name: string, node: number, part: object, dict: object) => {
+    test("complete an interrupted creation, and reject leftover parts of another dictionary", shared(async (grid) => {
+        const createPart = async (name: string, node: number, part: object, dict: object) => {
             const {info: {address, length}} = await grid.createRegion(name, {length: MIB, alignment: 65536, node});
-            await grid["access"]().ask(node, {case: "openPart", value: {part: {address, length, ...part}, dict}}, "openPart", options);
+            await grid["access"]().request(node, {case: "openPart", value: {part: {address, length, ...part}, dict}}, "openPart", options);
         };
-        await place("dict/half", 1, {}, {parts: 2});
+        await createPart("dict/half", 1, {}, {parts: 2});
         await grid.dict("half").set("a", 1, options);
         assert.equal((await grid.region("dict-1/half")).info.length, 1n << 20n);
-        await place("dict-1/left", 1, {id: 5n}, {});
+        await createPart("dict-1/left", 1, {id: 5n}, {});
         const left = grid.dict("left", {nodes: 2});
         assert.match((await failure(left.set("a", 1, options))).message, /dict-1\/left is left from an earlier dictionary.*mcomp region drop dict\/left/);
         await grid.dropRegion("dict/left");
@@ -243,7 +243,7 @@ describe("dictionaries", () => {
             await grid.dropRegion(name);
     }));
 
-    test("need servers that know them", () => TestGrid.withClient({segment_size: 8 * MIB, tls: false, unknown: ["open_part"]}, async (grid) => {
+    test("report outdated servers", () => TestGrid.withClient({segment_size: 8 * MIB, tls: false, unknown: ["open_part"]}, async (grid) => {
         const all = [grid.dict("x").set("ana", 1, options), grid.jobs("x").put(1, options), grid.log("x").append(1, options)];
         for (const {status, message, node} of await Promise.all(all.map(failure))) {
             assert.deepEqual([status, node], ["UNIMPLEMENTED", 0]);
@@ -252,7 +252,7 @@ describe("dictionaries", () => {
         assert.deepEqual(await grid.regions(options), []);
     }));
 
-    test("count once, though the server is killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid, servers) => {
+    test("apply each add exactly once across server crashes", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid, servers) => {
         const visits = grid.dict<number>("visits"), adds = 400;
         let counted = 0;
         const counting = Promise.all(Array.from({length: 10}, async () => {

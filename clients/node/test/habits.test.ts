@@ -1,33 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
-// What programs in this language expect of any object.
+// Tests JavaScript idioms: `using`, console.log() and exceptions.
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {inspect} from "node:util";
 import {CompareFailed, Grid} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 
-test("using gives back what a block has opened", {skip: !Symbol.asyncDispose}, () => TestGrid.with({nodes: 1}, async (servers) => {
+test("using releases locks and closes grids at the end of a block", {skip: !Symbol.asyncDispose}, () => TestGrid.with({nodes: 1}, async (servers) => {
     const open = () => Grid.open({config: servers.config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
-    let left: Grid;
+    let closedGrid: Grid;
     await using other = await open();
     {
         await using grid = await open();
-        left = grid;
+        closedGrid = grid;
         {
             using lock = await grid.lock("using");
             assert.ok(lock.isHeld);
         }
-        (await other.lock("using")).release(); // while the first program goes on
+        (await other.lock("using")).release(); // the first grid is still open
     }
-    assert.equal((await failure(left.read(0, 1))).status, "CANCELLED");
+    assert.equal((await failure(closedGrid.read(0, 1))).status, "CANCELLED");
 }));
 
-test("console.log() shows an object in a line", () => TestGrid.withClient({nodes: 2}, async (grid) => {
+test("console.log() prints each object on one line", () => TestGrid.withClient({nodes: 2}, async (grid) => {
     const region = await grid.createRegion("table", {length: 100}), lock = await grid.lock("mine"), held = inspect(lock);
     lock.release();
-    const shown = [grid, region, grid.dict("people"), grid.cache("pages"), grid.limiter("calls", 5), grid.jobs("mail"), grid.transaction().add(0, 1),
-        grid.watch(64, 8)].map((one) => inspect(one));
-    assert.deepEqual(shown, [`Grid { name: '${grid.config.grid}', nodes: 2, size: ${grid.size}n }`,
+    const printed = [grid, region, grid.dict("people"), grid.cache("pages"), grid.limiter("calls", 5), grid.jobs("mail"), grid.transaction().add(0, 1),
+        grid.watch(64, 8)].map((object) => inspect(object));
+    assert.deepEqual(printed, [`Grid { name: '${grid.config.grid}', nodes: 2, size: ${grid.size}n }`,
         `Region { name: 'table', address: ${region.info.address}n, length: 100n }`, "Dictionary { name: 'people' }", "Dictionary { name: 'pages' }",
         "Limiter { name: 'calls' }", "Queue { name: 'mail' }", "Transaction { compares: 0, reads: 0, writes: 0, adds: 1 }",
         "Watch { address: 64n, length: 8 }"]);
@@ -35,7 +35,7 @@ test("console.log() shows an object in a line", () => TestGrid.withClient({nodes
     assert.match(inspect({grid}, {depth: 0}), /^\{ grid: Grid \{ name/);
 }));
 
-test("commitOrThrow() tells a failed compare as an error", () => TestGrid.withClient({nodes: 1, segment_size: "4MiB"}, async (grid) => {
+test("commitOrThrow() throws if a compare fails", () => TestGrid.withClient({nodes: 1, segment_size: "4MiB"}, async (grid) => {
     assert.deepEqual((await grid.transaction().compareWord(64, 0).add(64, 5).commitOrThrow()).befores, [0n]);
     const error = await failure(grid.transaction().compareWord(72, 0).compareWord(64, 0).add(64, 1).commitOrThrow());
     assert.ok(error instanceof CompareFailed);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Many transactions on a few words of several nodes.
+// Tests many concurrent transactions on a few words that span several nodes.
 import assert from "node:assert/strict";
 import {execFile} from "node:child_process";
 import {resolve} from "node:path";
@@ -9,8 +9,8 @@ import {failure, PATIENCE, TestGrid} from "./lib.js";
 
 const WORDS = 20, TASKS = 200, MIB = 1 << 20;
 
-/** What each process does: tasks move money between 20 words. */
-const MOVE = `const {Grid} = require("mcomp"), word = (i) => i % 3 * ${MIB} + 64 * i;
+/** Program for the child processes: its tasks transfer money between 20 words. */
+const TRANSFER_PROGRAM = `const {Grid} = require("mcomp"), word = (i) => i % 3 * ${MIB} + 64 * i;
 Grid.open({config: process.argv[1], timeoutMs: ${PATIENCE}}).then(async (grid) => {
     await Promise.all(Array.from({length: process.argv[2]}, async () => {
         for (let i = 0; i < 5; i++) {
@@ -21,12 +21,13 @@ Grid.open({config: process.argv[1], timeoutMs: ${PATIENCE}}).then(async (grid) =
     await grid.close();
 });`;
 
-test("all get through, from several processes at a time", () => TestGrid.withClient({nodes: 3}, async (grid, servers) => {
+test("contended transactions all commit, from one process or several", () => TestGrid.withClient({nodes: 3}, async (grid, servers) => {
     const run = (tasks: number) =>
-        promisify(execFile)(process.execPath, ["--eval", MOVE, servers.config, String(tasks)], {cwd: resolve(__dirname, "..", ".."), timeout: PATIENCE});
+        promisify(execFile)(process.execPath, ["--eval", TRANSFER_PROGRAM, servers.config, String(tasks)],
+            {cwd: resolve(__dirname, "..", ".."), timeout: PATIENCE});
     await run(TASKS);
     const busy = await Promise.all([0, 1, 2].map(async (node) => Number((await grid.nodeStatus(node)).transactionsAbortedBusy)));
-    assert.ok(busy.reduce((sum, one) => sum + one) <= TASKS * 5 / 10, `1000 transactions of one client were in each other's way: ${busy.join(", ")}`);
+    assert.ok(busy.reduce((sum, count) => sum + count) <= TASKS * 5 / 10, `1000 transactions of one client were in each other's way: ${busy.join(", ")}`);
     await Promise.all([run(TASKS / 5), run(TASKS / 5)]);
     let sum = 0n;
     for (let i = 0; i < WORDS; i++)
@@ -34,7 +35,7 @@ test("all get through, from several processes at a time", () => TestGrid.withCli
     assert.equal(BigInt.asIntN(64, sum), 0n);
 }));
 
-test("who waits for his turn can leave, and the others go on", () => TestGrid.withClient({nodes: 2}, async (grid, servers) => {
+test("a transaction that waits for line locks can be cancelled without blocking the others", () => TestGrid.withClient({nodes: 2}, async (grid, servers) => {
     const both = () => grid.transaction().add(0, 1).add(MIB, 1);
     await both().commit();
     await servers.do("signal", 1, "SIGSTOP");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Queues of jobs on real servers, with workers and servers that are killed.
+// Tests job queues against real servers, including worker and server crashes.
 import assert from "node:assert/strict";
 import {type ChildProcess, spawn} from "node:child_process";
 import {once} from "node:events";
@@ -9,40 +9,41 @@ import {setImmediate as turn} from "node:timers/promises";
 import {setFlagsFromString} from "node:v8";
 import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
-import {Jobs} from "../src/structures/jobs.js";
+import {QueueStore} from "../src/structures/jobs.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
 
-/** The next job, which must come. */
+/** Takes the next job, and fails the test if none arrives. */
 async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
     const job = await queue.take({waitMs: PATIENCE});
     assert.ok(job);
     return job;
 }
 
-/** A program that ends has only seconds to give its jobs back. Here it has as long as a slow machine needs. */
-function bePatient({prototype}: typeof Jobs, timeoutMs: number): void {
+/** An exiting program has only seconds to release its jobs. This raises that timeout for slow machines. */
+function extendReleaseTimeout({prototype}: typeof QueueStore, timeoutMs: number): void {
     const {retry} = prototype;
     prototype.retry = function (lease, delayMs, unused, options) {
         return retry.call(this, lease, delayMs, unused, {...options, timeoutMs, signal: undefined});
     };
 }
-bePatient(Jobs, PATIENCE);
+extendReleaseTimeout(QueueStore, PATIENCE);
 
-/** Another process with a client: `grid` is open there. */
-function start(config: string, code: string): ChildProcess {
+/** Runs `code` in a child process, with an open grid in the variable `grid`. */
+function spawnClient(config: string, code: string): ChildProcess {
     const program = `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
-        (${String(bePatient)})(require(${JSON.stringify(require.resolve("../src/structures/jobs.js"))}).Jobs, ${PATIENCE});
+        (${String(extendReleaseTimeout)})(require(${JSON.stringify(require.resolve("../src/structures/jobs.js"))}).QueueStore, ${PATIENCE});
         Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
     return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
 }
 
-/** Whether a worker keeps a job while its event loop is blocked for two leases and the queue grows. isInFlight: it has not read the answer to its take. */
+/** Returns true if a worker keeps its job while its event loop is blocked for two leases and the queue grows. If `isInFlight` is set, it blocks before reading
+ *  the response to its take. */
 async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, isInFlight: boolean): Promise<boolean> {
     const name = `blocked-${leaseMs}-${isInFlight}`, queue = grid.jobs(name, {size: MIB});
     await queue.counts();
-    const worker = start(config, `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
+    const worker = spawnClient(config, `const fs = require("node:fs"), queue = grid.jobs("${name}", {leaseMs: ${leaseMs}});
         await queue.take();
         const taking = queue.take({waitMs: ${PATIENCE}});
         await grid.read(0, 1);
@@ -62,7 +63,7 @@ async function keepsWhileBlocked(grid: Grid, config: string, leaseMs: number, is
     return (await lines.next()).value === "true";
 }
 
-describe("queues of jobs", () => {
+describe("job queues", () => {
     const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
 
     test("keep jobs until they are done", shared(async (grid) => {
@@ -85,7 +86,7 @@ describe("queues of jobs", () => {
         await assert.rejects(mails.take({waitMs: -1}), RangeError);
     }));
 
-    test("wake workers that wait, also when the queue was dropped meanwhile", shared(async (grid) => {
+    test("wake waiting workers, even if the queue was dropped meanwhile", shared(async (grid) => {
         const mails = grid.jobs<number>("mails", {leaseMs: DAY});
         for (const drop of [false, true]) {
             await mails.counts();
@@ -102,7 +103,7 @@ describe("queues of jobs", () => {
         }
     }));
 
-    test("try a job again after an error, until it has failed", shared(async (grid) => {
+    test("retry a job after an error until its attempts are used up", shared(async (grid) => {
         const errors: unknown[] = [], mails = grid.jobs("mails", {attempts: 3, pauseMs: 0, onError: (error, {attempts}) => errors.push([error, attempts])});
         await mails.put("x");
         for (const attempt of [1, 2]) {
@@ -125,8 +126,8 @@ describe("queues of jobs", () => {
         assert.deepEqual(await mails.counts(), {...NONE, delayed: 1});
     }));
 
-    test("get jobs back from programs that end", shared(async (grid, servers) => {
-        const mails = grid.jobs("mails", {leaseMs: DAY}), isBack = async (what: string) => {
+    test("get jobs back from programs that exit", shared(async (grid, servers) => {
+        const mails = grid.jobs("mails", {leaseMs: DAY}), takeReleased = async (what: string) => {
             const job = await take(mails);
             assert.equal(job.attempts, 1, what);
             return job;
@@ -144,40 +145,41 @@ describe("queues of jobs", () => {
         await other.close();
         assert.equal((await waiting).status, "CANCELLED");
         assert.equal((await failure(others.take())).status, "CANCELLED");
-        const program = start(servers.config, "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000}).take({waitMs: 300000}); console.log(job.data)");
+        const program = spawnClient(servers.config,
+            "globalThis.job = await grid.jobs('mails', {leaseMs: 86400000}).take({waitMs: 300000}); console.log(job.data)");
         const [line, code] = await Promise.all([createInterface({input: program.stdout!})[Symbol.asyncIterator]().next(),
             new Promise((resolve) => program.once("close", resolve))]);
         assert.deepEqual([line.value, code], ["x", 0]);
-        let job = await isBack("a program that has ended");
+        let job = await takeReleased("a program that has ended");
         await job.done();
 
-        for (let i = 0; i < 300; i++) { // whatever moment a call is cancelled at
+        for (let i = 0; i < 300; i++) { // cancel the take at varying points
             const waiting = new AbortController(), taking = mails.take({waitMs: PATIENCE, signal: waiting.signal}).catch(() => undefined);
             const putting = mails.put(i);
             for (let turns = i % 10; turns > 0; turns--)
                 await turn();
             waiting.abort();
             await putting;
-            job = await taking ?? await isBack("a call that was cancelled");
+            job = await taking ?? await takeReleased("a call that was cancelled");
             assert.ok(await job.done());
         }
     }));
 
-    test("extend the lease while the program has the job, also when its server is killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB},
+    test("renew the lease while the program holds the job, even across a server crash", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB},
         async (grid, servers) => {
-            const mails = grid.jobs("mails", {leaseMs: DAY}), steps = mails["steps"], keep = steps.keep.bind(steps);
+            const mails = grid.jobs("mails", {leaseMs: DAY}), store = mails["store"], renew = store.renew.bind(store);
             await mails.put("x");
             const job = await take(mails);
             await servers.do("kill", 0);
-            let kept: Promise<boolean> | undefined;
-            steps.keep = (lease) => (kept = keep(lease));
+            let renewed: Promise<boolean> | undefined;
+            store.renew = (lease) => (renewed = renew(lease));
             await servers.do("start", 0);
-            const over = performance.now() + 17000; // after 15 s, leases from before are over
-            await until(() => kept ?? false); // no worker asks for the job until then, so the renewal cannot be too late
-            assert.equal(await mails.take({waitMs: Math.max(0, over - performance.now())}), undefined);
+            const expiry = performance.now() + 17000; // leases from before the restart expire after 15 s
+            await until(() => renewed ?? false); // no other worker polls before this, so the renewal cannot be too late
+            assert.equal(await mails.take({waitMs: Math.max(0, expiry - performance.now())}), undefined);
             assert.deepEqual([job.lost.aborted, await job.done()], [false, true]);
             await mails.put("y");
-            await (async () => void await take(grid.jobs("mails", {leaseMs: 1000})))(); // and forget it
+            await (async () => void await take(grid.jobs("mails", {leaseMs: 1000})))(); // drops the reference to the job
             setFlagsFromString("--expose-gc");
             const collect = runInNewContext("gc") as () => void, next = take(mails);
             let isFree = false;
@@ -193,7 +195,7 @@ describe("queues of jobs", () => {
         const mails = grid.jobs("mails", {leaseMs: DAY}), prelude = "const mails = grid.jobs('mails', {leaseMs: 86400000}), job = await mails.take();";
         const counts = async (code: string) => {
             await mails.put("x");
-            await once(start(servers.config, prelude + code), "close");
+            await once(spawnClient(servers.config, prelude + code), "close");
             return mails.counts();
         };
         for (const code of ["process.exit()", "void mails.take({waitMs: 60000}); await grid.read(0, 1); process.exit(143)"]) {
@@ -210,13 +212,13 @@ describe("queues of jobs", () => {
         const mails = grid.jobs("mails"), prelude = "const job = await grid.jobs('mails', {leaseMs: 86400000, pauseMs: 0}).take(); process.exitCode = 1;";
         for (const code of ["", "await grid.close()"]) {
             await mails.put("poison");
-            await once(start(servers.config, prelude + code), "close");
+            await once(spawnClient(servers.config, prelude + code), "close");
             const job = await take(mails);
             assert.deepEqual([job.attempts, await job.done()], [2, true], code);
         }
     }));
 
-    test("spend no attempt when a loop is left because of its signal", shared(async (grid) => {
+    test("do not count an attempt when the signal stops the loop", shared(async (grid) => {
         const mails = grid.jobs("mails", {pauseMs: DAY}), end = new AbortController();
         await mails.put("x");
         for await (const job of mails.each({signal: end.signal})) {
@@ -238,7 +240,7 @@ describe("queues of jobs", () => {
             }));
     }
 
-    test("tell a worker that it has lost its job", shared(async (grid) => {
+    test("notify a worker that has lost its job", shared(async (grid) => {
         const errors: unknown[] = [], mails = grid.jobs("mails", {leaseMs: 1000, onError: (error) => errors.push(error)});
         await mails.put("x");
         const job = await take(mails);
@@ -248,15 +250,15 @@ describe("queues of jobs", () => {
         assert.match(String(errors), /another worker may do it again/);
     }));
 
-    test("grow", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
+    test("grow when full", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
         const mails = grid.jobs("mails", {size: MIB});
         for (let i = 0; i < 2000; i += 50)
             await Promise.all(Array.from({length: 50}, () => mails.put("x".repeat(1000))));
         assert.deepEqual(await mails.counts(), {...NONE, waiting: 2000});
-        assert.ok((await grid.region("jobs/mails")).info.length > 2000 * 1000); // how much more depends on the hashes, which are random
+        assert.ok((await grid.region("jobs/mails")).info.length > 2000 * 1000); // the exact size depends on random hashes
     }));
 
-    test("have each job done, though workers and servers are killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, killAll));
+    test("complete every job although workers and servers are killed", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, runWithCrashes));
 });
 
 const WORKER = `
@@ -267,19 +269,19 @@ const WORKER = `
             console.log(job.data);
     }`;
 
-async function killAll(grid: Grid, servers: TestGrid): Promise<void> {
+async function runWithCrashes(grid: Grid, servers: TestGrid): Promise<void> {
     const ROUNDS = 3, JOBS = 100, seen = grid.dict("seen"), done: string[] = [];
-    const work = grid.jobs("work", {attempts: 10000}); // on a slow machine, leases end often, and no job may fail by that
-    const begin = () => {
-        const worker = start(servers.config, WORKER), lines = createInterface({input: worker.stdout!}).on("line", (line) => done.push(line));
+    const work = grid.jobs("work", {attempts: 10000}); // leases often expire on a slow machine, which must not fail a job
+    const startWorker = () => {
+        const worker = spawnClient(servers.config, WORKER), lines = createInterface({input: worker.stdout!}).on("line", (line) => done.push(line));
         const closed = new Promise((resolve) => lines.once("close", resolve));
         return () => {
             worker.kill("SIGKILL");
             return closed;
         };
     };
-    await work.counts(); // it is made with these options, and not with those of a worker
-    const workers = [begin(), begin(), begin()];
+    await work.counts(); // creates the queue with these options, before a worker can
+    const workers = [startWorker(), startWorker(), startWorker()];
     try {
         for (let i = 0; i < ROUNDS * JOBS; i++) {
             await work.put(i);
@@ -287,7 +289,7 @@ async function killAll(grid: Grid, servers: TestGrid): Promise<void> {
                 continue;
             await until(async () => await seen.count() > i / 2);
             await workers.shift()!();
-            workers.push(begin());
+            workers.push(startWorker());
             await servers.do("kill", 0);
             await servers.do("start", 0);
         }
@@ -298,5 +300,5 @@ async function killAll(grid: Grid, servers: TestGrid): Promise<void> {
     }
     assert.equal(await seen.count(), ROUNDS * JOBS);
     assert.equal(new Set(done).size, done.length);
-    assert.ok(done.length > ROUNDS * (JOBS - 10)); // but for what a worker could not say any more
+    assert.ok(done.length > ROUNDS * (JOBS - 10)); // a killed worker may not have printed its last job
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Calls that ask too much do no harm to the other calls of their client, on real servers.
+// Tests that a call that exceeds a limit does not affect the client's other calls.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {Grid} from "../src/index.js";
@@ -10,7 +10,7 @@ const MIB = 1 << 20;
 describe("limits", () => {
     const shared = TestGrid.shared({nodes: 2, segment_size: 16 * MIB});
 
-    test("requests that are too long for the node are refused, and the connection stays", shared(async (grid) => {
+    test("oversized requests are rejected, and the connection stays open", shared(async (grid) => {
         for (const [node, name] of ["dict/one", "dict/two"].entries())
             await grid.createRegion(name, {length: MIB, alignment: 65536, node});
         const one = grid.dict("one"), two = grid.dict("two"), key = "k".repeat(grid.config.maxMessage + MIB), conn = grid["context"].conn(0);
@@ -29,7 +29,7 @@ describe("limits", () => {
         assert.deepEqual([await one.count(), await two.add("n"), conn.epoch], [0, 1, epoch]);
     }));
 
-    test("a number that the protocol cannot hold fails only its call", shared(async (grid) => {
+    test("a number that the protocol cannot represent fails only its own call", shared(async (grid) => {
         const counts = grid.dict("counts"), limiter = grid.limiter("limiter", 10), mails = grid.jobs("mails");
         for (const call of [() => limiter.allow("a", 1.5), () => limiter.allow("a", -1), () => limiter.allow("a", NaN),
             () => grid.limiter("limiter", 2 ** 32).allow("a"), () => counts.set("a", 1, {expireMs: 2 ** 64}), () => mails.put(1, {delayMs: 2 ** 64}),
@@ -40,7 +40,7 @@ describe("limits", () => {
         assert.deepEqual([await counts.add("n"), (await mails.counts()).delayed, (await limiter.allow("a")).left], [1, 0, 9]);
     }));
 
-    test("a value is read that is longer than the client's max_message", shared(async (grid) => {
+    test("a value longer than the client's max_message can be read", shared(async (grid) => {
         const value = Buffer.alloc(MIB, 7), config = {...grid.config, maxMessage: MIB / 4};
         const small = Reflect.construct(Grid, [config, {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE}]) as Grid;
         try {
@@ -51,11 +51,11 @@ describe("limits", () => {
         }
     }));
 
-    test("hundreds of idle workers hold up no other call", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
+    test("hundreds of idle workers do not block other calls", () => TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid) => {
         const mails = grid.jobs("mails"), count = 600, conn = grid["context"].conn(0);
         await mails.counts();
         const workers = Promise.all(Array.from({length: count}, async () => (await mails.take({waitMs: Infinity}))!.done()));
-        await until(() => conn["underWay"].size >= count); // all wait at the node, and none for a lane
+        await until(() => conn["underWay"].size >= count); // all are waiting at the node, not for a lane
         for (let i = 0; i < count; i += 100)
             await Promise.all(Array.from({length: 100}, () => mails.put(i)));
         await workers;

@@ -6,7 +6,7 @@ import {type Timed, TimedList} from "../src/base/clock.js";
 import {hold, letGo, now} from "../src/base/context.js";
 import {List, type Listed, Numbered} from "../src/base/lists.js";
 import type {Share} from "../src/txn/plan.js";
-import {Place, Turns} from "../src/txn/line_locks.js";
+import {LineLocks, LockRequest} from "../src/txn/line_locks.js";
 
 class Item implements Listed<Item> {
     next: Item | undefined;
@@ -97,19 +97,19 @@ test("numbers are found as in a Map, and none is given twice", () => {
 });
 
 /** A place at these lines of 64 bytes. */
-function placeAt(reads: readonly number[], writes: readonly number[], enter: () => void): Place {
+function placeAt(reads: readonly number[], writes: readonly number[], enter: () => void): LockRequest {
     const ranges = (lines: readonly number[]) => lines.map((line) => ({address: BigInt(64 * line), length: 8}));
-    return new Place([{compares: [], reads: ranges(reads), writes: ranges(writes), adds: [], touched: []} as unknown as Share], enter);
+    return new LockRequest([{compares: [], reads: ranges(reads), writes: ranges(writes), adds: [], touched: []} as unknown as Share], enter);
 }
 
 test("it is one's turn when nobody is before him who wants the same, unless both only read", () => {
-    const turns = new Turns(), next = random(12);
-    let line: {place: Place; wants: number[]; isEntered: boolean}[] = [];
+    const turns = new LineLocks(), next = random(12);
+    let line: {place: LockRequest; wants: number[]; isEntered: boolean}[] = [];
     for (let i = 0; i < 3000; i++) {
         const one = line[next()];
         if (one) {
             line = line.filter((other) => other !== one); // who leaves may not have had his turn
-            turns.leave(one.place);
+            turns.release(one.place);
         } else {
             const wants = [next() % 3, next() % 3, next() % 3];
             const [none, readers, writers] = [0, 1, 2].map((kind) => [0, 1, 2].filter((at) => wants[at] === kind));
@@ -117,32 +117,32 @@ test("it is one's turn when nobody is before him who wants the same, unless both
                 continue;
             const added = {wants, isEntered: false, place: placeAt(readers!, writers!, () => { added.isEntered = true; })};
             line.push(added);
-            turns.wait(added.place);
+            turns.acquire(added.place);
         }
         for (const [at, {wants, isEntered}] of line.entries())
             assert.equal(isEntered, !line.slice(0, at).some((before) => before.wants.some((want, k) => want * wants[k]! > 1)), `step ${i}`);
     }
-    line.forEach(({place}) => turns.leave(place));
+    line.forEach(({place}) => turns.release(place));
 });
 
 test("thousands leave as soon as it is their turn", () => {
-    const turns = new Turns(), order: number[] = [], first = placeAt([], [0], () => {}), count = 20000;
-    turns.wait(first);
+    const turns = new LineLocks(), order: number[] = [], first = placeAt([], [0], () => {}), count = 20000;
+    turns.acquire(first);
     for (let i = 0; i < count; i++) {
         const place = placeAt([], [0], () => {
             order.push(i);
-            turns.leave(place);
+            turns.release(place);
         });
-        turns.wait(place);
+        turns.acquire(place);
     }
-    turns.leave(first);
+    turns.release(first);
     assert.ok(order.length === count && order.every((one, i) => one === i));
 });
 
 test("it is nobody's turn who has left when others were told that it is theirs", () => {
-    const turns = new Turns(), first = placeAt([], [0], () => {}), second = placeAt([0], [], () => turns.leave(third));
+    const turns = new LineLocks(), first = placeAt([], [0], () => {}), second = placeAt([0], [], () => turns.release(third));
     const third = placeAt([0], [], assert.fail);
-    [first, second, third].forEach((place) => turns.wait(place));
-    turns.leave(first);
-    turns.leave(second);
+    [first, second, third].forEach((place) => turns.acquire(place));
+    turns.release(first);
+    turns.release(second);
 });

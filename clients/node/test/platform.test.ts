@@ -1,25 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// What differs on Windows, played here.
+// Tests Windows path handling, by simulating that platform.
 import assert from "node:assert/strict";
 import {tmpdir} from "node:os";
 import {win32} from "node:path";
 import {test} from "node:test";
-import {folderOf, roomyFolder} from "../src/base/platform.js";
+import {directoryOf, largeTempDirectory} from "../src/base/platform.js";
 
-test("the folder of a configuration is found on each system", () => {
-    assert.equal(folderOf("/etc/mcomp/mcomp.cfg"), "/etc/mcomp/");
-    assert.equal(folderOf("mcomp.cfg"), "");
-    assert.equal(folderOf("C:\\grid\\mcomp.cfg", win32), "C:\\grid\\");
-    assert.equal(folderOf("C:/grid/mcomp.cfg", win32), "C:/grid/");
+test("a configuration file's directory is found on each platform", () => {
+    assert.equal(directoryOf("/etc/mcomp/mcomp.cfg"), "/etc/mcomp/");
+    assert.equal(directoryOf("mcomp.cfg"), "");
+    assert.equal(directoryOf("C:\\grid\\mcomp.cfg", win32), "C:\\grid\\");
+    assert.equal(directoryOf("C:/grid/mcomp.cfg", win32), "C:/grid/");
 });
 
-test("snapshots have room for a while on each system", () => {
+test("the temporary directory for snapshots suits the platform", () => {
     const given = process.env["TMPDIR"], system = process.platform;
     delete process.env["TMPDIR"];
     try {
-        assert.equal(roomyFolder(), "/var/tmp");
+        assert.equal(largeTempDirectory(), "/var/tmp");
         Object.defineProperty(process, "platform", {value: "win32"});
-        assert.equal(roomyFolder(), tmpdir());
+        assert.equal(largeTempDirectory(), tmpdir());
     } finally {
         Object.defineProperty(process, "platform", {value: system});
         if (given !== undefined)

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// Names for memory: the directory by the vectors, and regions on real servers.
+// Tests the region directory against the test vectors, and regions against real servers.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
-import {Directory, encodeEntry, ENTRY_BYTES, type Entry, findType, HEADER_BYTES, isName, PAGE, State, typeBytes} from "../src/regions/directory.js";
+import {canonicalType, Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, isValidName, PAGE, State, typeBytes} from "../src/regions/directory.js";
 import {Grid, McompError, type Region} from "../src/index.js";
 import {failure, TestGrid, unhex, vectors} from "./lib.js";
 
-interface Told { name: string; type: string; address: string; length: string; id: string; alignment: string; created_ns: string; shape: string[];
+interface RegionJson { name: string; type: string; address: string; length: string; id: string; alignment: string; created_ns: string; shape: string[];
     in_place: boolean; one_node: boolean }
-interface RegionCase { name: string; segment_size: string; nodes: number; tail?: string; error?: string; regions?: Told[]; places: number;
+interface RegionCase { name: string; segment_size: string; nodes: number; tail?: string; error?: string; regions?: RegionJson[]; places: number;
     taken?: {address: string; length: string}[]; length: string; alignment: string; node: number | null; address: string | null;
     names?: {name: string; valid: boolean}[]; types?: {type: string; bytes: string}[];
     type_names?: {name: string; type: string}[] }
 
-function tell(entry: Entry): Told {
+function toVectorJson(entry: Entry): RegionJson {
     const {name, type, address, length, id, alignment, createdNs, shape, inPlace, oneNode} = entry;
     return {name, type, in_place: inPlace, one_node: oneNode, address: `${address}`, length: `${length}`, id: `${id}`, alignment: `${alignment}`,
         created_ns: `${createdNs}`, shape: shape.map(String)};
@@ -21,35 +21,35 @@ function tell(entry: Entry): Told {
 
 function checkDirectory({segment_size, nodes, error, regions}: RegionCase, tail: Buffer): void {
     const k = BigInt(segment_size), headerAt = tail.length - Number(PAGE);
-    const decode = () => Directory.of(k * BigInt(nodes), k, tail.subarray(headerAt, headerAt + HEADER_BYTES)).decode(tail.subarray(0, headerAt));
+    const decode = () => Directory.fromHeader(k * BigInt(nodes), k, tail.subarray(headerAt, headerAt + HEADER_BYTES)).decode(tail.subarray(0, headerAt));
     if (error) {
         assert.throws(decode, (thrown) => thrown instanceof McompError && thrown.status === error);
         return;
     }
     const directory = decode(), again = Buffer.alloc(headerAt);
-    assert.deepEqual(directory.entries.filter((entry) => entry.state === State.IN_USE).map(tell), regions);
+    assert.deepEqual(directory.entries.filter((entry) => entry.state === State.IN_USE).map(toVectorJson), regions);
     for (const entry of directory.entries)
-        encodeEntry(entry).copy(again, headerAt - (entry.place + 1) * ENTRY_BYTES);
+        encodeEntry(entry).copy(again, headerAt - (entry.slot + 1) * ENTRY_BYTES);
     assert.deepEqual(Buffer.concat([again, directory.header()]), tail.subarray(0, headerAt + HEADER_BYTES));
 }
 
 describe("regions.json", () => {
-    for (const one of vectors<RegionCase>("regions.json")) {
-        test(one.name, () => {
-            if (one.tail !== undefined)
-                checkDirectory(one, unhex(one.tail));
-            if (one.taken) {
-                const k = BigInt(one.segment_size), directory = new Directory(k * BigInt(one.nodes), k, one.places);
-                directory.entries = one.taken.map(({address, length}) => ({address: BigInt(address), length: BigInt(length)}) as Entry);
-                const found = directory.choose(BigInt(one.length), BigInt(one.alignment), one.node ?? undefined);
-                assert.equal(found === undefined ? null : `${found}`, one.address);
+    for (const vector of vectors<RegionCase>("regions.json")) {
+        test(vector.name, () => {
+            if (vector.tail !== undefined)
+                checkDirectory(vector, unhex(vector.tail));
+            if (vector.taken) {
+                const k = BigInt(vector.segment_size), directory = new Directory(k * BigInt(vector.nodes), k, vector.places);
+                directory.entries = vector.taken.map(({address, length}) => ({address: BigInt(address), length: BigInt(length)}) as Entry);
+                const found = directory.findSpace(BigInt(vector.length), BigInt(vector.alignment), vector.node ?? undefined);
+                assert.equal(found === undefined ? null : `${found}`, vector.address);
             }
-            for (const {name, valid} of one.names ?? [])
-                assert.equal(isName(name), valid, name);
-            for (const {type, bytes} of one.types ?? [])
+            for (const {name, valid} of vector.names ?? [])
+                assert.equal(isValidName(name), valid, name);
+            for (const {type, bytes} of vector.types ?? [])
                 assert.equal(`${typeBytes(type)}`, bytes, type);
-            for (const {name, type} of one.type_names ?? [])
-                assert.equal(typeBytes(findType(name)) ? findType(name) : "", type, name);
+            for (const {name, type} of vector.type_names ?? [])
+                assert.equal(typeBytes(canonicalType(name)) ? canonicalType(name) : "", type, name);
         });
     }
 });
@@ -78,7 +78,7 @@ describe("regions", () => {
         assert.deepEqual((await grid.regions()).map(({name, address}) => [name, address]), [["prices", grid.config.segmentSize]]);
     }));
 
-    test("take offsets for whatever changes them", shared(async (grid) => {
+    test("take offsets in atomic operations and transactions", shared(async (grid) => {
         const first = await grid.createRegion("first", {length: 4096}), jobs = await grid.createRegion("jobs", {length: (1 << 20) + 8192}); // on both nodes
         assert.deepEqual([await jobs.fetchAdd(8, 5), await jobs.fetchAdd(8, -1)], [0n, 5n]);
         assert.deepEqual(await jobs.compareAndSwap(8, 4, 7), {swapped: true, found: 4n});
@@ -99,9 +99,9 @@ describe("regions", () => {
         assert.equal((await failure(jobs.fetchAdd((1n << 20n) - jobs.info.address - 4n, 1))).status, "INVALID_ARGUMENT");
     }));
 
-    test("fail with a stack that leads to the caller", shared(async (grid) => {
+    test("fail with a stack trace that includes the caller", shared(async (grid) => {
         const region = await grid.createRegion("stacks", {length: 100}), options = {signal: AbortSignal.abort()};
-        await region.read(); // from now on calls do not look at the directory first
+        await region.read(); // later calls skip the directory check
         for (const use of [() => region.read(0, 8, options), () => region.write(0, Buffer.alloc(8), options), () => region.fetchAdd(0, 1, options),
             () => region.compareAndSwap(0, 0, 1, options), () => region.transaction().add(0, 1).commit(options)]) {
             const caller = async () => void await use(), {status, stack} = await failure(caller());
@@ -110,7 +110,7 @@ describe("regions", () => {
         }
     }));
 
-    test("tell when bytes are there", shared(async (grid) => {
+    test("wait for expected bytes", shared(async (grid) => {
         const jobs = await grid.createRegion("jobs", {length: 100}), done = Buffer.from("done");
         await jobs.wait(8, Buffer.alloc(4));
         assert.equal((await failure(jobs.wait(8, done, {timeoutMs: 100}))).status, "DEADLINE_EXCEEDED");
@@ -123,7 +123,7 @@ describe("regions", () => {
         assert.equal((await gone).status, "NOT_FOUND");
     }));
 
-    test("are shorter when such a snapshot was restored", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
+    test("shrink when an older snapshot is restored", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
         const grid = await Grid.open(servers.config);
         try {
             await grid.createRegion("jobs", {length: 4096});
@@ -144,7 +144,7 @@ describe("regions", () => {
         }
     }));
 
-    test("pass many small things without a name at once", shared(async (grid) => {
+    test("skip many small unnamed ranges with few reads", shared(async (grid) => {
         const reads = async () => (await grid.nodeStats(0)).find(({operation}) => operation === "read")?.count ?? 0n;
         const small = Buffer.alloc(100 * 8192);
         for (let at = 0; at < small.length; at += 8192)
@@ -155,20 +155,20 @@ describe("regions", () => {
         assert.ok(await reads() - before < 30n);
     }));
 
-    test("of racing creators do not meet", shared(async (grid) => {
-        const made = await Promise.all(Array.from({length: 12}, (_, i) => grid.createRegion(`r${i >> 1}`, {length: 5000, orOpen: true})));
-        assert.equal(new Set(made.map(({info}) => info.address)).size, 6);
+    test("do not overlap when created concurrently", shared(async (grid) => {
+        const created = await Promise.all(Array.from({length: 12}, (_, i) => grid.createRegion(`r${i >> 1}`, {length: 5000, orOpen: true})));
+        assert.equal(new Set(created.map(({info}) => info.address)).size, 6);
         assert.equal((await grid.regions()).length, 6);
     }));
 
-    test("that are gone change nothing of others", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
-        const grid = await Grid.open(servers.config), other = await Grid.open(servers.config), length = 1 << 20; // other: that of somebody else
-        const make = async (by: Grid, name: string) => {
-            const made = await by.createRegion(name, {length: length + 8192});
-            await made.write(0, Buffer.from(name));
-            return made;
+    test("cannot modify other regions after being dropped", () => TestGrid.with({nodes: 2, snapd: true}, async (servers) => {
+        const grid = await Grid.open(servers.config), other = await Grid.open(servers.config), length = 1 << 20; // `other` acts as a second client
+        const createTagged = async (by: Grid, name: string) => {
+            const created = await by.createRegion(name, {length: length + 8192});
+            await created.write(0, Buffer.from(name));
+            return created;
         };
-        const checkGone = async (region: Region, heir: string) => {
+        const assertDropped = async (region: Region, successor: string) => {
             const {address} = region.info, watch = region.watch(length, 8);
             for (const use of [() => region.write(length - 4, Buffer.from("on both nodes")), () => region.read(0, 8), () => watch.next(),
                 () => grid.transaction().fence(region).write(address, Buffer.from("lost")).commit(), () => region.fetchAdd(length, 1),
@@ -179,30 +179,30 @@ describe("regions", () => {
                 assert.match(message, /was dropped, or an older snapshot was restored/);
             }
             const found = await grid.read(address, length + 8192);
-            assert.equal(found.toString("latin1").replace(/\0+$/, ""), heir);
+            assert.equal(found.toString("latin1").replace(/\0+$/, ""), successor);
         };
         try {
-            const prices = await make(other, "prices");
+            const prices = await createTagged(other, "prices");
             await servers.do("mcomp", "snapshot", "now");
             await other.dropRegion("prices");
-            const jobs = await make(grid, "jobs"), watch = jobs.watch(0, 8);
+            const jobs = await createTagged(grid, "jobs"), watch = jobs.watch(0, 8);
             assert.equal((await watch.next()).value?.kind, "begin");
             await other.dropRegion("jobs");
-            for (let ended = false; !ended;) // it may still see the zeros
+            for (let ended = false; !ended;) // the watch may first report the zeroing
                 ended = await watch.next().then(() => false, ({status}: McompError) => status === "NOT_FOUND");
-            const users = await make(other, "users"), mine = await grid.region("users");
-            await checkGone(jobs, "users");
+            const users = await createTagged(other, "users"), reopened = await grid.region("users");
+            await assertDropped(jobs, "users");
             for (const node of [0, 1]) {
                 await servers.do("kill", node);
                 await servers.do("start", node);
             }
-            await mine.write(0, Buffer.from("users")); // it is still there
+            await reopened.write(0, Buffer.from("users")); // the region still exists
             assert.equal((await users.read(0, 5)).toString(), "users");
-            assert.ok((await grid.transaction().fence(mine).add(mine.address(64), 0).commit()).committed);
+            assert.ok((await grid.transaction().fence(reopened).add(reopened.address(64), 0).commit()).committed);
             await servers.do("mcomp", "snapshot", "restore", "newest", "--yes");
-            await checkGone(mine, "prices");
-            assert.equal((await prices.read(0, 6)).toString(), "prices"); // it is back
-            for await (const change of prices.watch(0, 6)) { // and stays, with the bytes of the snapshot
+            await assertDropped(reopened, "prices");
+            assert.equal((await prices.read(0, 6)).toString(), "prices"); // the restore brought it back
+            for await (const change of prices.watch(0, 6)) { // it survives another restore, with the snapshot's bytes
                 if (change.kind === "begin")
                     await prices.write(0, Buffer.from("PRICES"));
                 else if (change.kind === "bytes" && change.after.toString() === "PRICES")
@@ -215,7 +215,7 @@ describe("regions", () => {
         }
     }));
 
-    test("may have the name of a dictionary and still grow onto the next node", () => TestGrid.withClient({nodes: 2, segment_size: "16MiB"}, async (grid) => {
+    test("can grow onto the next node even if named like a dictionary", () => TestGrid.withClient({nodes: 2, segment_size: "16MiB"}, async (grid) => {
         await (await grid.createRegion("dict/own", {length: 10 << 20})).write(0, Buffer.from("own"));
         assert.equal((await grid.growRegion("dict/own", 20 << 20)).info.length, 20n << 20n);
         await grid.dropRegion("dict/own");

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is sent again after a region has changed, and what must not be, on real servers.
+// Tests which requests are retried after a region has changed, and which must not be.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Grid} from "../src/index.js";
 import {failure, TestGrid} from "./lib.js";
 
-/** The answer to the next transaction is lost. Before the client sends it again, the node has forgotten the session, and something else has happened. */
-function loseAnswer(grid: Grid, other: Grid, happen: () => Promise<unknown>): Promise<void> {
+/** Drops the response to the next transaction. Then closes the client's sessions at the node, runs `action`, and cuts the connection, so that the client
+ *  resends. */
+function dropResponse(grid: Grid, other: Grid, action: () => Promise<unknown>): Promise<void> {
     const conn = grid["context"].conn(0), take = conn["takeResponse"].bind(conn);
     return new Promise<void>((resolve) => {
         conn["takeResponse"] = (response) => {
@@ -18,8 +19,8 @@ function loseAnswer(grid: Grid, other: Grid, happen: () => Promise<unknown>): Pr
         };
     }).then(async () => {
         for (const {number: session, generation} of conn.sessions["sessions"])
-            await other["access"]().ask(0, {case: "closeSession", value: {session, generation}}, "closeSession", {});
-        await happen();
+            await other["access"]().request(0, {case: "closeSession", value: {session, generation}}, "closeSession", {});
+        await action();
         conn["onLost"]({status: "UNAVAILABLE", text: "the test has cut the connection"});
     });
 }
@@ -28,12 +29,12 @@ describe("when regions change", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
 
     for (const way of ["alone", "in a transaction"]) {
-        test(`a step ${way} is not repeated if its outcome is unknown`, shared(async (grid, servers) => {
+        test(`a step ${way} is not retried if its outcome is unknown`, shared(async (grid, servers) => {
             const visits = grid.dict("visits", {size: 1 << 20}), other = await servers.open();
             try {
                 await visits.add("n");
                 const [error] = await Promise.all([failure(way === "alone" ? visits.add("n") : grid.transaction().add(visits, "n").commit()),
-                    loseAnswer(grid, other, () => other.dropRegion("dict/visits"))]);
+                    dropResponse(grid, other, () => other.dropRegion("dict/visits"))]);
                 assert.deepEqual([error.status, error.isOutcomeUnknown, await visits.get("n")], ["UNAVAILABLE", true, undefined]);
                 assert.match(error.message, /it may have been done/);
             } finally {
@@ -42,7 +43,7 @@ describe("when regions change", () => {
         }));
     }
 
-    test("a transaction is repeated also if another call has confirmed the new epoch first", shared(async (grid, servers) => {
+    test("a transaction is retried even if another call has already verified the new epoch", shared(async (grid, servers) => {
         const counter = await grid.createRegion("counter", {length: 8}), fetchAdd = grid.fetchAdd.bind(grid), other = await servers.open();
         grid.fetchAdd = async (...given) => {
             grid.fetchAdd = fetchAdd;

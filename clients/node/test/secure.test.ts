@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a client must notice and explain when one side does not trust the other: test/compat/vectors/untrusted.py has the cases.
+// Tests that the client detects and explains certificate problems. The cases are in test/compat/vectors/untrusted.py.
 import assert from "node:assert/strict";
 import {readFileSync, writeFileSync} from "node:fs";
 import {join} from "node:path";
@@ -9,12 +9,12 @@ import {failure, PATIENCE, Program, TestGrid} from "./lib.js";
 
 interface Case { name: string; config: string; environment: Record<string, string>; contains: string[] }
 
-test("a certificate that is needed to find a grid by its address is asked for", async () => {
+test("connecting to a secured grid by address requires a client certificate", async () => {
     delete process.env["MCOMP_CERT"];
     assert.match((await failure(Grid.connect("127.0.0.1:1", {ca: "one"}))).message, /which is yours\? Pass cert and key.* cert= and key=/);
 });
 
-test("whoever cannot be trusted is named, with a remedy", async () => {
+test("each trust failure is explained, with a remedy", async () => {
     const host = new Program("test/compat/vectors/untrusted.py");
     for (const {name, config, environment, contains} of await host.hear() as Case[]) {
         Object.assign(process.env, environment);
@@ -33,14 +33,14 @@ test("whoever cannot be trusted is named, with a remedy", async () => {
     await host.end();
 });
 
-test("certificates and keys may be written as editors of Windows write them", () => TestGrid.with({nodes: 1, tls: true}, async (servers) => {
+test("certificates and keys may have a byte order mark and CRLF line endings", () => TestGrid.with({nodes: 1, tls: true}, async (servers) => {
     const texts = ["MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY"].map((name) => {
         const text = `\uFEFF${readFileSync(process.env[name]!, "latin1").replaceAll("\n", "\r\n")}`;
         writeFileSync(process.env[name] = join(servers.directory, name), text);
         return text;
     });
     const [ca, cert, key] = texts as [string, string, string];
-    for (const given of [{}, {ca, cert, key}]) { // in files, and as text
+    for (const given of [{}, {ca, cert, key}]) { // from files, then from options
         const grid = await servers.open(given);
         assert.deepEqual([...await grid.read(0, 1)], [0]);
         await grid.close();

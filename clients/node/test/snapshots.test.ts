@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshots are taken, found, read and restored, side by side with the command line.
+// Tests taking, listing, fetching and restoring snapshots, and compares the results with the command line's.
 import {create} from "@bufbuild/protobuf";
 import {sizeDelimitedDecodeStream, sizeDelimitedEncode} from "@bufbuild/protobuf/wire";
 import assert from "node:assert/strict";
@@ -19,7 +19,7 @@ import {failure, LATE, PATIENCE, SOURCE, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20, PAGE = 4096, zeros = (pages: number) => Buffer.alloc(pages * PAGE);
 
-async function take(grid: Grid): Promise<SnapshotInfo> {
+async function takeSnapshot(grid: Grid): Promise<SnapshotInfo> {
     for (;;) {
         try {
             return await grid.takeSnapshot();
@@ -30,13 +30,13 @@ async function take(grid: Grid): Promise<SnapshotInfo> {
     }
 }
 
-async function isTakenAndRestored(grid: Grid, servers: TestGrid): Promise<void> {
+async function testRoundTrip(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(MIB - 3, Buffer.from("before"));
     await grid.write(5 * PAGE, Buffer.concat([Buffer.alloc(PAGE, "a"), Buffer.alloc(PAGE), Buffer.alloc(PAGE, "b")]));
-    const before = await grid.read(0, 2 * MIB), taken = await take(grid), path = join(servers.directory, "snapshots", taken.name);
+    const before = await grid.read(0, 2 * MIB), taken = await takeSnapshot(grid), path = join(servers.directory, "snapshots", taken.name);
     assert.deepEqual([taken.bytes, taken.header!.grid], [BigInt(statSync(path).size), grid.config.grid]);
     let found = await grid.snapshots();
-    while (found.silent.length > 0) // where the machine stands still
+    while (found.silent.length > 0) // a node may be slow on a busy machine
         found = await grid.snapshots();
     const listed = JSON.parse(await servers.do("mcomp", "--json", "snapshot", "list")) as {file: string; nodes: number[]}[];
     assert.deepEqual(found.files.map(({name, nodes}) => [name, nodes]), listed.map(({file, nodes}) => [file, nodes]));
@@ -54,17 +54,17 @@ async function isTakenAndRestored(grid: Grid, servers: TestGrid): Promise<void> 
     assert.equal(Buffer.compare(await grid.read(0, 2 * MIB), before), 0);
 }
 
-async function isRestoredFromAnotherGrid(grid: Grid): Promise<void> {
-    const file = await SnapshotFile.open(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap")), wanted = await file.read(0, file.size);
+async function testForeignSnapshot(grid: Grid): Promise<void> {
+    const file = await SnapshotFile.open(join(SOURCE, "test", "compat", "golden", "snapshot-v1.mcsnap")), expected = await file.read(0, file.size);
     await grid.write(0, randomBytes(2 * MIB));
-    await isCut(file, 7);
+    await assertSplitRestore(file, 7);
     await grid.restoreSnapshot(file);
-    assert.equal(Buffer.compare(await grid.read(0, 2 * MIB), Buffer.concat([wanted, Buffer.alloc(2 * MIB - wanted.length)])), 0);
+    assert.equal(Buffer.compare(await grid.read(0, 2 * MIB), Buffer.concat([expected, Buffer.alloc(2 * MIB - expected.length)])), 0);
     await file.close();
 }
 
-/** Regions keep their names, and their directory is where the command line puts it. */
-async function keepsRegions(grid: Grid, servers: TestGrid): Promise<void> {
+/** Regions keep their names, and the directory is placed where the command line places it. */
+async function testRegionNames(grid: Grid, servers: TestGrid): Promise<void> {
     const path = join(SOURCE, "test", "compat", "golden", "snapshot-regions.mcsnap");
     await grid.write(0, randomBytes(2 * MIB));
     assert.equal((await grid.restoreSnapshot(path)).regionsLost, undefined);
@@ -74,18 +74,18 @@ async function keepsRegions(grid: Grid, servers: TestGrid): Promise<void> {
     await servers.do("mcomp", "snapshot", "restore", "--yes", path);
     assert.equal(Buffer.compare(found, await grid.read(0, 2 * MIB)), 0);
     const file = await SnapshotFile.open(path);
-    assert.match((await sendTo(file, 1, 64)).regionsLost!, /room for only 0/);
+    assert.match((await restoreToFakeGrid(file, 1, 64)).regionsLost!, /room for only 0/);
     await file.close();
     await grid.write(0, Buffer.alloc(2 * MIB));
 }
 
-async function isCut(file: SnapshotFile, pages: number): Promise<void> {
-    const wanted = await file.read(0, file.size), {found} = await sendTo(file, pages, Math.ceil(wanted.length / (pages * PAGE)));
-    assert.equal(Buffer.compare(found, Buffer.concat([wanted, Buffer.alloc(found.length - wanted.length)])), 0);
+async function assertSplitRestore(file: SnapshotFile, pages: number): Promise<void> {
+    const expected = await file.read(0, file.size), {found} = await restoreToFakeGrid(file, pages, Math.ceil(expected.length / (pages * PAGE)));
+    assert.equal(Buffer.compare(found, Buffer.concat([expected, Buffer.alloc(found.length - expected.length)])), 0);
 }
 
-/** Into a grid of so many nodes with so many pages each, which only remember what they are sent. */
-async function sendTo(file: SnapshotFile, pages: number, count: number): Promise<{found: Buffer; regionsLost?: string}> {
+/** Restores into a fake grid of `count` nodes with `pages` pages each, which only records what it is sent. */
+async function restoreToFakeGrid(file: SnapshotFile, pages: number, count: number): Promise<{found: Buffer; regionsLost?: string}> {
     const bytes = pages * PAGE, found = Buffer.alloc(count * bytes, "?");
     const config = (nodes: number) => ({grid: "", segmentSize: BigInt(bytes), nodes: new Array<Endpoint>(nodes).fill({host: "", port: 1}), maxMessage: 1});
     const state = {restoreState: 0, restoreId: 0n, restoreFile: 0n}, restore = new Restore(file, config(count), () => 2 * PAGE + 1, (node, op) => {
@@ -102,9 +102,9 @@ async function sendTo(file: SnapshotFile, pages: number, count: number): Promise
     assert.throws(() => new Restore(file, config(1), () => PAGE, () => Promise.resolve()), {status: "OUT_OF_RANGE"});
 }
 
-/** Chunks of two nodes, mixed, and index blocks that are full at once. */
-async function isWritten(): Promise<void> {
-    const folder = mkdtempSync(join(tmpdir(), "mcomp-")), path = join(folder, "file"), segmentSize = BigInt(MIB), pages = 0b1011110n;
+/** Writes interleaved chunks of two nodes, with one chunk per index block. */
+async function testWriter(): Promise<void> {
+    const directory = mkdtempSync(join(tmpdir(), "mcomp-")), path = join(directory, "file"), segmentSize = BigInt(MIB), pages = 0b1011110n;
     const header = create(HeaderSchema, {grid: "two", segmentSize, nodes: 2, pageBytes: PAGE, chunkBytes: 1 << 18, pagesStored: 15n});
     const writer = await SnapshotWriter.create(path, header, 1), chunks = [segmentSize, 0n, segmentSize + (1n << 18n)].map((address) => {
         const front = Buffer.alloc(16), data = randomBytes(5 * PAGE);
@@ -120,53 +120,53 @@ async function isWritten(): Promise<void> {
     const file = await SnapshotFile.open(path);
     await file.verify();
     for (const {address, data} of chunks) {
-        const wanted = [zeros(1), data.subarray(0, 4 * PAGE), zeros(1), data.subarray(4 * PAGE), zeros(1)];
-        assert.deepEqual(await file.read(address, 8 * PAGE), Buffer.concat(wanted));
+        const expected = [zeros(1), data.subarray(0, 4 * PAGE), zeros(1), data.subarray(4 * PAGE), zeros(1)];
+        assert.deepEqual(await file.read(address, 8 * PAGE), Buffer.concat(expected));
     }
-    await isCut(file, 3);
+    await assertSplitRestore(file, 3);
     await file.close();
-    rmSync(folder, {recursive: true});
+    rmSync(directory, {recursive: true});
 }
 
-/** The first run fails when all nodes have their bytes, and before one serves them. */
-async function isRestoredInTwoRuns(grid: Grid, servers: TestGrid): Promise<void> {
+/** The first run fails after all nodes have their data, but before any resumes service. */
+async function testResumedRestore(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(MIB - 2, Buffer.from("abcd"));
-    const taken = await take(grid), file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), own = await servers.open();
+    const taken = await takeSnapshot(grid), file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), client = await servers.open();
     await grid.write(MIB - 2, Buffer.from("lost"));
     const first = new Restore(file, grid.config, () => PAGE, (node, op, kind) => {
         if (op?.case === "restoreEnd" && op.value.phase === Phase.SERVE)
             return Promise.reject(new McompError({status: "UNAVAILABLE", text: "killed"}));
-        return own["ask"](node, op, kind!, () => true, {});
+        return client["ask"](node, op, kind!, () => true, {});
     });
-    assert.match((await failure(first.run((node) => own.nodeStatus(node)))).message, /killed; the nodes refuse requests until/);
-    await own.close();
+    assert.match((await failure(first.run((node) => client.nodeStatus(node)))).message, /killed; the nodes refuse requests until/);
+    await client.close();
     await file.close();
     await failure(grid.read(MIB, 1, {timeoutMs: 10}));
     assert.deepEqual({...await grid.restoreSnapshot(taken)}, {storedBytes: 0n, zeroedBytes: 0n, finishedEarlierRun: true});
     assert.equal((await grid.read(MIB - 2, 4)).toString(), "abcd");
 }
 
-/** A server that is started anew in the middle has forgotten which bytes it was sent. */
-async function outlivesServers(grid: Grid, servers: TestGrid): Promise<void> {
+/** A server that restarts during a restore forgets which bytes it has received. */
+async function testServerRestart(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(0, randomBytes(2 * MIB));
-    const before = await grid.read(0, 2 * MIB), taken = await take(grid), own = await servers.open();
-    const file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), left = [8, 12]; // messages to each node
+    const before = await grid.read(0, 2 * MIB), taken = await takeSnapshot(grid), client = await servers.open();
+    const file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), left = [8, 12]; // messages until each node is killed
     await grid.write(0, randomBytes(2 * MIB));
     const restore = new Restore(file, grid.config, () => 16 * PAGE, async (node, op, kind) => {
         if (op?.case === "restoreData" && --left[node]! === 0) {
             await servers.do("kill", node);
             await servers.do("start", node);
         }
-        return own["ask"](node, op, kind!, () => true, {});
+        return client["ask"](node, op, kind!, () => true, {});
     });
-    await restore.run((node) => own.nodeStatus(node));
+    await restore.run((node) => client.nodeStatus(node));
     assert.ok(left.every((count) => count < 0));
     assert.equal(Buffer.compare(await grid.read(0, 2 * MIB), before), 0);
-    await own.close();
+    await client.close();
     await file.close();
 }
 
-async function needsSnapshotProcesses({config}: Grid): Promise<void> {
+async function testMissingSnapshotAddress({config}: Grid): Promise<void> {
     const [node] = config.nodes, grid = await Grid.connect(`${node!.host}:${node!.port}`, {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
     for (const error of await Promise.all([grid.takeSnapshot(), grid.snapshots(), grid.fetchSnapshot("one")].map(failure)))
         assert.match(error.message, /has no snapshot_address in mcomp\.cfg/);
@@ -175,65 +175,66 @@ async function needsSnapshotProcesses({config}: Grid): Promise<void> {
     await grid.close();
 }
 
-test("a snapshot file is written, and cut for other nodes", isWritten);
+test("a snapshot file is written, and split for a grid of another shape", testWriter);
 
 test("a snapshot", async (t) => {
     await TestGrid.withClient({nodes: 2, snapd: true}, async (grid, servers) => {
-        await t.test("is taken, listed, fetched and restored", () => isTakenAndRestored(grid, servers));
-        await t.test("of another grid is restored", () => isRestoredFromAnotherGrid(grid));
-        await t.test("of another grid brings its regions", () => keepsRegions(grid, servers));
-        await t.test("is restored in two runs", () => isRestoredInTwoRuns(grid, servers));
-        await t.test("is restored though servers are restarted", () => outlivesServers(grid, servers));
-        await t.test("needs processes that take it", () => needsSnapshotProcesses(grid));
+        await t.test("is taken, listed, fetched and restored", () => testRoundTrip(grid, servers));
+        await t.test("of another grid is restored", () => testForeignSnapshot(grid));
+        await t.test("of another grid keeps its regions", () => testRegionNames(grid, servers));
+        await t.test("is restored in two runs", () => testResumedRestore(grid, servers));
+        await t.test("is restored though servers are restarted", () => testServerRestart(grid, servers));
+        await t.test("needs snapshot addresses in the configuration", () => testMissingSnapshotAddress(grid));
     });
 });
 
-test("a snapshot of a node that its second process serves", () => TestGrid.withClient({nodes: 3, segment_size: "1MiB", copies: 2, snapd: true},
+test("a snapshot is taken and restored after a failover", () => TestGrid.withClient({nodes: 3, segment_size: "1MiB", copies: 2, snapd: true},
     async (grid, servers) => {
         await grid.write(MIB - 3, Buffer.from("before"));
         await servers.do("lose", 0, "SIGKILL");
-        const taken = await take(grid), {files} = await grid.snapshots();
+        const taken = await takeSnapshot(grid), {files} = await grid.snapshots();
         assert.equal(files[0]?.name, taken.name);
         await grid.write(MIB - 3, Buffer.from("behind"));
         await grid.restoreSnapshot(await grid.fetchSnapshot(taken, servers.directory));
         assert.equal((await grid.read(MIB - 3, 6)).toString(), "before");
     }));
 
-test("a moment that the journals have is fetched and restored", () => TestGrid.withClient({nodes: 2, segment_size: "1MiB", journal: "always", snapd: true},
+test("a past state is fetched from the journals and restored", () => TestGrid.withClient({nodes: 2, segment_size: "1MiB", journal: "always", snapd: true},
     async (grid, servers) => {
-        /** A moment from now on that both nodes have: the snapshot processes mark one about each second. The journals begin with a copy of the memory. */
-        const known = async () => {
-            for (const begun = BigInt(Date.now()) * 1000000n; ;) {
+        /** Waits until both journals cover the current time, and returns a later one. The snapshot processes mark a point about once a second. Each journal
+         *  starts with a copy of the memory. */
+        const waitForJournals = async () => {
+            for (const startNs = BigInt(Date.now()) * 1000000n; ;) {
                 const path = await grid.fetchSnapshot(new Date(), servers.directory).catch((error: McompError) => {
                     assert.equal(error.status, "INVALID_ARGUMENT", error.message);
                 });
                 const file = path ? await SnapshotFile.open(path) : undefined;
-                const isLater = file && file.header.cutUtcNs > begun;
+                const isLater = file && file.header.cutUtcNs > startNs;
                 await file?.close();
                 if (isLater)
                     return new Date();
             }
         };
-        const places = [100, MIB + 100], write = (text: string) => Promise.all(places.map((place) => grid.write(place, Buffer.from(text))));
+        const addresses = [100, MIB + 100], write = (text: string) => Promise.all(addresses.map((address) => grid.write(address, Buffer.from(text))));
         await write("first");
-        const first = await known(), since = (await grid.snapshots()).pastSince;
+        const first = await waitForJournals(), since = (await grid.snapshots()).pastSince;
         assert.ok(since && since < first);
         await write("other");
-        await known();
+        await waitForJournals();
         const path = await grid.fetchSnapshot(first, servers.directory), file = await SnapshotFile.open(path);
         assert.match(path, /-00000000-\d{8}T\d{6}Z\.mcsnap$/);
-        assert.deepEqual(await Promise.all(places.map(async (place) => (await file.read(place, 5)).toString())), ["first", "first"]);
+        assert.deepEqual(await Promise.all(addresses.map(async (address) => (await file.read(address, 5)).toString())), ["first", "first"]);
         await file.close();
         await grid.restoreSnapshot(first);
-        assert.deepEqual(await Promise.all(places.map(async (place) => (await grid.read(place, 5)).toString())), ["first", "first"]);
-        for (const [moment, why] of [[new Date(0), /journal/], [new Date(NaN), /invalid/], ["@-5min", /use a Date/]] as const)
-            assert.match((await failure(grid.fetchSnapshot(moment, servers.directory))).message, why);
+        assert.deepEqual(await Promise.all(addresses.map(async (address) => (await grid.read(address, 5)).toString())), ["first", "first"]);
+        for (const [moment, pattern] of [[new Date(0), /journal/], [new Date(NaN), /invalid/], ["@-5min", /use a Date/]] as const)
+            assert.match((await failure(grid.fetchSnapshot(moment, servers.directory))).message, pattern);
     }));
 
-/** A snapshot process that has one file, and says this of its round; undefined: it closes each connection. */
-async function play(status: Status | undefined, name: string) {
+/** Starts a fake snapshot process that has one file and responds to round queries with `status`. If that is undefined, it closes every connection. */
+async function startFakeSnapd(status: Status | undefined, name: string) {
     const server = createServer(async (socket) => {
-        socket.on("error", () => {}); // the client has gone
+        socket.on("error", () => {}); // the client has disconnected
         for await (const {id, op} of status === undefined ? [] : sizeDelimitedDecodeStream(RequestSchema, socket)) {
             const response = create(ResponseSchema, op.case === "roundQuery" ? {id, status: status!, result: {case: "roundStatus", value: {}}}
                 : {id, status: Status.OK, result: {case: "list", value: {file: [{name}]}}});
@@ -245,15 +246,16 @@ async function play(status: Status | undefined, name: string) {
     return {name, server, endpoint: {host: "127.0.0.1", port: (server.address() as AddressInfo).port}};
 }
 
-test("files are found with the process that acts, with one that denies to tell, and, where neither acts, with any that is there", async () => {
-    const gone = await play(undefined, ""), away = await play(Status.UNAVAILABLE, "away");
-    const acts = await play(Status.OK, "acts"), denies = await play(Status.PERMISSION_DENIED, "denies");
-    for (const [first, second, wanted] of [[acts, away, acts], [away, acts, acts], [gone, acts, acts], [away, denies, denies], [away, gone, away]] as const) {
+test("listing uses the active process, or one that denies the query, or else any reachable one", async () => {
+    const closing = await startFakeSnapd(undefined, ""), inactive = await startFakeSnapd(Status.UNAVAILABLE, "away");
+    const active = await startFakeSnapd(Status.OK, "acts"), denying = await startFakeSnapd(Status.PERMISSION_DENIED, "denies");
+    for (const [first, second, expected] of [[active, inactive, active], [inactive, active, active], [closing, active, active],
+        [inactive, denying, denying], [inactive, closing, inactive]] as const) {
         const grid = await Grid.open({timeoutMs: PATIENCE, config: {grid: "g", segmentSize: 4096n, nodes: [{host: "127.0.0.1", port: 1}], maxMessage: 4096,
             snapshotAddresses: [first.endpoint], secondSnapshotAddresses: [second.endpoint]}});
-        assert.deepEqual((await grid.snapshots()).files.map(({name}) => name), [wanted.name]);
+        assert.deepEqual((await grid.snapshots()).files.map(({name}) => name), [expected.name]);
         await grid.close();
     }
-    for (const {server} of [gone, away, acts, denies])
+    for (const {server} of [closing, inactive, active, denying])
         server.close();
 });

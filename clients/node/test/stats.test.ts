@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Looking at a grid: what changes in it.
+// Tests statistics, discovery, tracing and watches.
 import assert from "node:assert/strict";
 import {subscribe, tracingChannel, unsubscribe} from "node:diagnostics_channel";
 import {getEventListeners, once} from "node:events";
@@ -7,12 +7,12 @@ import {type AddressInfo, createServer} from "node:net";
 import {describe, test} from "node:test";
 import type {Connection} from "../src/conn/connection.js";
 import {type CallInfo, type Change, type ConnectionInfo, Grid, Latency, openTelemetry, type Watch} from "../src/index.js";
-import {Part} from "../src/data/watch.js";
+import {WatchPart} from "../src/data/watch.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 
 const MIB = 1 << 20, PAGE = 4096;
 
-/** The next change of this kind at this node, whatever a slow machine makes of the others. */
+/** Returns the next event of this kind from this node. Skips others, which a slow machine may produce. */
 async function next<Kind extends Change["kind"]>(watch: Watch, kind: Kind, node: number): Promise<Change & {kind: Kind}> {
     for (;;) {
         const {value} = await watch.next();
@@ -22,7 +22,7 @@ async function next<Kind extends Change["kind"]>(watch: Watch, kind: Kind, node:
     }
 }
 
-async function tellsOfItself(grid: Grid): Promise<void> {
+async function testStatistics(grid: Grid): Promise<void> {
     const map = () => grid.map(MIB, 10 * PAGE, 2 * PAGE), before = await map();
     await grid.write(MIB + 2 * PAGE - 1, Buffer.from("ab"));
     const after = await map(), second = after.cells[1]!;
@@ -40,12 +40,12 @@ async function tellsOfItself(grid: Grid): Promise<void> {
     assert.equal((await failure(grid.nodeStats(2))).status, "OUT_OF_RANGE");
 }
 
-async function isFoundByAddress(ours: Grid): Promise<void> {
+async function testDiscovery(ours: Grid): Promise<void> {
     const {config} = ours, addresses = config.nodes.map(({host, port}) => `${host}:${port}`), options = {timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE};
-    const deaf = createServer((socket) => socket.destroy()).unref().listen(0, "127.0.0.1");
-    await once(deaf, "listening");
-    const nobody = `127.0.0.1:${(deaf.address() as AddressInfo).port}`;
-    for (const given of [addresses[1]!, addresses, [nobody, ...addresses]]) {
+    const rejecting = createServer((socket) => socket.destroy()).unref().listen(0, "127.0.0.1");
+    await once(rejecting, "listening");
+    const deadAddress = `127.0.0.1:${(rejecting.address() as AddressInfo).port}`;
+    for (const given of [addresses[1]!, addresses, [deadAddress, ...addresses]]) {
         const grid = await Grid.connect(given, options);
         assert.deepEqual({...config, ...grid.config}, config);
         await grid.fetchAdd(64, 1);
@@ -54,13 +54,13 @@ async function isFoundByAddress(ours: Grid): Promise<void> {
     await assert.rejects(Grid.connect([...addresses].reverse(), options), /in their order/);
     await assert.rejects(Grid.connect([]), {status: "INVALID_ARGUMENT"});
     await assert.rejects(Grid.connect("nowhere"), /write HOST:PORT/);
-    await assert.rejects(Grid.connect(nobody, {timeoutMs: 100}), /^McompError: 127\.0\.0\.1:[0-9]+: cannot be reached within 100 ms/);
-    deaf.close();
+    await assert.rejects(Grid.connect(deadAddress, {timeoutMs: 100}), /^McompError: 127\.0\.0\.1:[0-9]+: cannot be reached within 100 ms/);
+    rejecting.close();
     assert.equal(await ours.fetchAdd(64, 0), 3n);
 }
 
-async function isTold(grid: Grid): Promise<void> {
-    const told: unknown[] = [], spans: unknown[] = [], durations: unknown[] = [];
+async function testTracing(grid: Grid): Promise<void> {
+    const events: unknown[] = [], spans: unknown[] = [], durations: unknown[] = [];
     const tracer = {startSpan: (name: string, {attributes}: {attributes?: object} = {}) => {
         const span = {name, ...attributes};
         const add = (more: object) => Object.assign(span, more);
@@ -72,7 +72,7 @@ async function isTold(grid: Grid): Promise<void> {
         return {record};
     }};
     const end = openTelemetry({tracer, meter}), none = () => {}, subscriber = {start: none, end: none, asyncStart: none, error: none,
-        asyncEnd: ({operation, ranges, node, error}: CallInfo) => told.push([operation, ranges.map(({address, length}) => [address, length]), node, error])};
+        asyncEnd: ({operation, ranges, node, error}: CallInfo) => events.push([operation, ranges.map(({address, length}) => [address, length]), node, error])};
     tracingChannel<unknown, CallInfo>("mcomp:call").subscribe(subscriber);
     await grid.write(MIB - 1, Buffer.from("ab"));
     await grid.read(MIB, 2);
@@ -85,20 +85,20 @@ async function isTold(grid: Grid): Promise<void> {
     end();
     await grid.read(0, 1);
     const at = BigInt(MIB);
-    assert.deepEqual(told, [["write", [[at - 1n, 2n]], undefined, undefined], ["read", [[at, 2n]], 1, undefined], ["fetch_add", [[8n, 8n]], 0, undefined],
+    assert.deepEqual(events, [["write", [[at - 1n, 2n]], undefined, undefined], ["read", [[at, 2n]], 1, undefined], ["fetch_add", [[8n, 8n]], 0, undefined],
         ["multi", [[0n, 1n]], 0, undefined], ["transaction", [[8n, 8n]], 0, undefined], ["status", [], 1, undefined], ["read", [[0n, 1n]], 0, cancelled]]);
-    assert.deepEqual(durations, told.map((one) => [(one as unknown[])[0], true]));
+    assert.deepEqual(durations, events.map((item) => [(item as unknown[])[0], true]));
     const {grid: name, nodes: [node]} = grid.config, common = {"db.system.name": "mcomp", "db.namespace": name, "db.operation.name": "read"};
     assert.deepEqual(spans[6], {name: `read ${name}`, ...common, "server.address": node!.host, "server.port": node!.port, "error.type": "AbortError",
         "db.response.status_code": "CANCELLED", code: 2, message: cancelled.message});
 }
 
-async function losesMemory(grid: Grid, servers: TestGrid): Promise<void> {
+async function testLostMemory(grid: Grid, servers: TestGrid): Promise<void> {
     const same = await servers.open({sameMemory: true}), watch = grid.watch(MIB, 1, {timeoutMs: 300});
     await same.write(MIB, Buffer.from("x"));
     await next(watch, "begin", 1);
-    const lost = once(same, "disconnected") as Promise<[ConnectionInfo]>, told: unknown[] = [], tell = (info: unknown) => told.push(info);
-    subscribe("mcomp:connected", tell);
+    const lost = once(same, "disconnected") as Promise<[ConnectionInfo]>, events: unknown[] = [], record = (info: unknown) => events.push(info);
+    subscribe("mcomp:connected", record);
     await servers.do("kill", 1);
     const [{node, error}] = await lost;
     assert.deepEqual([node, error!.status], [1, "UNAVAILABLE"]);
@@ -109,13 +109,13 @@ async function losesMemory(grid: Grid, servers: TestGrid): Promise<void> {
     watch.close();
     for (const _time of [1, 2])
         assert.match((await failure(same.read(MIB, 1))).message, /lost its memory/);
-    assert.ok(told.some((info) => (info as ConnectionInfo).node === 1));
-    unsubscribe("mcomp:connected", tell);
+    assert.ok(events.some((info) => (info as ConnectionInfo).node === 1));
+    unsubscribe("mcomp:connected", record);
     await same.read(0, 1);
     await same.close();
 }
 
-async function followsTwoNodes(grid: Grid, servers: TestGrid): Promise<void> {
+async function testWatchOnTwoNodes(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(MIB - 2, Buffer.alloc(4));
     const watch = grid.watch(MIB - PAGE - 4, 2 * PAGE + 8, {timeoutMs: 300}), begun: [bigint, bigint][] = [];
     for await (const {kind, node, address, length} of {[Symbol.asyncIterator]: () => ({next: () => watch.next()})}) {
@@ -140,7 +140,7 @@ async function followsTwoNodes(grid: Grid, servers: TestGrid): Promise<void> {
     assert.deepEqual(await watch.next(), {done: true, value: undefined});
 }
 
-async function ends(grid: Grid): Promise<void> {
+async function testWatchClose(grid: Grid): Promise<void> {
     const cancel = new AbortController(), {signal} = cancel, watch = grid.watch(0, 8, {signal, timeoutMs: Infinity});
     await next(watch, "begin", 0);
     const first = failure(watch.next()), second = watch.next();
@@ -165,12 +165,12 @@ async function ends(grid: Grid): Promise<void> {
 
 test("a running grid", async (t) => {
     await TestGrid.withClient({nodes: 2}, async (grid, servers) => {
-        await t.test("tells what was written, how long that took, and what is wrong", () => tellsOfItself(grid));
-        await t.test("is found by the address of a node", () => isFoundByAddress(grid));
-        await t.test("tells who subscribes what it does", () => isTold(grid));
-        await t.test("a watch follows a range on two nodes, also when one is away", () => followsTwoNodes(grid, servers));
-        await t.test("that loses memory is refused, if its user wants that", () => losesMemory(grid, servers));
-        await t.test("a watch ends by its signal, by break, and with the grid", () => ends(grid));
+        await t.test("reports its write map, latencies and diagnostics", () => testStatistics(grid));
+        await t.test("is discovered from a node's address", () => testDiscovery(grid));
+        await t.test("publishes its calls to tracing subscribers", () => testTracing(grid));
+        await t.test("a watch follows a range on two nodes, even while one is down", () => testWatchOnTwoNodes(grid, servers));
+        await t.test("rejects a node that lost its memory if sameMemory is set", () => testLostMemory(grid, servers));
+        await t.test("a watch is closed by its signal, by break, and by closing the grid", () => testWatchClose(grid));
     });
 });
 
@@ -183,29 +183,30 @@ test("latencies of several nodes are added", () => {
     assert.deepEqual([both.since(some), some.since(both)], [more, some]);
 });
 
-describe("what has come of a page", () => {
-    const part = new Part({serve: () => {}, cancel: () => {}}, {node: 3} as Connection, 4096n, Buffer.alloc(PAGE));
-    const take = (segmentId: bigint, version: bigint, set: number[]) => {
+describe("a received page", () => {
+    const part = new WatchPart({deliver: () => {}, cancel: () => {}}, {node: 3} as Connection, 4096n, Buffer.alloc(PAGE));
+    const receive = (segmentId: bigint, version: bigint, set: number[]) => {
         const data = Buffer.alloc(PAGE);
         set.forEach((i) => (data[i] = 1));
         const pages = [{$typeName: "mcomp.v1.WatchedPage" as const, index: 0, version, data}];
         assert.ok(part.take({$typeName: "mcomp.v1.WatchResult", pages, segmentId}));
-        const told: Change[] = [];
+        const events: Change[] = [];
         for (let change; (change = part.next());)
-            told.push(change);
-        return told.map((one) => (one.kind === "bytes" ? [Number(one.address) - PAGE, Number(one.length), one.writes] : [one.kind]));
+            events.push(change);
+        return events.map((item) => (item.kind === "bytes" ? [Number(item.address) - PAGE, Number(item.length), item.writes] : [item.kind]));
     };
 
-    test("is told in stretches", () => {
-        assert.deepEqual(take(1n, 7n, []), [["begin"]]);
-        assert.deepEqual(take(1n, 9n, [0, 9, 19, 30]), [[0, 10, 2n], [19, 1, 2n], [30, 1, 2n]]); // 8 equal bytes do not end one, 9 do
-        assert.deepEqual(take(1n, 10n, [0, 9, 19, 30]), []);
-        assert.deepEqual(take(2n, 3n, [0, 9, 19, 30, 100, 200, 300, 400, 4095]), [[100, 1, 0n], [200, 1, 0n], [300, 1, 0n], [400, 3696, 0n]]); // other memory
+    test("is reported as ranges of changed bytes", () => {
+        assert.deepEqual(receive(1n, 7n, []), [["begin"]]);
+        assert.deepEqual(receive(1n, 9n, [0, 9, 19, 30]), [[0, 10, 2n], [19, 1, 2n], [30, 1, 2n]]); // a gap of 8 equal bytes is merged, 9 is not
+        assert.deepEqual(receive(1n, 10n, [0, 9, 19, 30]), []);
+        // In a new segment, the number of writes is unknown.
+        assert.deepEqual(receive(2n, 3n, [0, 9, 19, 30, 100, 200, 300, 400, 4095]), [[100, 1, 0n], [200, 1, 0n], [300, 1, 0n], [400, 3696, 0n]]);
     });
 
-    test("must make sense", () => {
+    test("is rejected if it is malformed", () => {
         const result = (index: number, version: bigint, bytes: number) => ({$typeName: "mcomp.v1.WatchResult" as const, segmentId: 1n,
             pages: [{$typeName: "mcomp.v1.WatchedPage" as const, index, version, data: Buffer.alloc(bytes)}]});
-        assert.deepEqual([result(1, 1n, PAGE), result(0, 0n, PAGE), result(0, 1n, 9)].map((one) => part.take(one)), [false, false, false]);
+        assert.deepEqual([result(1, 1n, PAGE), result(0, 0n, PAGE), result(0, 1n, 9)].map((item) => part.take(item)), [false, false, false]);
     });
 });

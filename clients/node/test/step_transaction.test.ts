@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that change dictionaries, queues and addresses at one instant, on real servers.
+// Tests transactions that atomically change dictionaries, queues and raw memory, against real servers.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import type {Job, Queue} from "../src/index.js";
@@ -16,7 +16,7 @@ async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
 describe("transactions with steps", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: 8 * MIB});
 
-    test("end a job together with what it changes", shared(async (grid) => {
+    test("complete a job atomically with its changes", shared(async (grid) => {
         const mails = grid.jobs<string>("mails"), sent = grid.dict("sent"), counts = grid.dict<number>("counts");
         await mails.put("ana");
         const job = await take(mails);
@@ -38,23 +38,23 @@ describe("transactions with steps", () => {
         assert.equal(await counts.get("all"), 1);
     }));
 
-    test("that begin with a set() are sent as a whole", shared(async (grid) => {
-        const people = grid.dict<string>("people"), begun = (value: string) => grid.transaction().set(people, "ana", value);
-        assert.equal((await begun("refused").compareWord(WORD, 1).commit()).committed, false);
+    test("send all their items when the first is a set()", shared(async (grid) => {
+        const people = grid.dict<string>("people"), startWithSet = (value: string) => grid.transaction().set(people, "ana", value);
+        assert.equal((await startWithSet("refused").compareWord(WORD, 1).commit()).committed, false);
         assert.equal(await people.get("ana"), undefined);
-        await begun("written").writeWord(WORD, 5).commitOrThrow();
-        assert.deepEqual((await begun("added").add(WORD, 1).commitOrThrow()).befores, [5n]);
-        assert.equal((await begun("read").read(WORD, 8).commitOrThrow()).reads[0]!.readBigUInt64LE(), 6n);
-        await begun("first").set(people, "bo", "second").commitOrThrow();
+        await startWithSet("written").writeWord(WORD, 5).commitOrThrow();
+        assert.deepEqual((await startWithSet("added").add(WORD, 1).commitOrThrow()).befores, [5n]);
+        assert.equal((await startWithSet("read").read(WORD, 8).commitOrThrow()).reads[0]!.readBigUInt64LE(), 6n);
+        await startWithSet("first").set(people, "bo", "second").commitOrThrow();
         assert.deepEqual([await people.get("ana"), await people.get("bo")], ["first", "second"]);
     }));
 
-    test("let full regions grow, and find new ones", shared(async (grid) => {
+    test("grow full regions, and reopen dropped ones", shared(async (grid) => {
         const one = grid.dict<string | number>("one", {size: MIB}), other = grid.dict<number>("other", {size: MIB});
-        for (let turn = 0; turn < 60; turn++) {
+        for (let round = 0; round < 60; round++) {
             const transaction = grid.transaction().add(other, "turns");
             for (let number = 0; number < 20; number++)
-                transaction.set(one, `${turn} ${number}`, "x".repeat(1500));
+                transaction.set(one, `${round} ${number}`, "x".repeat(1500));
             assert.ok((await transaction.commit()).committed);
         }
         assert.deepEqual([await one.count(), await other.get("turns")], [1200, 60]);
@@ -67,13 +67,13 @@ describe("transactions with steps", () => {
 describe("transactions with steps on several nodes", () => {
     const shared = TestGrid.shared({nodes: 3, segment_size: 8 * MIB});
 
-    test("change all or nothing", shared(async (grid) => {
+    test("apply all changes or none", shared(async (grid) => {
         for (const [node, name] of ["dict/stock", "dict/orders", "jobs/mails", "log/events"].entries())
             await grid.createRegion(name, {length: MIB, alignment: 65536, node: node % 3});
         const stock = grid.dict<number>("stock"), orders = grid.dict("orders"), mails = grid.jobs<string>("mails");
         const events = grid.log<string>("events"), word = 5 * MIB;
-        const order = (who: string) => grid.transaction().add(stock, "apples", -1).set(orders, who, {apples: 1}, {ifAbsent: true}).put(mails, who)
-            .append(events, who).compareWord(word, 0).add(word + 8 * MIB, 1);
+        const order = (customer: string) => grid.transaction().add(stock, "apples", -1).set(orders, customer, {apples: 1}, {ifAbsent: true})
+            .put(mails, customer).append(events, customer).compareWord(word, 0).add(word + 8 * MIB, 1);
         assert.deepEqual(await order("ana").commit(), {committed: true, reads: [], befores: [0n], steps: [-1, true, 1, 1]});
         const again = await order("ana").commit();
         assert.deepEqual(!again.committed && [again.refused?.step, again.refused?.reason], [1, "present"]);
@@ -86,18 +86,18 @@ describe("transactions with steps on several nodes", () => {
         assert.deepEqual(done.committed && done.steps, [true, true]);
     }));
 
-    test("let full regions grow", shared(async (grid) => {
+    test("grow full regions", shared(async (grid) => {
         const all = grid.dict<string>("all", {size: 3 * MIB, nodes: "all"});
-        for (let turn = 0; turn < 60; turn++) {
+        for (let round = 0; round < 60; round++) {
             const transaction = grid.transaction();
             for (let number = 0; number < 60; number++)
-                transaction.set(all, `${turn} ${number}`, "x".repeat(1500));
+                transaction.set(all, `${round} ${number}`, "x".repeat(1500));
             assert.ok((await transaction.commit()).committed);
         }
         assert.equal(await all.count(), 3600);
     }));
 
-    test("succeed by the hundred on the same keys", shared(async (grid) => {
+    test("all commit when hundreds use the same keys", shared(async (grid) => {
         for (const [node, name] of ["dict/one", "dict/two"].entries())
             await grid.createRegion(name, {length: MIB, alignment: 65536, node});
         const one = grid.dict<number>("one"), two = grid.dict<number>("two"), count = 300;
@@ -107,7 +107,7 @@ describe("transactions with steps on several nodes", () => {
         assert.deepEqual([await one.get("n"), await two.get("n")], [count, count]);
     }));
 
-    test("need servers that know them", () => TestGrid.withClient({nodes: 2, segment_size: 8 * MIB, tls: false, unknown: ["prepare_steps"]}, async (grid) => {
+    test("report outdated servers", () => TestGrid.withClient({nodes: 2, segment_size: 8 * MIB, tls: false, unknown: ["prepare_steps"]}, async (grid) => {
         const all = grid.dict("all", {nodes: 2}), transaction = grid.transaction();
         for (let i = 0; i < 20; i++)
             transaction.set(all, String(i), i);
@@ -117,7 +117,7 @@ describe("transactions with steps on several nodes", () => {
         assert.equal(await all.count(), 0);
     }));
 
-    test("take effect once, though servers are killed", shared(async (grid, servers) => {
+    test("are applied exactly once across server crashes", shared(async (grid, servers) => {
         const money = grid.dict<number>("money", {size: 3 * MIB, nodes: "all"}), accounts = 20, workers = 6, each = 60;
         let done = 0;
         const work = Promise.all(Array.from({length: workers}, async (_, worker) => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Gets and puts of dictionaries, and transactions, are packed and taken apart as the generated code does it.
+// Tests that the hand-written codecs for gets, puts and transactions match the generated code.
 import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/protobuf";
 import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import assert from "node:assert/strict";
@@ -7,7 +7,7 @@ import {test} from "node:test";
 import {encodeRequest, type Op} from "../src/wire/frame.js";
 import {DictPutSchema, ExecuteSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/mcomp_pb.js";
 import {encodeExecute} from "../src/wire/items.js";
-import {decodeAnswer, encodeGet, encodePut} from "../src/wire/steps.js";
+import {decodeDictResponse, encodeGet, encodePut} from "../src/wire/steps.js";
 
 const part = {address: 1n << 40n, length: 1n << 20n, id: (1n << 63n) + 5n}, id = {session: 4000000000, lane: 15, generation: 1n << 62n, sequence: 1n << 50n};
 
@@ -18,7 +18,7 @@ function check(op: Op, regionEpoch = 0n): void {
     }
 }
 
-/** Numbers below a limit, the same in each run. */
+/** Returns a seeded generator of integers below a limit. */
 function random(seed: number): (limit: number) => number {
     let state = seed;
     return (limit) => {
@@ -27,7 +27,7 @@ function random(seed: number): (limit: number) => number {
     };
 }
 
-test("requests", () => {
+test("gets and puts are encoded as by the generated code", () => {
     const get = create(RequestSchema, {op: {case: "dictGet", value: {part, key: Buffer.alloc(200, "k")}}}).op;
     assert(get.case === "dictGet" && encodeGet(1, 0, get.value));
     check(get);
@@ -37,53 +37,54 @@ test("requests", () => {
         for (const only of [{case: undefined}, {case: "ifAbsent", value: true}, {case: "ifPresent", value: true}, {case: "ifVersion", value: 5n}] as const) {
             const put = create(DictPutSchema, {key: Buffer.from("key"), value, expireMs: 100000n, only});
             const execute = create(ExecuteSchema, {id, items: {steps: [{part, step: {case: "dictPut", value: put}}]}});
-            const isUsual = value!.value!.case !== "integer" && only.case !== "ifVersion";
-            assert.equal(encodePut(1, 0, execute.id!, execute.items!.steps[0]!.part!, put) !== undefined, isUsual);
+            const isSupported = value!.value!.case !== "integer" && only.case !== "ifVersion";
+            assert.equal(encodePut(1, 0, execute.id!, execute.items!.steps[0]!.part!, put) !== undefined, isSupported);
             check({case: "executeSteps", value: execute});
             check({case: "executeSteps", value: {...execute, waitMs: 5}});
         }
     }
 });
 
-test("transactions", () => {
-    const any = random(1), many = <Item>(make: () => Item) => Array.from({length: any(4)}, make);
-    const word = () => (BigInt(any(2 ** 32)) << 32n | BigInt(any(2 ** 32))) >> BigInt(any(65)); // of any length
-    const data = () => Buffer.alloc(any(8) === 0 ? any(40000) : any(200), any(256)); // several long ones do not fit: the generated code takes over
+test("random transactions are encoded as by the generated code", () => {
+    const randomBelow = random(1), many = <Item>(make: () => Item) => Array.from({length: randomBelow(4)}, make);
+    const word = () => (BigInt(randomBelow(2 ** 32)) << 32n | BigInt(randomBelow(2 ** 32))) >> BigInt(randomBelow(65)); // of any bit length
+    // Several long items overflow the packer's buffer, which tests the fallback to the generated code.
+    const data = () => Buffer.alloc(randomBelow(8) === 0 ? randomBelow(40000) : randomBelow(200), randomBelow(256));
     for (let i = 0; i < 2000; i++) {
         const items = {compares: many(() => ({address: word(), expected: data()})), reads: many(() => ({address: word(), length: word()})),
             writes: many(() => ({address: word(), data: data()})), adds: many(() => ({address: word(), delta: word()}))};
-        const name = {session: any(2 ** 32), lane: any(16), generation: word(), sequence: word()};
-        check({case: "execute", value: {id: name, items, waitMs: any(2) * any(60000)}}, any(2) ? word() : 0n);
+        const name = {session: randomBelow(2 ** 32), lane: randomBelow(16), generation: word(), sequence: word()};
+        check({case: "execute", value: {id: name, items, waitMs: randomBelow(2) * randomBelow(60000)}}, randomBelow(2) ? word() : 0n);
     }
-    const usual = create(ExecuteSchema, {id, items: {adds: [{address: 1n << 63n, delta: (1n << 64n) - 1n}]}});
-    assert(encodeExecute(1, 0, usual, 5n));
+    const supported = create(ExecuteSchema, {id, items: {adds: [{address: 1n << 63n, delta: (1n << 64n) - 1n}]}});
+    assert(encodeExecute(1, 0, supported, 5n));
 });
 
-test("transactions at the limits of numbers and of the packer's room", () => {
-    const most = (1n << 64n) - 1n, name = {session: 0xffffffff, lane: 15, generation: most, sequence: most};
+test("transactions are encoded correctly at the limits of integers and of the buffer", () => {
+    const max = (1n << 64n) - 1n, name = {session: 0xffffffff, lane: 15, generation: max, sequence: max};
     for (let bits = 0n; bits <= 64n; bits++) {
-        for (const word of [(1n << bits) - 1n, 1n << bits & most])
+        for (const word of [(1n << bits) - 1n, 1n << bits & max])
             check({case: "execute", value: {id: name, items: {adds: [{address: word, delta: word}], writes: [{address: word, data: new Uint8Array()}]}}}, word);
     }
     for (let length = 65200; length <= 65540; length += 4)
-        check({case: "execute", value: {id: name, items: {writes: [{address: most, data: Buffer.alloc(length, 1)}]}, waitMs: 60000}}, most);
+        check({case: "execute", value: {id: name, items: {writes: [{address: max, data: Buffer.alloc(length, 1)}]}, waitMs: 60000}}, max);
     check({case: "execute", value: {id: name, items: {}}});
 });
 
-test("answers", () => {
+test("responses are decoded as by the generated code", () => {
     const pack = (result: MessageInitShape<typeof ResponseSchema>["result"], status = Status.OK) =>
         Buffer.from(toBinary(ResponseSchema, create(ResponseSchema, {id: 7n, status, result})));
     const entry = {value: {value: {case: "text", value: Buffer.alloc(300, "x")}}, version: 1n << 45n, leftMs: 5n} as const;
-    const usual = [pack({case: "dictGet", value: {entry}}), pack({case: "dictGet", value: {}}),
+    const supported = [pack({case: "dictGet", value: {entry}}), pack({case: "dictGet", value: {}}),
         pack({case: "transaction", value: {outcome: 1, steps: [{found: true, version: 9n}]}}),
         pack({case: "transaction", value: {outcome: 1, answer: Buffer.alloc(300, 7)}})];
-    for (const body of usual) {
-        const plain = (value: unknown) => JSON.parse(JSON.stringify(value, (_, one: unknown) => typeof one === "bigint" ? `${one}n` : one)) as unknown;
-        assert.deepEqual(plain(decodeAnswer(body)), plain(fromBinary(ResponseSchema, body)));
+    for (const body of supported) {
+        const plain = (value: unknown) => JSON.parse(JSON.stringify(value, (_, item: unknown) => typeof item === "bigint" ? `${item}n` : item)) as unknown;
+        assert.deepEqual(plain(decodeDictResponse(body)), plain(fromBinary(ResponseSchema, body)));
         for (let length = 0; length < body.length; length++)
-            assert.equal(decodeAnswer(body.subarray(0, length)), undefined);
+            assert.equal(decodeDictResponse(body.subarray(0, length)), undefined);
     }
     for (const body of [pack({case: "dictGet", value: {}}, Status.NOT_FOUND), pack({case: "transaction", value: {outcome: 3, reason: 2, refusal: 1}}),
         pack({case: "dictGet", value: {entry: {value: {value: {case: "integer", value: 5n}}}}}), pack({case: "write", value: {}})])
-        assert.equal(decodeAnswer(body), undefined);
+        assert.equal(decodeDictResponse(body), undefined);
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How streams end.
+// Tests how streams are aborted and closed.
 import assert from "node:assert/strict";
 import {getEventListeners, once} from "node:events";
 import {Readable, Writable} from "node:stream";
@@ -12,9 +12,9 @@ const MIB = 1 << 20, SIZE = 12 * MIB;
 
 const shared = TestGrid.shared({segment_size: "16MiB"});
 
-/** Ends a stream by a signal, and checks how that is told. */
-async function abort(make: (signal: AbortSignal) => Readable | Writable, prepare: (stream: Readable & Writable) => unknown = () => {}): Promise<void> {
-    const control = new AbortController(), {signal} = control, stream = make(signal);
+/** Aborts a stream with a signal, and checks the error that it emits. */
+async function assertAborts(create: (signal: AbortSignal) => Readable | Writable, prepare: (stream: Readable & Writable) => unknown = () => {}): Promise<void> {
+    const control = new AbortController(), {signal} = control, stream = create(signal);
     await prepare(stream as Readable & Writable);
     const failed = once(stream, "error") as Promise<[Error]>, closed = new Promise((resolve) => stream.once("close", resolve));
     control.abort("enough");
@@ -24,20 +24,20 @@ async function abort(make: (signal: AbortSignal) => Readable | Writable, prepare
     assert.equal(getEventListeners(signal, "abort").length, 0);
 }
 
-test("a signal ends streams in any state", shared(async (grid, servers) => {
+test("a signal aborts streams in any state", shared(async (grid, servers) => {
     const read = (signal: AbortSignal) => grid.createReadStream(0, SIZE, {signal}), write = (signal: AbortSignal) => grid.createWriteStream(0, {signal});
-    await abort(read);
-    await abort(read, (stream) => once(stream.on("data", () => stream.pause()), "data"));
-    await abort(read, (stream) => once(stream, "readable"));
-    await abort(write);
-    await abort(write, (stream) => new Promise((written) => stream.write("first", written)));
-    await abort(write, (stream) => stream.cork());
+    await assertAborts(read);
+    await assertAborts(read, (stream) => once(stream.on("data", () => stream.pause()), "data"));
+    await assertAborts(read, (stream) => once(stream, "readable"));
+    await assertAborts(write);
+    await assertAborts(write, (stream) => new Promise((written) => stream.write("first", written)));
+    await assertAborts(write, (stream) => stream.cork());
     const fired = AbortSignal.abort("enough");
-    for (const make of [read, write])
-        assert.equal(((await once(make(fired), "error")) as [Error])[0].cause, "enough");
+    for (const create of [read, write])
+        assert.equal(((await once(create(fired), "error")) as [Error])[0].cause, "enough");
     await servers.do("signal", 0, "SIGSTOP");
-    await abort(read, (stream) => stream.resume());
-    await abort(write, (stream) => stream.write("never answered"));
+    await assertAborts(read, (stream) => stream.resume());
+    await assertAborts(write, (stream) => stream.write("never answered"));
     await servers.do("signal", 0, "SIGCONT");
 }));
 
@@ -50,21 +50,21 @@ test("a signal that fires after the end changes nothing", shared(async (grid) =>
     assert.equal((await grid.read(0, 5)).toString(), "whole");
 }));
 
-/** Reads under way that nobody wants any more end at once, though the node does not answer. */
-async function leaves(grid: Grid, servers: TestGrid, leave: (stream: Readable) => Promise<unknown>): Promise<void> {
+/** Checks that abandoning a stream cancels its reads at once, even if the node is unresponsive. */
+async function assertCancelsReads(grid: Grid, servers: TestGrid, abandon: (stream: Readable) => Promise<unknown>): Promise<void> {
     const stream = grid.createReadStream(0, SIZE), closed = new Promise((resolve) => stream.once("close", resolve));
     await once(stream, "readable");
     await servers.do("signal", 0, "SIGSTOP");
-    await leave(stream);
+    await abandon(stream);
     await closed;
     await servers.do("signal", 0, "SIGCONT");
 }
 
-test("who leaves a stream leaves its reads and writes", shared(async (grid, servers) => {
-    await leaves(grid, servers, async (stream) => { for await (const _part of stream) break; });
-    await leaves(grid, servers, async (stream) => stream.destroy());
+test("abandoning a stream cancels its reads and writes", shared(async (grid, servers) => {
+    await assertCancelsReads(grid, servers, async (stream) => { for await (const _part of stream) break; });
+    await assertCancelsReads(grid, servers, async (stream) => stream.destroy());
     const full = new Writable({write: (_data, _encoding, done) => done(new Error("full"))});
-    await leaves(grid, servers, (stream) => assert.rejects(pipeline(stream, full), /full/));
+    await assertCancelsReads(grid, servers, (stream) => assert.rejects(pipeline(stream, full), /full/));
     await servers.do("signal", 0, "SIGSTOP");
     const target = grid.createWriteStream(0);
     target.write("never answered");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Additions without end while the processes that serve are killed, and stand still. Each takes effect once.
+// Runs additions continuously while primaries are killed or stopped, and checks that each is applied exactly once.
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {setTimeout} from "node:timers/promises";
@@ -10,33 +10,33 @@ const NODES = 3, K = 1 << 20;
 const skip = process.env["MCOMP_TEST_TAKEOVER"] === "0";
 
 test("takeover", {skip}, (t) => TestGrid.withClient({nodes: NODES, segment_size: "1MiB", copies: 2}, async (grid, servers) => {
-    const made = new Array<number>(2 * NODES).fill(0);
-    let over = false, longest = 0;
+    const counts = new Array<number>(2 * NODES).fill(0);
+    let isDone = false, longest = 0;
     const work = async (i: number) => {
-        while (!over) {
+        while (!isDone) {
             const begin = performance.now(), node = i % NODES;
             await grid.fetchAdd(node * K, 1);
             await grid.read(node * K, 8);
-            made[i]!++;
+            counts[i]!++;
             longest = Math.max(longest, performance.now() - begin);
         }
     };
-    const disturb = async () => {
+    const injectFailures = async () => {
         try {
             for (const [i, signal] of ["SIGKILL", "SIGSTOP", "SIGKILL", "SIGSTOP"].entries()) {
                 longest = 0;
                 await servers.do("lose", i % NODES, signal);
                 await servers.do("return", i % NODES);
-                const before = [...made];
-                while (made.some((count, i) => count === before[i]))
+                const before = [...counts];
+                while (counts.some((count, i) => count === before[i]))
                     await setTimeout(1);
                 t.diagnostic(`${signal}: ${Math.round(longest)} ms for an addition and a read, at most`);
             }
         } finally {
-            over = true;
+            isDone = true;
         }
     };
-    await Promise.all([disturb(), ...made.map((_, i) => work(i))]);
+    await Promise.all([injectFailures(), ...counts.map((_, i) => work(i))]);
     for (let node = 0; node < NODES; node++)
-        assert.equal(await grid.fetchAdd(node * K, 0), BigInt(made[node]! + made[node + NODES]!));
+        assert.equal(await grid.fetchAdd(node * K, 0), BigInt(counts[node]! + counts[node + NODES]!));
 }));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Grids that are opened with a connection string.
+// Tests opening a grid with a connection string.
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {Grid, loadConfig} from "../src/index.js";
@@ -12,7 +12,7 @@ async function write(open: Promise<Grid>, text: string): Promise<void> {
     await grid.write((1 << 20) - 2, Buffer.from(text)).finally(() => grid.close());
 }
 
-test("a connection string opens a grid, given or in the environment", () => TestGrid.withClient({nodes: 2, tls: false}, async (grid, servers) => {
+test("a connection string opens a grid, as an argument or from the environment", () => TestGrid.withClient({nodes: 2, tls: false}, async (grid, servers) => {
     const {nodes, grid: name} = await loadConfig(servers.config), url = `mcomp://127.0.0.1:${nodes[1]!.port}/${name}?${TIMES}`;
     const check = async (text: string) => assert.equal((await grid.read((1 << 20) - 2, text.length)).toString(), text);
     await write(Grid.open(url), "one");
@@ -40,7 +40,7 @@ test("a connection string opens a grid, given or in the environment", () => Test
     assert.ok(other.message.includes(`names grid "other", and the nodes belong to grid "${name}"`), other.message);
 }));
 
-test("it names the files of certificates", () => TestGrid.with({nodes: 1, tls: true}, async (servers) => {
+test("a connection string can name the certificate files", () => TestGrid.with({nodes: 1, tls: true}, async (servers) => {
     const {MCOMP_CA: ca, MCOMP_CERT: cert, MCOMP_KEY: key} = process.env, {nodes, grid} = await loadConfig(servers.config);
     for (const name of ["MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY"])
         delete process.env[name];

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// JavaScript's own types as stored values. What all languages share is in test/clients/scenarios.
+// Tests JavaScript-specific types as stored values. The cases that all languages share are in test/clients/scenarios.
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {runInNewContext} from "node:vm";
@@ -30,7 +30,7 @@ describe("values", () => {
         assert.throws(() => encode({a: new Map()}), /Map.*Object\.fromEntries/);
     });
 
-    test("have a Date as its ISO text", () => {
+    test("store a Date as its ISO string", () => {
         const text = "1970-01-01T00:00:01.500Z";
         for (const date of [new Date(1500), runInNewContext("new Date(1500)")])
             assert.deepEqual([date, [date], {at: date}].map(roundTrip), [text, [text], {at: text}]);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// One timer for all that is under way. Nearly every call ends long before its time is over, and a timer of its own would take longer than the rest of its
-// bookkeeping. So the timer stays as it was set, and when it fires, everything under way is looked at.
+// A single timer for all operations in flight. Almost every call completes long before its deadline, and a timer per call would cost more than all its other
+// bookkeeping. So the timer is not reset when a call completes. When it fires, it scans the whole list.
 import {callAt, now} from "./context.js";
 import {List, type Listed} from "./lists.js";
 
-/** Something that has to be woken at a time. */
+/** A list item with a wake-up time. */
 export interface Timed<Item> extends Listed<Item> {
-    /** On the clock of now(); Infinity: never. */
+    /** Wake-up time on the now() clock, or Infinity for none. */
     wakeAt: number;
     wake(): void;
 }
@@ -15,7 +15,7 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
     private timer: NodeJS.Timeout | undefined;
     private firesAt = Infinity;
 
-    /** One of them is to be woken at this time. Others may have ended by then. */
+    /** Ensures that the timer fires no later than `at`. */
     wakeBy(at: number): void {
         if (at >= this.firesAt)
             return;
@@ -39,7 +39,7 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
         this.wakeBy(next);
     }
 
-    /** Nothing will be added any more. */
+    /** Cancels the timer. No items may be added afterwards. */
     stop(): void {
         clearTimeout(this.timer);
     }

@@ -5,7 +5,7 @@ import {readFile} from "node:fs/promises";
 import {isIPv4, isIPv6} from "node:net";
 import {resolve} from "node:path";
 import {McompError} from "./errors.js";
-import {folderOf} from "./platform.js";
+import {directoryOf} from "./platform.js";
 
 /** Where a node's server listens. */
 export interface Endpoint {
@@ -339,7 +339,7 @@ function readCA(settings: Settings, file: string): string {
     if (given && (/^(?:$|[~$])/.test(value) || Buffer.byteLength(value) > PATH_BYTES_MAX))
         throw new Mistake(given.line, `security.ca = ${JSON.stringify(value.slice(0, 80))} is no path of a file: write the whole path, or one from the `
             + `folder of this file, such as "${DEFAULT_CA}"`);
-    const folder = /^\/(?:dev|proc)\//.test(file) ? "" : folderOf(file); // nothing lies beside a pipe
+    const folder = /^\/(?:dev|proc)\//.test(file) ? "" : directoryOf(file); // nothing lies beside a pipe
     return resolve(folder, value);
 }
 

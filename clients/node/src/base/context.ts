@@ -9,10 +9,10 @@ import type {Connection} from "../conn/connection.js";
 import type {Epochs} from "./epochs.js";
 import type {Why} from "./errors.js";
 import type {List} from "./lists.js";
-import type {Places} from "../conn/endpoints.js";
+import type {NodeEndpoints} from "../conn/endpoints.js";
 import type {Identity} from "../conn/tls.js";
 import type {Shape} from "./split.js";
-import type {Turns} from "../txn/line_locks.js";
+import type {LineLocks} from "../txn/line_locks.js";
 
 export interface Context extends Shape {
     readonly config: GridConfig;
@@ -36,9 +36,9 @@ export interface Context extends Shape {
     /** Transactions whose decision not all nodes have acknowledged. */
     readonly attempts: List<Attempt>;
     /** Of transactions on the same words. */
-    readonly turns: Turns;
+    readonly turns: LineLocks;
     /** Where the processes of each node are. */
-    readonly places: readonly Places[];
+    readonly places: readonly NodeEndpoints[];
     /** A connection can be used, or why it cannot. */
     onConnection(node: number, why: Why | undefined, address: Endpoint): void;
     /** The connection to a node; made when first needed. */

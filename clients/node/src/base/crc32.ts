@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The CRC-32 of zip and PNG. That of node:zlib is missing in Node 18.
+// CRC-32, as used by zip and PNG. Node 18 has no crc32() in node:zlib.
 
 const TABLE = new Int32Array(256);
 for (let i = 0; i < 256; i++) {

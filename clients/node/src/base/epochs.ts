@@ -1,31 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-// No region that was opened uses bytes that belong to another one by now: requests for it carry the epochs that the nodes had when the directory was seen to
-// have it. docs/regions.md, section Epochs, has the rules, and why they are enough.
+// Epochs keep an open region from accessing memory that has been reassigned to another region. Each request carries the epoch that its node had when the region
+// was last verified in the directory. See "Epochs" in docs/regions.md for the rules and why they suffice.
 
-const OLD_NODE = 1n; // it refuses nothing
+const OLD_NODE = 1n; // marks a node without epoch support, which never rejects a request
 
-/** Of some nodes, by their numbers. */
+/** Region epochs, indexed by node number. */
 export class Epochs {
-    private readonly known: (bigint | undefined)[] = [];
+    private readonly byNode: (bigint | undefined)[] = [];
 
-    /** undefined: not known. */
+    /** Returns the node's epoch, or undefined if it is unknown. */
     get(node: number): bigint | undefined {
-        return this.known[node];
+        return this.byNode[node];
     }
 
-    /** What the node tells, or what get() gave. */
-    set(node: number, told: bigint): void {
-        this.known[node] = told || OLD_NODE;
+    /** Stores an epoch that the node reported or that get() returned. */
+    set(node: number, epoch: bigint): void {
+        this.byNode[node] = epoch || OLD_NODE;
     }
 
-    /** The others have the same for each node that is known here. */
-    agreesWith(others: Epochs): boolean {
-        return this.known.every((epoch, node) => epoch === others.get(node));
+    /** Returns true if every epoch that is known here has the same value in `others`. */
+    matches(others: Epochs): boolean {
+        return this.byNode.every((epoch, node) => epoch === others.get(node));
     }
 
-    /** For a request. */
-    of(node: number): bigint {
-        const epoch = this.known[node] ?? 0n;
+    /** Returns the epoch to send in a request to the node, or 0 for no check. */
+    forRequest(node: number): bigint {
+        const epoch = this.byNode[node] ?? 0n;
         return epoch === OLD_NODE ? 0n : epoch;
     }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** How many letters have to be put in, left out, replaced, or swapped with their neighbour to make one of the other. */
-export function distance(a: string, b: string): number {
+/** Returns the edit distance between two strings: the number of insertions, deletions, substitutions and adjacent transpositions. */
+export function editDistance(a: string, b: string): number {
     const rows = [Array.from({length: b.length + 1}, (_, j) => j)];
     for (let i = 1; i <= a.length; i++) {
         const row = [i], last = rows[i - 1]!;

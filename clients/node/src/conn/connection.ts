@@ -10,8 +10,8 @@ import {type HelloResult, type Response, Status} from "../gen/mcomp_pb.js";
 import {Numbered} from "../base/lists.js";
 import {Outbox} from "./outbox.js";
 import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js";
-import type {Places} from "./endpoints.js";
-import {Scout, type Watched} from "./failover_probe.js";
+import type {NodeEndpoints} from "./endpoints.js";
+import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
 import {SessionPool} from "./sessions.js";
 
 const PROTOCOL_VERSION = 1;
@@ -47,7 +47,7 @@ function isBusy(status: StatusName): boolean {
     return status === "RESOURCE_EXHAUSTED" || status === "UNAVAILABLE";
 }
 
-export class Connection implements FrameSink, Watched {
+export class Connection implements FrameSink, MonitoredConnection {
     state: "down" | "connecting" | "hello" | "ready" = "down";
     /** Counts connections: what was sent on an older one got no answer. */
     epoch = 0;
@@ -69,9 +69,9 @@ export class Connection implements FrameSink, Watched {
     private readonly underWay = new Numbered<Piece>(HELLO_ID);
     private underWayBytes = 0;
 
-    private readonly places: Places;
+    private readonly places: NodeEndpoints;
     private place: number;                    // which of them it leads to, or did last
-    private readonly scout: Scout | undefined;
+    private readonly scout: FailoverProbe | undefined;
     private addresses: string[] = []; // of the node's name, still to be tried
     private attempts = 0;             // to connect, since the node was heard last
     private answered = false;         // this connection was of use
@@ -96,7 +96,7 @@ export class Connection implements FrameSink, Watched {
     constructor(private readonly context: Context, readonly node: number, private readonly scouts?: number) {
         this.places = context.places[node]!;
         this.place = scouts ?? this.places.serving;
-        this.scout = scouts === undefined ? new Scout(this) : undefined;
+        this.scout = scouts === undefined ? new FailoverProbe(this) : undefined;
         this.maxMessage = context.config.maxMessage;
         this.sessions = new SessionPool(this);
         this.stallTimer = setTimeout(() => this.onStall(), STALLED).unref();
@@ -170,9 +170,9 @@ export class Connection implements FrameSink, Watched {
         this.attempts++;
         this.state = "connecting";
         if (this.isPair)
-            this.scout?.listen();
+            this.scout?.startMonitoring();
         this.setTimer(now() + this.connectTimeoutMs, () => this.onConnectTimeout());
-        this.places.lookUp(this.place).then((found) => {
+        this.places.resolve(this.place).then((found) => {
             if (this.epoch !== epoch)
                 return;
             this.addresses = [...found];
@@ -225,7 +225,7 @@ export class Connection implements FrameSink, Watched {
     }
 
     private onConnect(): void {
-        const distrust = this.context.identity?.judge(this.socket as TLSSocket, this.node);
+        const distrust = this.context.identity?.verifyPeer(this.socket as TLSSocket, this.node);
         if (distrust) {
             this.refused(distrust);
             return;
@@ -247,7 +247,7 @@ export class Connection implements FrameSink, Watched {
     }
 
     private attemptFailed(why: Why): void {
-        this.places.note(this.place, this.state === "hello");
+        this.places.recordAttempt(this.place, this.state === "hello");
         this.disconnect();
         this.blame(why);
         if (this.addresses.length > 0 && this.waiting.first) {
@@ -257,7 +257,7 @@ export class Connection implements FrameSink, Watched {
         this.planRetry();
         this.plan();
         if (this.isPair)
-            this.scout?.search();
+            this.scout?.startProbing();
     }
 
     private blame(why: Why): void {
@@ -316,11 +316,11 @@ export class Connection implements FrameSink, Watched {
         this.maxMessage = Math.min(Number(result.maxMessage), this.context.config.maxMessage);
         this.maxFrame = Number(result.maxMessage) + FRAME_OVERHEAD;
         this.touchedAt = now();
-        this.scout?.relax();
+        this.scout?.stop();
         if (this.scout && this.isPair) {
-            this.places.note(this.place, true);
+            this.places.recordAttempt(this.place, true);
             this.places.serving = this.place;
-            this.places.lookUp(1 - this.place).catch(() => {}); // as long as there is somebody to ask
+            this.places.resolve(1 - this.place).catch(() => {}); // as long as there is somebody to ask
         }
         this.tell(undefined);
         this.plan();
@@ -465,7 +465,7 @@ export class Connection implements FrameSink, Watched {
             piece.owner.pieceCut?.(next);
             this.waiting.add(piece); // the others have their turn before the rest of it
         }
-        this.scout?.listen();
+        this.scout?.startMonitoring();
         next.state = "sent";
         this.underWay.add(next);
         this.underWayBytes += bytes;
@@ -645,7 +645,7 @@ export class Connection implements FrameSink, Watched {
         this.refusals++;
         this.resumeAt = now() + backoff(this.refusals, BACKOFF_FIRST, BACKOFF_LAST);
         if (why.status === "UNAVAILABLE" && this.isPair)
-            this.scout?.search();
+            this.scout?.startProbing();
     }
 
     // ---- for the scout ----
@@ -658,11 +658,11 @@ export class Connection implements FrameSink, Watched {
         return this.state === "ready";
     }
 
-    get isAwaited(): boolean {
+    get hasRequestsInFlight(): boolean {
         return this.underWay.size > 0;
     }
 
-    get isWanted(): boolean {
+    get hasQueuedRequests(): boolean {
         return this.waiting.first !== undefined;
     }
 
@@ -670,12 +670,12 @@ export class Connection implements FrameSink, Watched {
         return this.refusals > 0;
     }
 
-    partner(): Connection {
+    createProbeConnection(): Connection {
         return new Connection(this.context, this.node, this.isPair ? 1 - this.place : this.place);
     }
 
     /** Any answer is a sign of life. */
-    askForSign(): void {
+    sendPing(): void {
         const nobody = {pieceDone: () => {}, pieceFailed: () => {}, pieceLost: () => true};
         this.again([new MessagePiece(nobody, {case: "status", value: {}}, () => true)]);
     }
@@ -687,17 +687,17 @@ export class Connection implements FrameSink, Watched {
         if (this.underWay.all().every(mayRepeat))
             this.onLost({status: "UNAVAILABLE", text: "the network was interrupted"});
         else
-            this.scout!.listen();
+            this.scout!.startMonitoring();
     }
 
     /** The node's other process serves it, so this one has nothing to say any more, except what it said before that: let the event loop look at the socket. */
-    move(): void {
+    switchOver(): void {
         const {epoch} = this;
         setImmediate(() => setImmediate(() => {
             if (this.closed)
                 return;
             if (!this.isPair) {
-                if (this.epoch === epoch && this.state === "ready" && this.isAwaited)
+                if (this.epoch === epoch && this.state === "ready" && this.hasRequestsInFlight)
                     this.renew();
                 return;
             }
@@ -708,7 +708,7 @@ export class Connection implements FrameSink, Watched {
             this.disconnect();
             this.place = 1 - this.place;
             this.retryAt = 0;
-            this.scout!.relax();
+            this.scout!.stop();
             this.plan();
         }));
     }
@@ -769,7 +769,7 @@ export class Connection implements FrameSink, Watched {
     async close(last?: readonly Op[]): Promise<void> {
         const {socket, outbox, state} = this;
         this.closed = true;
-        this.scout?.relax();
+        this.scout?.stop();
         clearTimeout(this.stallTimer);
         if (!socket || !outbox || state !== "ready" || outbox.isBehind) {
             this.disconnect();

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the server processes of a node listen. All connections of a grid share what is known of that.
+// The network addresses of a node's server processes. All connections of a grid share this state.
 import {lookup} from "node:dns/promises";
 import type {Endpoint, GridConfig} from "../base/config.js";
 
-/** One process, or two if the node's bytes have two copies. Then either may serve the node, and the other one refuses. */
-export class Places {
+/** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects requests. */
+export class NodeEndpoints {
     all: readonly Endpoint[];
-    /** Which one does, as far as we know. */
+    /** Index of the process that is believed to be the primary. */
     serving = 0;
-    /** What the names stood for at the last look-up. */
-    private readonly found: (readonly string[] | undefined)[] = [];
-    /** Nobody was there at the last attempt. */
-    private readonly away: boolean[] = [];
+    /** Cached DNS results for each endpoint. */
+    private readonly resolved: (readonly string[] | undefined)[] = [];
+    /** For each endpoint, whether the last connection attempt failed. */
+    private readonly unreachable: boolean[] = [];
 
     constructor(config: GridConfig, node: number) {
         const second = config.secondAddresses?.[node];
@@ -22,24 +22,24 @@ export class Places {
         return this.all.length > 1;
     }
 
-    /** Addresses to try. With two processes a name is not looked up again as long as one of them is there: a name server may be away together with the
-     *  other. */
-    async lookUp(which: number): Promise<readonly string[]> {
-        const known = this.isPair ? this.found[which] : undefined;
-        if (known && !this.all.every((_, i) => this.away[i]))
-            return known;
+    /** Resolves an endpoint's host name to IP addresses. For a replicated node, the cached result is used while either process is reachable, because the name
+     *  server may have failed together with the other process. */
+    async resolve(index: number): Promise<readonly string[]> {
+        const cached = this.isPair ? this.resolved[index] : undefined;
+        if (cached && !this.all.every((_, i) => this.unreachable[i]))
+            return cached;
         try {
-            return (this.found[which] = (await lookup(this.all[which]!.host, {all: true})).map((one) => one.address));
+            return (this.resolved[index] = (await lookup(this.all[index]!.host, {all: true})).map((entry) => entry.address));
         } catch (error) {
-            if (known)
-                return known;
-            this.away[which] = true;
+            if (cached)
+                return cached;
+            this.unreachable[index] = true;
             throw error;
         }
     }
 
-    /** An attempt to connect has ended. */
-    note(which: number, isThere: boolean): void {
-        this.away[which] = !isThere;
+    /** Records the result of a connection attempt. */
+    recordAttempt(index: number, isReachable: boolean): void {
+        this.unreachable[index] = !isReachable;
     }
 }

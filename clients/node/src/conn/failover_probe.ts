@@ -1,140 +1,140 @@
 // SPDX-License-Identifier: Apache-2.0
-// Finding out that a connection is of no use any more though nothing says so: the network was away, and TCP sends again only after a pause; or the node has two
-// server processes, since its bytes have two copies, and the other one serves now.
+// Detects a connection that is dead although its socket reports no error. Either the network was down and TCP is still backing off, or the node is replicated
+// and has failed over to its other process.
 import {callAt, now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {Connection} from "./connection.js";
 import {MessagePiece, type PieceOwner} from "./piece.js";
 
-const SILENT = 400;     // ms without an answer: then the node is asked for a sign of life; after as long again, the other process whether it serves
-const SILENT_ALONE = 1000; // the same where there is one process, which is then asked on another connection
-const HEAD_START = 100; // ms of the process that served last, when a connection is made
-const LOOK = 100;       // ms between two looks whether the search is over
+const IDLE_MS = 400;         // time without a response before the node is pinged; after the same time again, its other process is probed
+const IDLE_SINGLE_MS = 1000; // like IDLE_MS for a node with one process, which is probed on a new connection
+const HEAD_START_MS = 100;   // when connecting, how long the last known primary is tried alone
+const POLL_MS = 100;         // interval between checks whether probing can stop
 
-/** The connection that it watches over. */
-export interface Watched {
-    /** The node has two processes. */
+/** The probe's view of the connection that it monitors. */
+export interface MonitoredConnection {
+    /** True if the node has two processes. */
     readonly isPair: boolean;
-    /** Hello was answered OK. */
+    /** True once the Hello handshake has succeeded. */
     readonly isReady: boolean;
-    /** Something was sent and not answered. */
-    readonly isAwaited: boolean;
-    /** Something waits to be sent. */
-    readonly isWanted: boolean;
-    /** The node has refused what it was asked last, and may not for long. */
+    /** True if a request is in flight. */
+    readonly hasRequestsInFlight: boolean;
+    /** True if a request is waiting to be sent. */
+    readonly hasQueuedRequests: boolean;
+    /** True if the node rejected the last request with an error that may be temporary. */
     readonly isRefused: boolean;
-    /** When something came last, on the clock of now(). */
+    /** When data was last received, on the now() clock. */
     readonly touchedAt: number;
-    askForSign(): void;
-    /** The other process serves; or the only one answers on another connection. */
-    move(): void;
-    /** Such a connection, without a scout. */
-    partner(): Connection;
+    sendPing(): void;
+    /** Reconnects, because the other process is now the primary, or because the only process responds on a new connection. */
+    switchOver(): void;
+    /** Creates the connection used for probing. It has no probe of its own. */
+    createProbeConnection(): Connection;
 }
 
-/** It looks at a connection as long as an answer is awaited there. When none comes, or none but refusals, it asks the other process, until that one serves or
- *  the first one does again. Of the two at most one serves, so what the other has not said by then does not matter any more. If there is only one process, it
- *  is asked itself, on another connection. */
-export class Scout implements PieceOwner {
-    private step: "calm" | "listening" | "asked" | "searching" = "calm";
-    private since = 0; // of the step
+/** Monitors a connection while a response is outstanding. If none arrives, or only rejections, it polls the node's other process until one of the two serves
+ *  requests. At most one is the primary, so responses still outstanding from the other can be dropped. A node with only one process is probed on a new
+ *  connection. */
+export class FailoverProbe implements PieceOwner {
+    private state: "inactive" | "monitoring" | "pinged" | "probing" = "inactive";
+    private since = 0; // when the current state was entered
     private timer: NodeJS.Timeout | undefined;
-    private asking: Connection | undefined;
-    private readonly question = new MessagePiece(this, {case: "status", value: {}}, (result) => result.case === "nodeStatus");
-    /** Why the other process does not serve. */
-    private refusal: Why | undefined;
+    private probeConn: Connection | undefined;
+    private readonly request = new MessagePiece(this, {case: "status", value: {}}, (result) => result.case === "nodeStatus");
+    /** The error from the last failed probe. */
+    private lastError: Why | undefined;
 
-    constructor(private readonly main: Watched) {}
+    constructor(private readonly main: MonitoredConnection) {}
 
-    private begin(step: Scout["step"], at: number): void {
-        this.step = step;
+    private enterState(state: FailoverProbe["state"], at: number): void {
+        this.state = state;
         this.since = now();
         clearTimeout(this.timer);
-        const timer: NodeJS.Timeout = callAt(at, () => this.timer === timer && this.look()).unref();
+        const timer: NodeJS.Timeout = callAt(at, () => this.timer === timer && this.onTimer()).unref();
         this.timer = timer;
     }
 
-    private get silent(): number {
-        return this.main.isPair ? SILENT : SILENT_ALONE;
+    private get idleMs(): number {
+        return this.main.isPair ? IDLE_MS : IDLE_SINGLE_MS;
     }
 
-    /** An answer is awaited from now on. */
-    listen(): void {
-        if (this.step === "calm")
-            this.begin("listening", now() + (this.main.isReady ? this.silent : HEAD_START));
+    /** Starts monitoring. Call it when a response becomes outstanding. */
+    startMonitoring(): void {
+        if (this.state === "inactive")
+            this.enterState("monitoring", now() + (this.main.isReady ? this.idleMs : HEAD_START_MS));
     }
 
-    /** The node was not reached, or refuses to work. */
-    search(): void {
-        if (this.step === "searching")
+    /** Starts probing. Call it when the node is unreachable or rejects requests. */
+    startProbing(): void {
+        if (this.state === "probing")
             return;
-        this.begin("searching", now() + LOOK);
-        this.asking = this.main.partner();
-        this.asking.append(this.question);
+        this.enterState("probing", now() + POLL_MS);
+        this.probeConn = this.main.createProbeConnection();
+        this.probeConn.append(this.request);
     }
 
-    /** All is well, or nobody wants to know. */
-    relax(): void {
+    /** Stops monitoring and probing, and closes the probe connection. */
+    stop(): void {
         clearTimeout(this.timer);
         this.timer = undefined;
-        this.step = "calm";
-        this.asking?.abandon(this.question);
-        this.question.state = "idle";
-        void this.asking?.close([]);
-        this.asking = undefined;
+        this.state = "inactive";
+        this.probeConn?.abandon(this.request);
+        this.request.state = "idle";
+        void this.probeConn?.close([]);
+        this.probeConn = undefined;
     }
 
-    private look(): void {
+    private onTimer(): void {
         const {main} = this;
-        if (this.step === "searching")
-            this.searchOn();
-        else if (!main.isReady && main.isWanted && main.isPair)
-            this.search();
-        else if (!main.isAwaited)
-            this.relax();
+        if (this.state === "probing")
+            this.continueProbing();
+        else if (!main.isReady && main.hasQueuedRequests && main.isPair)
+            this.startProbing();
+        else if (!main.hasRequestsInFlight)
+            this.stop();
         else
-            this.listenOn();
+            this.continueMonitoring();
     }
 
-    private listenOn(): void {
-        const spoke = this.main.touchedAt > this.since, heard = spoke ? this.main.touchedAt : this.since;
-        if (now() < heard + this.silent || (this.step === "asked" && spoke)) {
-            this.begin("listening", heard + this.silent);
-            this.since = heard;
-        } else if (this.step === "listening") {
-            this.main.askForSign();
-            this.begin("asked", now() + this.silent);
+    private continueMonitoring(): void {
+        const hasReceived = this.main.touchedAt > this.since, lastActivity = hasReceived ? this.main.touchedAt : this.since;
+        if (now() < lastActivity + this.idleMs || (this.state === "pinged" && hasReceived)) {
+            this.enterState("monitoring", lastActivity + this.idleMs);
+            this.since = lastActivity;
+        } else if (this.state === "monitoring") {
+            this.main.sendPing();
+            this.enterState("pinged", now() + this.idleMs);
         } else {
-            this.search();
+            this.startProbing();
         }
     }
 
-    private searchOn(): void {
-        const {main, since} = this, works = main.isReady && !main.isRefused && main.touchedAt > since;
-        if (works || !(main.isWanted || (main.isReady && main.isAwaited))) {
-            this.relax();
-            if (main.isAwaited)
-                this.listen();
+    private continueProbing(): void {
+        const {main, since} = this, isHealthy = main.isReady && !main.isRefused && main.touchedAt > since;
+        if (isHealthy || !(main.hasQueuedRequests || (main.isReady && main.hasRequestsInFlight))) {
+            this.stop();
+            if (main.hasRequestsInFlight)
+                this.startMonitoring();
             return;
         }
-        if (this.question.state === "idle")
-            this.asking!.append(this.question);
-        this.begin("searching", now() + LOOK);
+        if (this.request.state === "idle")
+            this.probeConn!.append(this.request);
+        this.enterState("probing", now() + POLL_MS);
         this.since = since;
     }
 
     pieceDone(): void {
-        this.refusal = undefined;
-        this.relax();
-        this.main.move();
+        this.lastError = undefined;
+        this.stop();
+        this.main.switchOver();
     }
 
-    pieceFailed(_piece: unknown, _notDone: boolean, why: Why): void {
-        this.refusal = why; // for a while
+    pieceFailed(_piece: unknown, _notDone: boolean, reason: Why): void {
+        this.lastError = reason; // the next poll retries
     }
 
-    /** Why the other process was of no use. */
+    /** Describes why the other process could not be used, for error messages. */
     get problem(): string {
-        return (this.refusal ?? this.asking?.problem)?.text ?? "still waiting for an answer";
+        return (this.lastError ?? this.probeConn?.problem)?.text ?? "still waiting for an answer";
     }
 }

@@ -115,7 +115,7 @@ abstract class RangePiece extends Piece {
     }
 
     protected get epoch(): bigint {
-        return this.epochs?.of(this.conn!.node) ?? 0n;
+        return this.epochs?.forRequest(this.conn!.node) ?? 0n;
     }
 
     override cut(bytes: number): Piece {
@@ -260,7 +260,7 @@ export class MessagePiece extends Piece {
 
     encode(id: number, timeoutMs: number): Frame {
         this.sentAt = now();
-        return {head: encodeRequest(id, timeoutMs, this.op, this.epochs?.of(this.conn!.node))};
+        return {head: encodeRequest(id, timeoutMs, this.op, this.epochs?.forRequest(this.conn!.node))};
     }
 
     take(response: Response): boolean {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Secured grids: what this client shows, whom it believes, and what to say when one side does not trust the other.
+// TLS for secured grids: loads the client's certificate, verifies those of the nodes, and explains handshake failures.
 import {createPrivateKey, X509Certificate} from "node:crypto";
 import {readFileSync, statSync} from "node:fs";
 import {homedir} from "node:os";
@@ -9,22 +9,22 @@ import type {GridConfig} from "../base/config.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {CertificateFiles} from "../base/url.js";
 
-/** Certificates in PEM form, as `node:tls` takes them. */
+/** PEM-encoded certificates, as accepted by `node:tls`. */
 export interface Certificates {
-    /** Of the grid's authority. Default: the file that `$MCOMP_CA` names, else that of mcomp.cfg. */
+    /** The grid's CA certificate. Default: the file in `$MCOMP_CA`, or else the one in mcomp.cfg. */
     readonly ca?: string | Uint8Array | undefined;
-    /** This client's. Default: the file that `$MCOMP_CERT` names, else `~/.config/mcomp/GRID.crt`. */
+    /** The client certificate. Default: the file in `$MCOMP_CERT`, or else `~/.config/mcomp/GRID.crt`. */
     readonly cert?: string | Uint8Array | undefined;
-    /** Its private key. Default: the file that `$MCOMP_KEY` names, else `~/.config/mcomp/GRID.key`. */
+    /** The client's private key. Default: the file in `$MCOMP_KEY`, or else `~/.config/mcomp/GRID.key`. */
     readonly key?: string | Uint8Array | undefined;
 }
 
-const NAMED = "in MCOMP_CERT and MCOMP_KEY, or with cert= and key= in the connection string";
+const PATH_HINT = "in MCOMP_CERT and MCOMP_KEY, or with cert= and key= in the connection string";
 const REMEDY = "make one with 'mcomp cert user NAME'";
-const USUAL_CA = "tls/ca.crt";
-const NOT_ISSUED = /^(?:UNABLE_TO|SELF_SIGNED|DEPTH_ZERO|CERT_SIGNATURE_FAILURE)/;
+const DEFAULT_CA_PATH = "tls/ca.crt";
+const UNTRUSTED_ISSUER = /^(?:UNABLE_TO|SELF_SIGNED|DEPTH_ZERO|CERT_SIGNATURE_FAILURE)/;
 const NO_TLS = /WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH|RECORD|UNEXPECTED_MESSAGE/;
-/** What a node means that has seen our certificate, by parts of OpenSSL's names. */
+/** Explanations of the TLS alerts with which a node rejects our certificate, keyed by a substring of OpenSSL's error code. */
 const ALERTS: readonly [string, string][] = [["EXPIRED", "it has expired, or one of the two clocks is wrong"],
     ["UNKNOWN_CA", "it was not issued by this grid's authority"], ["REQUIRED", "none has arrived"], ["REVOKED", "it was revoked"],
     ["BAD_CERTIFICATE", "it is not valid there: compare the clocks of both machines"], ["CERTIFICATE", "it may not be used for this"],
@@ -34,27 +34,27 @@ function fail(text: string, cause?: unknown): never {
     throw new McompError({status: "UNAUTHENTICATED", text, cause});
 }
 
-/** "2026-12-21 18:52 UTC". */
-function utc(time: Date): string {
+/** Formats a time as in "2026-12-21 18:52 UTC". */
+function formatUtc(time: Date): string {
     return `${time.toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }
 
-/** The URIs that say who a certificate is for. */
-function namesOf(certificate: X509Certificate): string[] {
-    const names = (certificate.subjectAltName ?? "").matchAll(/([^:,]+):(?:"((?:[^"\\]|\\.)*)"|([^,]*))(?:, |$)/g); // quoted: a name with a comma in it, say
+/** Returns the mcomp: URIs among the certificate's subject alternative names. */
+function subjectUris(certificate: X509Certificate): string[] {
+    const names = (certificate.subjectAltName ?? "").matchAll(/([^:,]+):(?:"((?:[^"\\]|\\.)*)"|([^,]*))(?:, |$)/g); // names with commas are quoted
     return [...names].filter(([, kind]) => kind === "URI").map(([, , quoted, plain]) => quoted ?? plain!).filter((uri) => uri.startsWith("mcomp:"));
 }
 
-/** "" : it is valid today. */
-function datesOf(certificate: X509Certificate, remedy: string): string {
+/** Returns an error text if the certificate has expired or is not valid yet, otherwise "". */
+function checkValidity(certificate: X509Certificate, remedy: string): string {
     const from = new Date(certificate.validFrom), to = new Date(certificate.validTo), now = new Date();
-    const clock = `and the clock of this machine says ${utc(now)}`;
+    const clock = `and the clock of this machine says ${formatUtc(now)}`;
     if (now < from)
-        return `is not valid before ${utc(from)}, ${clock}: set the clock that is wrong`;
-    return now > to ? `expired at ${utc(to)}, ${clock}: ${remedy}, unless the clock is wrong` : "";
+        return `is not valid before ${formatUtc(from)}, ${clock}: set the clock that is wrong`;
+    return now > to ? `expired at ${formatUtc(to)}, ${clock}: ${remedy}, unless the clock is wrong` : "";
 }
 
-function read(path: string, what: string, remedy: string): Buffer {
+function readPemFile(path: string, what: string, remedy: string): Buffer {
     try {
         return readFileSync(path);
     } catch (error) {
@@ -69,23 +69,23 @@ function parsePem(certificate: string | Uint8Array): X509Certificate {
     return new X509Certificate(certificate);
 }
 
-/** What a file is now, as far as a change of it shows. */
-function look(path: string): string {
-    const found = statSync(path, {throwIfNoEntry: false});
-    return found ? `${found.mtimeMs} ${found.size} ${found.ino}` : "";
+/** Returns a string that changes when the file does: its mtime, size and inode. */
+function fileStamp(path: string): string {
+    const stats = statSync(path, {throwIfNoEntry: false});
+    return stats ? `${stats.mtimeMs} ${stats.size} ${stats.ino}` : "";
 }
 
-/** What a client shows to nodes, and whom it believes. Files are read at once, and again when they have changed. */
+/** The client's certificate, key and trusted CA. The files are loaded on construction, and reloaded when they change. */
 export class Identity {
-    /** "": that of its certificate. */
+    /** The grid's name. If it is "", it is taken from the client certificate. */
     private grid: string;
-    /** The number of a node is not known before it has answered. */
+    /** True during discovery, when node numbers are not known yet, so that any node's certificate is accepted. */
     private readonly anyNode: boolean;
     private readonly paths: {readonly ca: string; readonly cert: string; readonly key: string};
-    private seen = "";
-    private now: {readonly context: SecureContext; readonly own: X509Certificate; readonly options: object} | undefined;
+    private stamps = "";
+    private loaded: {readonly context: SecureContext; readonly certificate: X509Certificate; readonly options: object} | undefined;
 
-    /** undefined: the grid is not secured. Throws McompError UNAUTHENTICATED. */
+    /** Returns the identity to use, or undefined if the grid is not secured. Errors: McompError UNAUTHENTICATED. */
     static of(config: GridConfig, given: Certificates, files: CertificateFiles): Identity | undefined {
         return config.ca !== undefined || given.ca || given.cert || given.key ? new Identity(config, given, files) : undefined;
     }
@@ -98,33 +98,34 @@ export class Identity {
         if (!given.cert && !cert !== !key)
             fail("only one of MCOMP_CERT and MCOMP_KEY is set: set both, or neither");
         if (!config.grid && !given.cert && !cert)
-            fail(`the grid has a certificate, and which is yours? Pass cert and key, or name their files ${NAMED}`);
-        const folder = join(home || join(homedir(), ".config"), "mcomp");
+            fail(`the grid has a certificate, and which is yours? Pass cert and key, or name their files ${PATH_HINT}`);
+        const directory = join(home || join(homedir(), ".config"), "mcomp");
         this.grid = config.grid;
         this.anyNode = config.segmentSize === 0n;
-        this.paths = {ca: resolve(ca || config.ca || USUAL_CA), cert: resolve(cert || join(folder, `${config.grid}.crt`)),
-            key: resolve(key || join(folder, `${config.grid}.key`))};
+        this.paths = {ca: resolve(ca || config.ca || DEFAULT_CA_PATH), cert: resolve(cert || join(directory, `${config.grid}.crt`)),
+            key: resolve(key || join(directory, `${config.grid}.key`))};
         this.context();
     }
 
-    /** That of the files as they are now. While new ones cannot be used, since they are just being written, those before do as long as they are valid. */
+    /** Returns the TLS context, reloading the files if they have changed. If the new files are unusable, for example half written, the previous context is used
+     *  until its certificate expires. */
     context(): SecureContext {
-        const seen = Object.values(this.paths).map(look).join();
-        if (this.now && seen === this.seen && !datesOf(this.now.own, REMEDY))
-            return this.now.context;
+        const stamps = Object.values(this.paths).map(fileStamp).join();
+        if (this.loaded && stamps === this.stamps && !checkValidity(this.loaded.certificate, REMEDY))
+            return this.loaded.context;
         try {
-            this.now = this.load();
-            this.seen = seen;
+            this.loaded = this.load();
+            this.stamps = stamps;
         } catch (error) {
-            if (!this.now || datesOf(this.now.own, REMEDY))
+            if (!this.loaded || checkValidity(this.loaded.certificate, REMEDY))
                 throw error;
         }
-        return this.now.context;
+        return this.loaded.context;
     }
 
-    /** Begin a connection. Errors: McompError UNAUTHENTICATED, when there are no certificates any more. */
+    /** Starts a TLS connection. Errors: McompError UNAUTHENTICATED if no valid certificate is available. */
     connect(options: object): TLSSocket {
-        const secureContext = this.context(); // rejectUnauthorized: judge() looks at it, and knows why
+        const secureContext = this.context(); // verifyPeer() replaces rejectUnauthorized, because it can report the reason
         return connect({...options, secureContext, rejectUnauthorized: false, checkServerIdentity: () => undefined} as ConnectionOptions);
     }
 
@@ -133,66 +134,67 @@ export class Identity {
         try {
             this.context();
         } catch {
-            // the files cannot be used now; connections of this thread report that
+            // the files are unusable; the main thread's connections report the error
         }
-        return {tls: this.now!.options, identity: `mcomp://${this.grid}/node/${node}`};
+        return {tls: this.loaded!.options, identity: `mcomp://${this.grid}/node/${node}`};
     }
 
-    private load(): {context: SecureContext; own: X509Certificate; options: object} {
+    private load(): {context: SecureContext; certificate: X509Certificate; options: object} {
         const {given, paths} = this;
-        const remedy = `this grid lets in only who has a certificate: ${REMEDY}, and put its two files there, or name them ${NAMED}`;
-        const ca = given.ca ?? read(paths.ca, "the authority's certificate", "copy ca.crt from a node, or name it in MCOMP_CA");
-        const cert = given.cert ?? read(paths.cert, "the certificate", remedy), key = given.key ?? read(paths.key, "the certificate's key", remedy);
+        const remedy = `this grid lets in only who has a certificate: ${REMEDY}, and put its two files there, or name them ${PATH_HINT}`;
+        const ca = given.ca ?? readPemFile(paths.ca, "the authority's certificate", "copy ca.crt from a node, or name it in MCOMP_CA");
+        const cert = given.cert ?? readPemFile(paths.cert, "the certificate", remedy);
+        const key = given.key ?? readPemFile(paths.key, "the certificate's key", remedy);
         const [caName, certName, keyName] = [given.ca ? "ca" : paths.ca, given.cert ? "cert" : paths.cert, given.key ? "key" : paths.key];
-        let own: X509Certificate, secret;
+        let certificate: X509Certificate, privateKey;
         try {
             parsePem(ca);
         } catch {
             fail(`${caName}: no certificate of an authority in PEM form: copy ca.crt from a node`);
         }
         try {
-            own = parsePem(cert);
+            certificate = parsePem(cert);
         } catch {
             return fail(`${certName}: no certificate in PEM form: ${REMEDY}`);
         }
         try {
-            secret = createPrivateKey(Buffer.from(key as Uint8Array));
+            privateKey = createPrivateKey(Buffer.from(key as Uint8Array));
         } catch {
             return fail(`${keyName}: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with 'openssl pkey'`);
         }
-        if (!own.checkPrivateKey(secret))
+        if (!certificate.checkPrivateKey(privateKey))
             fail(`${keyName}: this key belongs to another certificate: copy the two files that were made together`);
-        const wrong = datesOf(own, REMEDY), names = namesOf(own);
-        if (wrong)
-            fail(`${certName}: it ${wrong}`);
+        const validityError = checkValidity(certificate, REMEDY), names = subjectUris(certificate);
+        if (validityError)
+            fail(`${certName}: it ${validityError}`);
         this.grid ||= names[0]?.split("/")[2] ?? "";
         if (names.length !== 1 || !names[0]!.startsWith(`mcomp://${this.grid}/`))
             fail(`${certName}: it is for ${names.join(" and ") || "something other than mcomp"}, and this is grid "${this.grid}": ${REMEDY} for this grid`);
-        const options = {ca, cert, key, minVersion: "TLSv1.3", allowPartialTrustChain: true}; // the authority may have been issued by another
-        return {context: createSecureContext(options as SecureContextOptions), own, options};
+        const options = {ca, cert, key, minVersion: "TLSv1.3", allowPartialTrustChain: true}; // the CA may be an intermediate one
+        return {context: createSecureContext(options as SecureContextOptions), certificate, options};
     }
 
-    /** What is wrong with the certificate that a node has shown; undefined: it is the right one. */
-    judge(socket: TLSSocket, node: number): Why | undefined {
-        const remedy = `make a new one with 'mcomp cert node ${node}'`, shown = socket.getPeerX509Certificate();
-        const wanted = `mcomp://${this.grid}/node/${node}`, names = shown ? namesOf(shown) : [], dates = shown ? datesOf(shown, remedy) : "";
+    /** Verifies a node's certificate. Returns the reason for rejecting it, or undefined if it is valid. */
+    verifyPeer(socket: TLSSocket, node: number): Why | undefined {
+        const remedy = `make a new one with 'mcomp cert node ${node}'`, peer = socket.getPeerX509Certificate();
+        const expectedUri = `mcomp://${this.grid}/node/${node}`, names = peer ? subjectUris(peer) : [], validityError = peer ? checkValidity(peer, remedy) : "";
         let text;
-        if (dates)
-            text = `the certificate of node ${node} ${dates}`;
-        else if (!shown || NOT_ISSUED.test(String(socket.authorizationError)))
+        if (validityError)
+            text = `the certificate of node ${node} ${validityError}`;
+        else if (!peer || UNTRUSTED_ISSUER.test(String(socket.authorizationError)))
             text = `its certificate was not issued by the authority of grid "${this.grid}": ${remedy} where that authority's key is, and see that `
                 + `${this.paths.ca} is the same file as there`;
         else if (String(socket.authorizationError) === "INVALID_PURPOSE")
             text = `its certificate may not be used by a node: its extended key usage must have serverAuth, or be absent: ${remedy}`;
         else if (!socket.authorized)
             text = `its certificate is refused: ${String(socket.authorizationError)}`;
-        else if (names.length !== 1 || (names[0] !== wanted && !(this.anyNode && names[0]!.startsWith(`mcomp://${this.grid}/node/`))))
-            text = `the certificate of ${names.join(" and ") || "something other than mcomp"} answers there, not that of ${wanted}: compare the addresses `
+        else if (names.length !== 1 || (names[0] !== expectedUri && !(this.anyNode && names[0]!.startsWith(`mcomp://${this.grid}/node/`))))
+            text = `the certificate of ${names.join(" and ") || "something other than mcomp"} answers there, not that of ${expectedUri}: compare the addresses `
                 + `in mcomp.cfg with the nodes' certificates, which 'mcomp cert node ${node}' makes`;
         return text === undefined ? undefined : {status: "UNAUTHENTICATED", text};
     }
 
-    /** What an error of a socket means if it is one of TLS. */
+    /** Translates a socket's TLS error into a readable one. Returns undefined for other errors. */
     explain(error: NodeJS.ErrnoException): Why | undefined {
         const code = error.code ?? "";
         if (!code.startsWith("ERR_SSL_"))

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locks that free themselves when their holder is gone: docs/protocol.md has the messages. A grid is one owner, with a connection of its own to each node at
-// which it has locks, or waits for one; all requests about them go there, in order.
+// Leased locks, which are released automatically when their holder dies. See docs/protocol.md for the messages. Each Grid object is one lock owner. It has a
+// dedicated connection to each node where it holds or awaits locks, which keeps its lock requests in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
 import {callAt, type Context, now} from "../base/context.js";
@@ -13,149 +13,151 @@ import {type Frame, MessagePiece, type PieceOwner} from "../conn/piece.js";
 import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 
-const LEASE = 10000, LEASE_MIN = 1000, LEASE_MAX = 30000; // ms
-const RENEWALS = 3;       // in a lease
-const AGAIN = 100;        // ms: pause before what could not be done is tried again
-const FOR_EVER = 0xffffffff;
+const LEASE_DEFAULT_MS = 10000, LEASE_MIN_MS = 1000, LEASE_MAX_MS = 30000;
+const RENEWALS = 3;       // renewals per lease period
+const RETRY_MS = 100;        // delay before a failed renewal is retried
+const WAIT_FOREVER = 0xffffffff;
 const NAME_BYTES_MAX = 256;
-const ALONE = 0xffffn;
+const EXCLUSIVE = 0xffffn;
 
-/** How to take a lock. timeoutMs: default Infinity. */
+/** Options of {@link Grid.lock}. `timeoutMs` defaults to Infinity. */
 export interface LockOptions extends CallOptions {
-    /** With others that share it. Who wants it alone waits for all of them, and later ones wait for him. Default: alone. */
+    /** Acquire the lock in shared mode. An exclusive request waits for all shared holders, and later requests queue after it. Default: exclusive. */
     readonly shared?: boolean | undefined;
-    /** false: do not wait while others have it, but fail with DEADLINE_EXCEEDED. */
+    /** If false, fail with DEADLINE_EXCEEDED instead of waiting while others hold the lock. */
     readonly wait?: boolean | undefined;
-    /** What others are told of the holder, at most 256 bytes. Default: "HOST PID". */
+    /** The holder's name as shown to other clients, at most 256 bytes. Default: "HOST PID". */
     readonly name?: string | undefined;
-    /** Milliseconds after which a node frees all locks of this grid there if it hears nothing of us, 1000 to 30000. Default: as before, at first 10000. */
+    /** The lease in milliseconds, 1000 to 30000. A node that receives nothing from this Grid for that long releases all its locks. Default: the previous value,
+     *  initially 10000. */
     readonly leaseMs?: number | undefined;
 }
 
 // ---- time ----
 
-let slept = uptime() * 1000 - now();
+let suspendedMs = uptime() * 1000 - now();
 
-/** Milliseconds by a clock that goes on while the machine sleeps. Costs nothing, and may lack what the machine has slept since the last look. */
+/** Returns milliseconds on a clock that keeps running during system suspend. It is cheap, but omits any suspend since the last exactClock(). */
 function clock(): number {
-    return now() + slept;
+    return now() + suspendedMs;
 }
 
 function exactClock(): number {
-    const exact = uptime() * 1000; // in steps of 10 ms
-    if (exact > clock() + AGAIN)
-        slept = exact - now();
+    const exact = uptime() * 1000; // has a resolution of 10 ms
+    if (exact > clock() + RETRY_MS)
+        suspendedMs = exact - now();
     return clock();
 }
 
-// ---- locks as users have them ----
+// ---- public types ----
 
-/** A lock that was taken by {@link Grid.lock}. When its program is gone, the node frees it. */
+/** A lock acquired with {@link Grid.lock}. The node releases it if this program dies. */
 export class Lock {
     /** @internal */
-    state: "asked" | "held" | "over" = "asked";
-    /** @internal Of the answer to its Take. */
+    state: "requested" | "held" | "released" = "requested";
+    /** @internal Fields from the response to the Take request. */
     taken: Pick<TakeResult, "value" | "memory" | "holder"> = {value: 0n, memory: 0n, holder: 0n};
-    /** @internal It is being told to the node that we have it. */
-    isClaimed = false;
-    private loss: AbortController | undefined;
+    /** @internal True while a request to reclaim the lock is in flight. */
+    isReclaiming = false;
+    private lostController: AbortController | undefined;
     private isLost = false;
 
     /** @internal Use {@link Grid.lock}. */
-    constructor(private readonly post: Post, readonly ticket: bigint,
-        /** Of its 8 bytes. */
+    constructor(private readonly nodeLocks: NodeLocks, readonly ticket: bigint,
+        /** Address of the 8-byte lock word. */
         readonly address: bigint,
-        /** With others that share it. */
+        /** True if the lock is held in shared mode. */
         readonly shared: boolean,
-        /** That others are told of us. */
+        /** The holder's name as shown to other clients. */
         readonly name: string) {}
 
-    /** false: it is lost or released, or its lease is over. true: a moment ago the node said otherwise; only {@link Transaction.fence} makes sure. */
+    /** False if the lock was lost or released, or its lease has expired. True only means that the node confirmed it recently; use {@link Transaction.fence} to
+     *  be certain. */
     get isHeld(): boolean {
-        return this.state === "held" && exactClock() < this.post.end;
+        return this.state === "held" && exactClock() < this.nodeLocks.leaseEnd;
     }
 
-    /** Fires when the lock is known to be lost; not when it is released. */
+    /** Fires when the lock is known to be lost. It does not fire on release. */
     get lost(): AbortSignal {
-        this.loss ??= new AbortController();
+        this.lostController ??= new AbortController();
         if (this.isLost)
-            this.lose();
-        return this.loss.signal;
+            this.markLost();
+        return this.lostController.signal;
     }
 
-    /** Grows whenever a free lock is taken: with it, systems outside of the grid can tell a late holder from the present one. */
+    /** A fencing token, which increases whenever the free lock is acquired. External systems can use it to reject a stale holder. */
     get number(): bigint {
         return this.taken.value >> 16n;
     }
 
-    /** As `id` of {@link LockHolder}. */
+    /** This holder's `id` in {@link LockHolder}. */
     get holderId(): bigint {
         return this.taken.holder;
     }
 
-    /** @internal Bytes that change when the lock is lost. How many share it may change. */
-    get guarded(): {address: bigint; bytes: Buffer} {
+    /** @internal The bytes of the lock word that change if the lock is lost. For a shared lock, they exclude the holder count. */
+    get fenceBytes(): {address: bigint; bytes: Buffer} {
         const word = Buffer.alloc(WORD_BYTES), skip = this.shared ? 2 : 0;
         word.writeBigUInt64LE(this.taken.value);
         return {address: this.address + BigInt(skip), bytes: word.subarray(skip)};
     }
 
-    /** Give it back. The next in line has it at once; nobody waits for that here. */
+    /** Releases the lock, so that the next waiter gets it at once. Does not wait for the node's response. */
     release(): void {
         if (this.state === "held")
-            this.post.leave(this);
+            this.nodeLocks.release(this);
     }
 
-    /** For `using`: {@link release}. */
+    /** Calls {@link release} at the end of a `using` block. */
     [Symbol.dispose](): void {
         this.release();
     }
 
     /** @internal */
-    lose(): void {
+    markLost(): void {
         this.isLost = true;
-        this.loss?.abort(new McompError({status: "ABORTED", text: `the lock at 0x${this.address.toString(16)} is lost`}));
+        this.lostController?.abort(new McompError({status: "ABORTED", text: `the lock at 0x${this.address.toString(16)} is lost`}));
     }
 }
 
-/** Who has a lock, or a share of it. */
+/** An exclusive or shared holder of a lock. */
 export interface LockHolder {
-    /** As it gave it. */
+    /** The name that the holder supplied. */
     readonly name: string;
-    /** Tells holders apart, and stays the same as long as it holds the lock. */
+    /** Identifies the holder. It does not change while the lock is held. */
     readonly id: bigint;
-    /** Since it took the lock, or since the server has started. */
+    /** Milliseconds since the lock was acquired, or since the server started if that was later. */
     readonly heldMs: bigint;
-    /** Of a secure grid, "user ana"; empty if you may not see what others do. */
+    /** On a secured grid, the holder's identity, such as "user ana". Empty if you may not see other clients' activity. */
     readonly user: string;
 }
 
-/** What a node tells of a lock: {@link Grid.watchLock}. */
+/** The state of a lock, as reported by {@link Grid.watchLock}. */
 export interface LockState {
-    /** Another one whenever somebody has taken or released it. */
+    /** Changes whenever the lock is acquired or released. */
     readonly version: bigint;
-    /** {@link Lock.number} of the last that took the free lock. */
+    /** The {@link Lock.number} of the last holder that acquired the free lock. */
     readonly number: bigint;
-    /** It is held, and shared. */
+    /** True if the lock is held in shared mode. */
     readonly shared: boolean;
-    /** The longest first; at most 1000. */
+    /** Up to 1000 holders, oldest first. */
     readonly holders: readonly LockHolder[];
-    /** Of holders. */
+    /** Total number of holders. */
     readonly total: number;
-    /** That wait for it. */
+    /** Number of waiters. */
     readonly waiting: number;
-    /** Holders that have not come back since the node's server started; it waits for them for up to 5 s. */
+    /** Number of holders that have not reconnected since the server restarted. It waits up to 5 s for them. */
     readonly unclaimed: number;
 }
 
-export function takeHolders({version, value, holders, total, waiting, unclaimed}: HoldersResult): LockState {
-    const share = value & ALONE, all = holders.map(({name, id, heldMs, user}) => ({name, id, heldMs, user}));
-    return withJSON({version, number: value >> 16n, shared: share > 0n && share < ALONE, holders: all, total, waiting, unclaimed});
+export function decodeLockState({version, value, holders, total, waiting, unclaimed}: HoldersResult): LockState {
+    const share = value & EXCLUSIVE, all = holders.map(({name, id, heldMs, user}) => ({name, id, heldMs, user}));
+    return withJSON({version, number: value >> 16n, shared: share > 0n && share < EXCLUSIVE, holders: all, total, waiting, unclaimed});
 }
 
-/** There can be a lock. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
-export function checkLock(shape: Shape, place: Integer): bigint {
-    const address = toBigInt(place, "the lock's address");
+/** Validates a lock address and returns it. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
+export function checkLockAddress(shape: Shape, lockAddress: Integer): bigint {
+    const address = toBigInt(lockAddress, "the lock's address");
     checkWord(shape, address, "the lock: ");
     if (address % BigInt(WORD_BYTES) !== 0n)
         throw new McompError({status: "INVALID_ARGUMENT",
@@ -163,62 +165,62 @@ export function checkLock(shape: Shape, place: Integer): bigint {
     return address;
 }
 
-// ---- at one node ----
+// ---- per-node state ----
 
-type Kind = "take" | "release" | "keepOwner";
-type Result<Each extends Kind> = Extract<Response["result"], {case: Each}>["value"];
+type ResultKind = "take" | "release" | "keepOwner";
+type Result<K extends ResultKind> = Extract<Response["result"], {case: K}>["value"];
 
-/** It is sent again whenever the connection is lost. */
-class Request extends MessagePiece {
-    /** When it was sent last, by clock(). */
-    stamp = -Infinity;
+/** A lock request. It is resent whenever the connection is lost. */
+class LockPiece extends MessagePiece {
+    /** When the request was last sent, on clock(). */
+    lastSentAt = -Infinity;
 
     override encode(id: number, timeoutMs: number): Frame {
-        this.stamp = clock();
+        this.lastSentAt = clock();
         return super.encode(id, timeoutMs);
     }
 }
 
-/** What we have at one node. */
-class Post {
+/** The locks, lease and connection that this grid has at one node. */
+class NodeLocks {
     readonly conn: Connection;
-    /** Of the lease, as far as we know, by clock(). */
-    end = -Infinity;
-    /** Callers that wait for locks. */
-    asks = 0;
+    /** When the lease expires as far as we know, on clock(). */
+    leaseEnd = -Infinity;
+    /** Number of calls that are waiting for a lock. */
+    waiterCount = 0;
     private readonly locks = new Map<bigint, Lock>(); // by ticket
-    private leaseMs = LEASE;
-    private wantedMs = 0; // the lease that was asked for last, by this ticket; 0: none was. A new server learns it from each Take
+    private leaseMs = LEASE_DEFAULT_MS;
+    private requestedLeaseMs = 0; // last requested lease (by leaseTicket), or 0; each Take repeats it in case the server is new
     private leaseTicket = 0n;
     private renewAt = Infinity;
-    private isKeeping = false;
+    private isRenewing = false;
     private timer: NodeJS.Timeout | undefined;
     private timerAt = Infinity;
 
     constructor(context: Context, readonly owner: Uint8Array, node: number) {
-        const onConnection: Context["onConnection"] = (number, why, address) => {
-            context.onConnection(number, why, address);
-            if (!why)
-                this.claimAll();
-            else // connect again at once: the node frees the locks of an owner that is away for a second. What was under way is put in line first
-                process.nextTick(() => this.claimAll());
+        const onConnection: Context["onConnection"] = (number, reason, address) => {
+            context.onConnection(number, reason, address);
+            if (!reason)
+                this.reclaimAll();
+            else // reconnect at once, since the node releases our locks after a second; nextTick lets in-flight requests be requeued first
+                process.nextTick(() => this.reclaimAll());
         };
         this.conn = new Connection({...context, onConnection}, node);
     }
 
-    /** isFirst: before all that waits to be sent. */
-    private send<Each extends Kind>(op: Op, kind: Each, onAnswer: (result: Result<Each>) => void, onFailure: (why: Why, notDone: boolean) => void = () => {},
-        isFirst = false): Request {
-        let result: Result<Each> | undefined;
+    /** Sends a request. If `isFirst` is set, it goes ahead of all queued requests. */
+    private send<K extends ResultKind>(op: Op, kind: K, onResponse: (result: Result<K>) => void, onFailure: (reason: Why, notDone: boolean) => void = () => {},
+        isFirst = false): LockPiece {
+        let result: Result<K> | undefined;
         const owner: PieceOwner = {
             pieceDone: () => {
-                this.heard(request.stamp);
-                onAnswer(result!);
+                this.extendLease(request.lastSentAt);
+                onResponse(result!);
             },
-            pieceFailed: (_piece, notDone, why) => onFailure(why, notDone),
+            pieceFailed: (_piece, notDone, reason) => onFailure(reason, notDone),
         };
-        const request = new Request(owner, op, (answer) => {
-            result = answer.case === kind ? answer.value as Result<Each> : undefined;
+        const request = new LockPiece(owner, op, (response) => {
+            result = response.case === kind ? response.value as Result<K> : undefined;
             return result !== undefined;
         });
         if (isFirst)
@@ -228,75 +230,76 @@ class Post {
         return request;
     }
 
-    /** A request that was sent then is answered. One that has waited for a lock meanwhile renews nothing. */
-    private heard(at: number): void {
-        if (at + this.leaseMs <= this.end)
+    /** Extends the lease after a response. It counts from `at`, when the request was sent, so time spent waiting for a lock does not extend it. */
+    private extendLease(at: number): void {
+        if (at + this.leaseMs <= this.leaseEnd)
             return;
-        this.end = at + this.leaseMs;
+        this.leaseEnd = at + this.leaseMs;
         this.renewAt = at + this.leaseMs / RENEWALS;
     }
 
     // ---- the lease ----
 
-    /** Look after it when something is due. A timer that comes too early does no harm. */
-    private plan(): void {
-        const at = Math.min(this.isKeeping ? Infinity : this.renewAt, this.locks.size > 0 ? this.end : Infinity);
-        if (this.timerAt <= at || (this.locks.size === 0 && this.asks === 0))
+    /** Sets the timer for the next renewal or expiry. Firing early is harmless. */
+    private scheduleTimer(): void {
+        const at = Math.min(this.isRenewing ? Infinity : this.renewAt, this.locks.size > 0 ? this.leaseEnd : Infinity);
+        if (this.timerAt <= at || (this.locks.size === 0 && this.waiterCount === 0))
             return;
-        this.stop();
+        this.cancelTimer();
         this.timerAt = at;
         this.timer = callAt(now() + at - clock(), () => {
-            this.stop();
-            this.look();
-            this.plan();
+            this.cancelTimer();
+            this.onTimer();
+            this.scheduleTimer();
         }).unref();
     }
 
-    private stop(): void {
+    private cancelTimer(): void {
         clearTimeout(this.timer);
         this.timerAt = Infinity;
     }
 
-    private look(): void {
+    private onTimer(): void {
         const time = exactClock();
-        if (time >= this.end)
-            [...this.locks.values()].forEach((lock) => this.lose(lock));
-        if (time < this.renewAt || this.isKeeping)
+        if (time >= this.leaseEnd)
+            [...this.locks.values()].forEach((lock) => this.markLost(lock));
+        if (time < this.renewAt || this.isRenewing)
             return;
-        const goOn = () => {
-            this.isKeeping = false;
-            this.plan();
+        const onRenewalDone = () => {
+            this.isRenewing = false;
+            this.scheduleTimer();
         };
-        this.isKeeping = true;
+        this.isRenewing = true;
         this.send({case: "keepOwner", value: {owner: this.owner}}, "keepOwner", ({known, lost}) => {
             if (!known)
-                this.claimAll();
+                this.reclaimAll();
             for (const ticket of lost)
-                this.lose(this.locks.get(ticket));
-            goOn();
+                this.markLost(this.locks.get(ticket));
+            onRenewalDone();
         }, () => {
-            this.renewAt = clock() + AGAIN;
-            goOn();
+            this.renewAt = clock() + RETRY_MS;
+            onRenewalDone();
         });
     }
 
     // ---- locks ----
 
-    /** Fields of each message about a lock. */
-    about({address, ticket, taken: {value, memory}}: Lock) {
+    /** Returns the fields that identify the lock in every request. */
+    lockFields({address, ticket, taken: {value, memory}}: Lock) {
         return {address, owner: this.owner, ticket, value, memory};
     }
 
-    /** Ask for a lock. Returns the request. */
-    take(lock: Lock, wait: boolean, leaseMs: number, onAnswer: (isTaken: boolean) => void, onFailure: (why: Why) => void): Request {
+    /** Sends a request to acquire the lock, and returns that request. */
+    acquire(lock: Lock, wait: boolean, leaseMs: number, onResponse: (isTaken: boolean) => void, onFailure: (reason: Why) => void): LockPiece {
         if (leaseMs) {
             this.leaseTicket = lock.ticket;
-            this.wantedMs = leaseMs;
-            this.leaseMs = Math.min(this.leaseMs, leaseMs); // a longer one counts when the node has answered
+            this.requestedLeaseMs = leaseMs;
+            this.leaseMs = Math.min(this.leaseMs, leaseMs); // a longer lease applies only once the node has confirmed it
         }
-        const begun = clock(), value = {...this.about(lock), shared: lock.shared, name: lock.name, waitMs: wait ? FOR_EVER : 0, leaseMs: this.wantedMs,
-            get waitedUs() { // looked at whenever it is sent: requests keep their order when the node's server is another
-                return BigInt(Math.max(0, Math.round((clock() - begun) * 1000)));
+        const startedAt = clock();
+        const value = {...this.lockFields(lock), shared: lock.shared, name: lock.name, waitMs: wait ? WAIT_FOREVER : 0, leaseMs: this.requestedLeaseMs,
+            get waitedUs() { // evaluated on each send, so that waiters keep their order across a server restart
+                return BigInt(Math.max(0, Math.round((clock() - startedAt) * 1000)));
             }};
         const request = this.send({case: "take", value}, "take", (result) => {
             if (lock.ticket >= this.leaseTicket)
@@ -306,129 +309,129 @@ class Post {
                 lock.state = "held";
                 this.locks.set(lock.ticket, lock);
             }
-            onAnswer(result.taken);
-            this.plan();
-        }, (why, notDone) => {
+            onResponse(result.taken);
+            this.scheduleTimer();
+        }, (reason, notDone) => {
             if (!notDone)
-                this.leave(lock); // the node may think that it is ours
-            onFailure(why);
+                this.release(lock); // the node may have granted the lock
+            onFailure(reason);
         });
-        this.end = Math.min(this.end, clock() + this.leaseMs);
+        this.leaseEnd = Math.min(this.leaseEnd, clock() + this.leaseMs);
         this.renewAt = Math.min(this.renewAt, clock() + this.leaseMs / RENEWALS);
-        this.plan();
+        this.scheduleTimer();
         return request;
     }
 
-    /** The node may not know, on this connection, what we have. */
-    private claimAll(): void {
+    /** Reclaims all held locks, because the node may not know about them on this connection. */
+    private reclaimAll(): void {
         for (const lock of this.locks.values()) {
-            if (lock.isClaimed)
-                continue; // on each connection that there is
-            const {shared, name} = lock, value = {...this.about(lock), shared, name, leaseMs: this.wantedMs}, isOver = (isTaken: boolean) => {
-                lock.isClaimed = false;
+            if (lock.isReclaiming)
+                continue; // the pending request is resent on each new connection
+            const {shared, name} = lock, value = {...this.lockFields(lock), shared, name, leaseMs: this.requestedLeaseMs}, onReclaimed = (isTaken: boolean) => {
+                lock.isReclaiming = false;
                 if (!isTaken)
-                    this.lose(lock);
+                    this.markLost(lock);
             };
-            lock.isClaimed = true;
-            this.send({case: "take", value}, "take", ({taken}) => isOver(taken), () => isOver(false), true);
+            lock.isReclaiming = true;
+            this.send({case: "take", value}, "take", ({taken}) => onReclaimed(taken), () => onReclaimed(false), true);
         }
     }
 
-    /** Release it, or wait for it no more. */
-    leave(lock: Lock): void {
-        lock.state = "over";
+    /** Releases the lock, or cancels the wait for it. */
+    release(lock: Lock): void {
+        lock.state = "released";
         this.locks.delete(lock.ticket);
-        this.send({case: "release", value: this.about(lock)}, "release", () => {});
+        this.send({case: "release", value: this.lockFields(lock)}, "release", () => {});
     }
 
-    /** It is ours no more, as far as we can know. Where the node thinks otherwise, others are to have it. */
-    private lose(lock: Lock | undefined): void {
+    /** Marks a held lock as lost. Also releases it, in case the node still considers it ours. */
+    private markLost(lock: Lock | undefined): void {
         if (lock?.state !== "held")
             return;
-        this.leave(lock);
-        lock.lose();
+        this.release(lock);
+        lock.markLost();
     }
 
     async close(): Promise<void> {
-        this.stop();
+        this.cancelTimer();
         for (const lock of this.locks.values())
-            lock.state = "over";
+            lock.state = "released";
         await this.conn.close([{case: "keepOwner", value: {owner: this.owner, end: true}}]);
     }
 }
 
 /** A call that waits for a lock. */
-class Taking extends Call<Lock> {
-    private request: Request | undefined;
+class AcquireCall extends Call<Lock> {
+    private request: LockPiece | undefined;
 
-    constructor(context: Context, private readonly options: LockOptions, private readonly post: Post, private readonly lock: Lock) {
+    constructor(context: Context, private readonly options: LockOptions, private readonly nodeLocks: NodeLocks, private readonly lock: Lock) {
         super(context, options, Infinity, "lock");
     }
 
     protected override touches(): ReturnType<Call<Lock>["touches"]> {
-        return {ranges: [{address: this.lock.address, length: WORD_BYTES}], on: [this.post.conn.node]};
+        return {ranges: [{address: this.lock.address, length: WORD_BYTES}], on: [this.nodeLocks.conn.node]};
     }
 
-    private get refusal(): Why {
-        return {status: "DEADLINE_EXCEEDED", node: this.post.conn.node, text: `the lock at 0x${this.lock.address.toString(16)} is held by others`};
+    private get busyError(): Why {
+        return {status: "DEADLINE_EXCEEDED", node: this.nodeLocks.conn.node, text: `the lock at 0x${this.lock.address.toString(16)} is held by others`};
     }
 
     protected begin(): void {
-        const {post, lock, options: {wait = true, leaseMs = 0}} = this;
-        post.asks++;
-        this.request = post.take(lock, wait, leaseMs, (isTaken) => {
-            post.asks--;
+        const {nodeLocks, lock, options: {wait = true, leaseMs = 0}} = this;
+        nodeLocks.waiterCount++;
+        this.request = nodeLocks.acquire(lock, wait, leaseMs, (isTaken) => {
+            nodeLocks.waiterCount--;
             if (isTaken)
                 this.succeed(lock);
             else
-                this.fail(this.refusal);
-        }, (why) => {
-            post.asks--;
-            this.fail({...why, node: post.conn.node, text: `${post.conn.title}: ${why.text}`});
+                this.fail(this.busyError);
+        }, (reason) => {
+            nodeLocks.waiterCount--;
+            this.fail({...reason, node: nodeLocks.conn.node, text: `${nodeLocks.conn.title}: ${reason.text}`});
         });
     }
 
     protected onTime(): void {
-        const {conn} = this.post, why = conn.explainWaiting(this.request!, this.timeoutMs);
-        this.cancel(this.request!.state === "sent" ? this.refusal : {...why, node: conn.node, text: `${conn.title}: ${why.text}`});
+        const {conn} = this.nodeLocks, reason = conn.explainWaiting(this.request!, this.timeoutMs);
+        this.cancel(this.request!.state === "sent" ? this.busyError : {...reason, node: conn.node, text: `${conn.title}: ${reason.text}`});
     }
 
-    cancel(why: Why): void {
-        const {post, lock, request} = this;
+    cancel(reason: Why): void {
+        const {nodeLocks, lock, request} = this;
         if (request) {
             const mayBeKnown = request.state === "sent" || request.sentBefore;
-            post.asks--;
-            post.conn.abandon(request);
+            nodeLocks.waiterCount--;
+            nodeLocks.conn.abandon(request);
             if (mayBeKnown)
-                post.leave(lock);
+                nodeLocks.release(lock);
         }
-        this.fail(why);
+        this.fail(reason);
     }
 }
 
-/** All locks of a grid. */
+/** All locks of one Grid object. */
 export class Locks {
     private readonly owner = randomBytes(16);
-    private readonly posts = new Map<number, Post>();
+    private readonly byNode = new Map<number, NodeLocks>();
     private lastTicket = 0n;
 
     constructor(private readonly context: Context) {}
 
-    /** Errors: McompError INVALID_ARGUMENT, and those of the node. */
-    async take(address: bigint, options: LockOptions): Promise<Lock> {
+    /** Acquires a lock. Errors: McompError INVALID_ARGUMENT, and any error from the node. */
+    async acquire(address: bigint, options: LockOptions): Promise<Lock> {
         const {shared = false, name = `${hostname()} ${process.pid}`, leaseMs} = options, node = nodeOf(this.context, address);
         const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
         if (Buffer.byteLength(name) > NAME_BYTES_MAX)
             throw fail(`the name of a lock's holder has ${Buffer.byteLength(name)} bytes; the maximum is ${NAME_BYTES_MAX}`);
-        if (leaseMs !== undefined && !(leaseMs >= LEASE_MIN && leaseMs <= LEASE_MAX && Number.isInteger(leaseMs)))
-            throw fail(`a lease of ${leaseMs} ms: it can have ${LEASE_MIN} to ${LEASE_MAX}`);
-        const post = this.posts.get(node) ?? new Post(this.context, this.owner, node);
-        this.posts.set(node, post);
-        return new Taking(this.context, options, post, new Lock(post, ++this.lastTicket, address, shared, name)).run();
+        if (leaseMs !== undefined && !(leaseMs >= LEASE_MIN_MS && leaseMs <= LEASE_MAX_MS && Number.isInteger(leaseMs)))
+            throw fail(`a lease of ${leaseMs} ms: it can have ${LEASE_MIN_MS} to ${LEASE_MAX_MS}`);
+        const nodeLocks = this.byNode.get(node) ?? new NodeLocks(this.context, this.owner, node);
+        this.byNode.set(node, nodeLocks);
+        return new AcquireCall(this.context, options, nodeLocks, new Lock(nodeLocks, ++this.lastTicket, address, shared, name)).run();
     }
 
-    /** Release all at once. */
+    /** Releases all locks and closes their connections. */
     async close(): Promise<void> {
-        await Promise.all([...this.posts.values()].map((post) => post.close()));
+        await Promise.all([...this.byNode.values()].map((nodeLocks) => nodeLocks.close()));
     }
 }

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// What nodes tell of their memory and their work.
+// Node statistics and diagnostics: write maps, latency histograms, health checks and prepared transactions.
 import {McompError} from "../base/errors.js";
 import {forJSON, withJSON} from "../base/json.js";
 import {checkRange, type Integer, nodeOf, type Shape, toBigInt} from "../base/split.js";
 import type {DiagnoseResult, ListTransactionsResult, MapResult, PeerState as PeerMessage, StatsResult} from "../gen/mcomp_pb.js";
 
-/** What a message says, without what the protobuf library adds to it. */
+/** A message's fields, without the metadata that the protobuf library adds. */
 export type Fields<Message> = Omit<Message, "$typeName" | "$unknown">;
 
 const PAGE = 4096n;
@@ -15,13 +15,13 @@ export function fieldsOf<Message extends {$typeName: string; $unknown?: unknown}
     return withJSON(fields);
 }
 
-// ---- what was written ----
+// ---- write map ----
 
-/** A part of the grid. The numbers outlive the servers, as the bytes do. */
+/** Write statistics for one cell of a {@link WriteMap}. Like the data, they survive server restarts. */
 export interface MapCell {
-    /** That touched a page of 4096 bytes of it; one that touched several counts for each. */
+    /** Number of writes, counted once for each 4096-byte page that they touched. */
     readonly writes: bigint;
-    /** The last of them, in seconds since 1970 by the node's clock; 0: never. */
+    /** Time of the last write, in seconds since 1970 by the node's clock, or 0 if there was none. */
     readonly lastWriteS: number;
     /** Pages that were ever written to. */
     readonly pagesWritten: number;
@@ -29,26 +29,26 @@ export interface MapCell {
     readonly pagesChanged: number;
 }
 
-/** Which memory was written to: {@link Grid.map}. */
+/** Shows which memory has been written. Result of {@link Grid.map}. */
 export interface WriteMap {
-    /** In the order of addresses. */
+    /** The cells in address order. */
     readonly cells: readonly MapCell[];
     /** The node's clock, seconds since 1970. */
     readonly nowS: number;
 }
 
-interface Wanted {
+interface MapRequest {
     readonly node: number;
     readonly address: bigint;
     readonly length: bigint;
     readonly cellBytes: bigint;
 }
 
-/** What is to be mapped, checked as the node would. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
-export function checkMap(shape: Shape, address: Integer, length: Integer, cellBytes: Integer): Wanted {
+/** Validates the arguments of a map request as the node would. Errors: McompError INVALID_ARGUMENT, OUT_OF_RANGE. */
+export function checkMapRequest(shape: Shape, address: Integer, length: Integer, cellBytes: Integer): MapRequest {
     const from = toBigInt(address, "address"), bytes = toBigInt(length, "length"), cell = toBigInt(cellBytes, "cellBytes");
     const fail = (text: string) => new McompError({status: "INVALID_ARGUMENT", text});
-    if ([from, bytes, cell].some((one) => one % PAGE !== 0n) || bytes <= 0n || cell <= 0n)
+    if ([from, bytes, cell].some((value) => value % PAGE !== 0n) || bytes <= 0n || cell <= 0n)
         throw fail(`address, length and cellBytes must be multiples of ${PAGE}, and the last two greater than 0`);
     checkRange(shape, from, Number(bytes));
     if (from / shape.segmentSize !== (from + bytes - 1n) / shape.segmentSize)
@@ -58,25 +58,25 @@ export function checkMap(shape: Shape, address: Integer, length: Integer, cellBy
     return {address: from, length: bytes, cellBytes: cell, node: nodeOf(shape, from)};
 }
 
-/** undefined: the answer does not have so many cells. */
-export function takeMap({writes, lastWriteS, pagesWritten, pagesChanged, nowS}: MapResult, count: number): WriteMap | undefined {
+/** Converts a map response. Returns undefined unless it has exactly `count` cells. */
+export function decodeWriteMap({writes, lastWriteS, pagesWritten, pagesChanged, nowS}: MapResult, count: number): WriteMap | undefined {
     if ([writes, lastWriteS, pagesWritten, pagesChanged].some((list) => list.length !== count))
         return undefined;
     const cells = writes.map((each, i) => ({writes: each, lastWriteS: lastWriteS[i]!, pagesWritten: pagesWritten[i]!, pagesChanged: pagesChanged[i]!}));
     return withJSON({cells, nowS});
 }
 
-// ---- how long requests take ----
+// ---- latency ----
 
-/** So many requests took less than `belowNs`, and not less than the bucket before says. */
+/** A histogram bucket: `count` requests took less than `belowNs`, and at least the previous bucket's limit. */
 export interface LatencyBucket {
     readonly belowNs: bigint;
     readonly count: bigint;
 }
 
-/** How long requests took: a histogram. */
+/** A histogram of request latencies. */
 export class Latency {
-    /** sumNs: of all of them. buckets: `belowNs` grows, and none is empty. */
+    /** `sumNs` is the total latency. `buckets` is sorted by `belowNs` and has no empty bucket. */
     constructor(readonly sumNs = 0n, readonly buckets: readonly LatencyBucket[] = []) {}
 
     toJSON(): unknown {
@@ -88,15 +88,15 @@ export class Latency {
         return this.buckets.reduce((sum, {count}) => sum + count, 0n);
     }
 
-    /** With those of another node, or another operation. */
+    /** Returns the sum of this histogram and that of another node or operation. */
     add(other: Latency): Latency {
         return this.combine(other, 1n);
     }
 
-    /** Without those of the same histogram as it was earlier. If the server was started anew meanwhile, all of them came since. */
+    /** Returns the difference from an earlier reading of the same histogram. If the server has restarted in between, returns this histogram unchanged. */
     since(before: Latency): Latency {
-        const rest = this.combine(before, -1n);
-        return rest.buckets.some(({count}) => count < 0n) ? this : rest;
+        const difference = this.combine(before, -1n);
+        return difference.buckets.some(({count}) => count < 0n) ? this : difference;
     }
 
     private combine(other: Latency, sign: bigint): Latency {
@@ -107,63 +107,63 @@ export class Latency {
         return new Latency(this.sumNs + sign * other.sumNs, buckets.sort((a, b) => (a.belowNs < b.belowNs ? -1 : 1)));
     }
 
-    /** Nanoseconds within which so many percent of the requests were done, at most an eighth more than the truth; 0n if there were none. */
+    /** Returns the latency percentile in nanoseconds, overestimated by at most an eighth. Returns 0n if the histogram is empty. */
     percentile(percent: number): bigint {
-        const wanted = Number(this.count) * (percent / 100) * (1 - 1e-12);
+        const rank = Number(this.count) * (percent / 100) * (1 - 1e-12);
         let seen = 0n;
-        return this.buckets.find(({count}) => Number(seen += count) >= wanted)?.belowNs ?? 0n;
+        return this.buckets.find(({count}) => Number(seen += count) >= rank)?.belowNs ?? 0n;
     }
 }
 
-/** What a node's server has done since it started. */
+/** Counters for one type of operation since the node's server started. */
 export interface OperationStats {
-    /** "read", "write", "add", "cas", "execute" … as in the operation log. */
+    /** "read", "write", "add", "cas", "execute" and so on, as in the operation log. */
     readonly operation: string;
-    /** Requests that were answered. */
+    /** Number of completed requests. */
     readonly count: bigint;
-    /** Of these, with a status other than OK. */
+    /** Number of requests that completed with a status other than OK. */
     readonly errors: bigint;
-    /** Moved by the others. */
+    /** Bytes transferred by successful requests. */
     readonly bytes: bigint;
-    /** From the receipt of a request until its answer was given to the socket, or, where a worker made it, was ready. */
+    /** Time from receiving a request until its response was written to the socket, or until it was ready if a worker thread produced it. */
     readonly latency: Latency;
 }
 
-/** undefined: the answer makes no sense. */
-export function takeStats({operations}: StatsResult): OperationStats[] | undefined {
-    const grows = (list: readonly bigint[]) => list.every((one, i) => i === 0 || one > list[i - 1]!);
-    if (!operations.every(({latencyBelowNs, latencyCount}) => latencyBelowNs.length === latencyCount.length && grows(latencyBelowNs)))
+/** Converts a stats response. Returns undefined if it is malformed. */
+export function decodeStats({operations}: StatsResult): OperationStats[] | undefined {
+    const isAscending = (list: readonly bigint[]) => list.every((value, i) => i === 0 || value > list[i - 1]!);
+    if (!operations.every(({latencyBelowNs, latencyCount}) => latencyBelowNs.length === latencyCount.length && isAscending(latencyBelowNs)))
         return undefined;
     return operations.map(({operation, count, latencySumNs, latencyBelowNs, latencyCount}) => withJSON({operation, count: count?.count ?? 0n,
         errors: count?.errors ?? 0n, bytes: count?.bytes ?? 0n,
         latency: new Latency(latencySumNs, latencyBelowNs.map((belowNs, i) => ({belowNs, count: latencyCount[i]!})))}));
 }
 
-// ---- what usually goes wrong ----
+// ---- diagnostics ----
 
-/** How a node reaches another one: message PeerState of mcomp.proto. */
+/** The state of a node's connection to another node. See PeerState in mcomp.proto. */
 export type PeerState = Fields<PeerMessage>;
 
-/** What usually goes wrong, as a node sees it: message DiagnoseResult of mcomp.proto. */
+/** A node's checks for common problems. See DiagnoseResult in mcomp.proto. */
 export type Diagnosis = Omit<Fields<DiagnoseResult>, "peers"> & {readonly peers: readonly PeerState[]};
 
-export function takeDiagnosis(result: DiagnoseResult): Diagnosis {
+export function decodeDiagnosis(result: DiagnoseResult): Diagnosis {
     return withJSON({...fieldsOf(result), peers: result.peers.map(fieldsOf)});
 }
 
-/** A transaction that a node has voted on, and that is not decided as far as it knows. */
+/** A transaction that a node has voted on, and whose outcome it does not know yet. */
 export interface PreparedTransaction {
     readonly session: number;
     readonly lane: number;
     readonly generation: bigint;
     readonly sequence: bigint;
-    /** Since it was prepared, or since the node's server found it when it started. */
+    /** Milliseconds since the transaction was prepared, or since the server recovered it at startup. */
     readonly ageMs: bigint;
-    /** That take part, this one included. */
+    /** The participating nodes, including this one. */
     readonly nodes: readonly number[];
 }
 
-export function takePrepared({transactions}: ListTransactionsResult): PreparedTransaction[] {
+export function decodePrepared({transactions}: ListTransactionsResult): PreparedTransaction[] {
     return transactions.map(({id, ageMs, nodes}) => {
         const {session = 0, lane = 0, generation = 0n, sequence = 0n} = id ?? {};
         return withJSON({session, lane, generation, sequence, ageMs, nodes});

@@ -8,10 +8,10 @@ import type {DelayOptions, Job, Queue} from "../structures/jobs.js";
 import type {Log} from "../structures/logs.js";
 import type {Lock} from "./locks.js";
 import {type CompareResult, type Items, Plan} from "../txn/plan.js";
-import type {Place, Region} from "../regions/region.js";
+import type {ByteRange, Region} from "../regions/region.js";
 import {type CommitOptions, Run} from "../txn/run.js";
 import {checkRange, checkWord, type Integer, toBigInt, toLength, toWord, WORD_BYTES} from "../base/split.js";
-import {commitTogether, type RefusedStep, type StepItem, type TogetherResult} from "../structures/step_transaction.js";
+import {commitWithSteps, type RefusedStep, type StepCommitResult, type StepItem} from "../structures/step_transaction.js";
 
 /** What became of a transaction. */
 export type CommitResult = {
@@ -76,7 +76,7 @@ export class Transaction {
     private readonly steps: StepItem[] = [];
     private readonly fences: {readonly compare: number; readonly why: Why}[] = []; // why: what is wrong when that compare differs
 
-    private readonly places: Place[] = []; // in the region, with addresses
+    private readonly places: ByteRange[] = []; // in the region, with addresses
 
     /** @internal Use {@link Grid.transaction} or {@link Region.transaction}. region: items get offsets into it. */
     constructor(private readonly context: Context, private readonly defaultMs: number, private readonly region?: Region) {}
@@ -108,9 +108,9 @@ export class Transaction {
     /** Let the commit fail with ABORTED if the lock is lost: a holder that does not know it yet changes nothing. Do not release the lock before the commit is
      *  at its end. Or with NOT_FOUND if the region is gone, whose bytes may be another's by now. */
     fence(held: Lock | Region): this {
-        const why: Why = "guarded" in held ? {status: "ABORTED", text: `the lock at 0x${held.address.toString(16)} is lost; nothing was changed`}
+        const why: Why = "fenceBytes" in held ? {status: "ABORTED", text: `the lock at 0x${held.address.toString(16)} is lost; nothing was changed`}
             : {status: "NOT_FOUND", text: `region ${held.info.name} was dropped, or an older snapshot was restored; nothing was changed`};
-        for (const {address, bytes} of "guarded" in held ? [held.guarded] : held.fences) {
+        for (const {address, bytes} of "fenceBytes" in held ? [held.fenceBytes] : held.fences) {
             this.fences.push({compare: this.items.compares.length, why});
             this.items.compares.push({address, length: bytes.length, expected: bytes});
         }
@@ -143,7 +143,7 @@ export class Transaction {
     add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Pick<SetOptions, "expireMs">): this;
     add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: Pick<SetOptions, "expireMs"> = {}): this {
         if (where instanceof Dictionary)
-            return this.step(where.adding(what as Key, by, options));
+            return this.step(where.addStep(what as Key, by, options));
         const address = where, delta = what as Integer;
         this.items.adds.push({address: this.place("adds", address, WORD_BYTES), length: WORD_BYTES, delta: toWord(delta, "delta")});
         return this;
@@ -161,32 +161,32 @@ export class Transaction {
 
     /** Store a value in a dictionary. If `ifAbsent` or `ifPresent` does not hold, nothing of the transaction happens. */
     set<Value, K extends Key>(dictionary: Dictionary<Value, K>, key: K, value: Value, options: Omit<SetOptions, keyof CallOptions> = {}): this {
-        return this.step(dictionary.setting(key, value, options));
+        return this.step(dictionary.setStep(key, value, options));
     }
 
     /** Remove a key from a dictionary, if it is there. */
     delete<K extends Key>(dictionary: Dictionary<unknown, K>, key: K): this {
-        return this.step(dictionary.deleting(key));
+        return this.step(dictionary.deleteStep(key));
     }
 
     /** Add a job to a queue; its number is in `steps` of the result. */
     put<Value>(queue: Queue<Value>, value: Value, options: Pick<DelayOptions, "delayMs"> = {}): this {
-        return this.step(queue.putting(value, options));
+        return this.step(queue.putStep(value, options));
     }
 
     /** End a job of this program. If it is another worker's by now, nothing of the transaction happens. */
     done(job: Job): this {
-        return this.step(job.ending(undefined));
+        return this.step(job.finishStep(undefined));
     }
 
     /** Give a job back, under the same condition. */
     retry(job: Job, {delayMs = 0}: Pick<DelayOptions, "delayMs"> = {}): this {
-        return this.step(job.ending(delayMs));
+        return this.step(job.finishStep(delayMs));
     }
 
     /** Add an entry to a log; its number is in `steps` of the result. */
     append<Value>(log: Log<Value>, value: Value): this {
-        return this.step(log.appending(value));
+        return this.step(log.appendStep(value));
     }
 
     /** Commit. A failed compare is a result, not an error; look at `committed`, or use {@link commitOrThrow}. A lost lock is an error.
@@ -196,7 +196,7 @@ export class Transaction {
      *  DEADLINE_EXCEEDED, UNAVAILABLE and others. Unless `isOutcomeUnknown`, nothing was changed, and will not be; else it may have been committed, or may
      *  yet be, as a whole. */
     async commit(options: CommitOptions = {}): Promise<CommitResult> {
-        return await (this.region ? this.region.change(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
+        return await (this.region ? this.region.runTransaction(this.places, options, (within) => this.commitNow(within)) : this.commitNow(options));
     }
 
     /** Commit, where compares should hold: if one fails, that is an error, as in the other languages.
@@ -212,13 +212,13 @@ export class Transaction {
 
     private async commitNow(options: CommitOptions): Promise<CommitResult> {
         if (this.steps.length > 0)
-            return this.resultOf(await commitTogether(this.items, [...this.steps], this.context, options, this.defaultMs));
+            return this.resultOf(await commitWithSteps(this.items, [...this.steps], this.context, options, this.defaultMs));
         const plan = new Plan(this.items, this.context);
         return this.resultOf({plan, committed: await new Run(this.context, plan, options, this.defaultMs).run()});
     }
 
     /** Errors: that of a fence which has not held. */
-    private resultOf({plan, committed, steps, refused}: TogetherResult): CommitResult {
+    private resultOf({plan, committed, steps, refused}: StepCommitResult): CommitResult {
         const {reads, befores} = plan;
         if (committed)
             return steps ? {committed, reads, befores, steps} : {committed, reads, befores};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Watching a range: one request is under way for each part of it, of at most 1024 pages on one node. Its answer waits until all that it changes has been told;
-// then the next one is sent, with the versions seen by then. So nothing piles up, and a lost connection loses nothing.
+// Watches a range for changes. The range is split into parts of at most 1024 pages on one node, each with one request in flight. The next request is sent, with
+// the page versions seen so far, only after all changes from the last response have been delivered. So nothing queues up, and a lost connection loses no
+// change.
 import {callAt, type Context, hold, letGo, now} from "../base/context.js";
 import {McompError, type StatusName, type Why} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
@@ -15,12 +16,12 @@ import {encodeRequest} from "../wire/frame.js";
 const PAGE = 4096;
 const BYTES_MAX = 16 << 20;
 const PART_PAGES = 1024;
-const CONN_PAGES = 8192;     // that a node watches for one connection
-const LOST_AFTER = 3000;     // ms without an answer
-const NODE_WAITS = 1000;     // ms: then it answers that nothing has changed, so that we know it is there
-const GAP_BYTES = 8;         // that are equal do not end a difference,
-const DIFFERENCES_MAX = 4;   // unless a page has more of them: then the last is all the rest
-const PASSES = new Set<StatusName>(["UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"]); // by itself; for all else somebody must do something
+const CONN_PAGES = 8192;     // most pages that a node watches per connection
+const LOST_AFTER_MS = 3000;     // default time without a response before a part is reported lost
+const NODE_WAIT_MS = 1000;     // the node then responds even without changes, as a heartbeat
+const GAP_BYTES = 8;         // differences separated by up to this many equal bytes are merged
+const DIFFERENCES_MAX = 4;   // per page; the last one covers all remaining differences
+const TRANSIENT_STATUSES = new Set<StatusName>(["UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"]); // errors that may clear without intervention
 
 /** A part of a watched range, on one node. */
 interface ChangedRange {
@@ -29,22 +30,22 @@ interface ChangedRange {
     readonly length: bigint;
 }
 
-/** What {@link Grid.watch} tells:
+/** An event from {@link Grid.watch}:
  *
- *  * `begin`: the bytes of a part of the range, up to 4 MiB on one node, have come; from now on its changes are told
- *  * `bytes`: where `before` and `after` differ, with at most 8 equal bytes in between. `writes`: how many there were to the page of 4096 bytes since the last
- *    look, 0n: not known. With more than one, states in between were not seen, or the writes were elsewhere in the page
- *  * `lost`: the part's node does not answer, and why. What changes meanwhile is told when it does, the last state of it
- *  * `back`: it answers again */
+ *  * `begin`: the initial contents of a part of the range (up to 4 MiB on one node) have arrived. Its changes are reported from now on.
+ *  * `bytes`: `before` and `after` hold a changed range, which may include runs of up to 8 equal bytes. `writes` counts the writes to its 4096-byte page since
+ *    the last poll, or is 0n if unknown. If it exceeds 1, intermediate states were missed, or some writes went elsewhere in the page.
+ *  * `lost`: the part's node is not responding, for the reason in `error`. When it responds again, the net changes are reported.
+ *  * `back`: the node is responding again. */
 export type Change = ChangedRange & ({readonly kind: "begin" | "back"} | {readonly kind: "lost"; readonly error: McompError}
     | {readonly kind: "bytes"; readonly before: Buffer; readonly after: Buffer; readonly writes: bigint});
 
-function pagesOf(address: bigint, length: number): number {
+function countPages(address: bigint, length: number): number {
     const page = BigInt(PAGE);
     return Number((address + BigInt(length) - 1n) / page - address / page) + 1;
 }
 
-/** Where bytes differ, from the first to behind the last. */
+/** Returns the half-open ranges in which the two arrays differ. */
 function findDifferences(before: Uint8Array, after: Uint8Array): [number, number][] {
     const found: [number, number][] = [];
     for (let i = 0; i < after.length; i++) {
@@ -63,14 +64,14 @@ class WatchPiece extends Piece {
     readonly mayRepeat = true;
     readonly bytes = 0;
 
-    constructor(private readonly part: Part) {
+    constructor(private readonly part: WatchPart) {
         super(part);
     }
 
     encode(id: number, timeoutMs: number): Frame {
-        const {address, length, seen, segmentId, region} = this.part, waitMs = Math.min(NODE_WAITS, Math.ceil((timeoutMs || Infinity) / 3));
+        const {address, length, seen, segmentId, region} = this.part, waitMs = Math.min(NODE_WAIT_MS, Math.ceil((timeoutMs || Infinity) / 3));
         const value = {address, length: BigInt(length), seen, segmentId, waitMs};
-        return {head: encodeRequest(id, timeoutMs, {case: "watch", value}, region?.epochs.of(this.conn!.node))};
+        return {head: encodeRequest(id, timeoutMs, {case: "watch", value}, region?.epochs.forRequest(this.conn!.node))};
     }
 
     take({result}: Response): boolean {
@@ -78,188 +79,189 @@ class WatchPiece extends Piece {
     }
 }
 
-/** As much of a range as one request can watch. */
-export class Part implements PieceOwner {
-    /** Of each page the version that was told, 0n: none. */
+/** The part of a watched range that one request covers. */
+export class WatchPart implements PieceOwner {
+    /** The last delivered version of each page, or 0n for none. */
     seen: bigint[];
     segmentId = 0n;
     private piece: WatchPiece | undefined;
     private timer: NodeJS.Timeout | undefined;
-    /** Pages that have come, and are not told yet. */
-    private fresh: Pick<WatchedPage, "index" | "version" | "data">[] = [];
-    /** Of the page before them. */
+    /** Pages that have been received but not compared yet. */
+    private pendingPages: Pick<WatchedPage, "index" | "version" | "data">[] = [];
+    /** Undelivered changes from the page that was compared last. */
     private readonly changes: (Change & {kind: "bytes"})[] = [];
     private begun = false;
-    private why: Why | undefined; // it is lost
-    private news: "begin" | "lost" | "back" | undefined;
+    private failure: Why | undefined; // set while the node is not responding
+    private pendingEvent: "begin" | "lost" | "back" | undefined;
 
-    /** copy: its bytes, as they were told. */
-    constructor(private readonly watch: Pick<Watch, "serve" | "cancel">, private readonly conn: Connection, readonly address: bigint,
+    /** `copy` holds the part's contents as delivered so far. */
+    constructor(private readonly watch: Pick<Watch, "deliver" | "cancel">, private readonly conn: Connection, readonly address: bigint,
         private readonly copy: Buffer, readonly region?: Region) {
-        this.seen = new Array<bigint>(pagesOf(address, copy.length)).fill(0n);
+        this.seen = new Array<bigint>(countPages(address, copy.length)).fill(0n);
     }
 
     get length(): number {
         return this.copy.length;
     }
 
-    get isAsked(): boolean {
+    get isInFlight(): boolean {
         return this.piece !== undefined;
     }
 
-    // ---- asking ----
+    // ---- requests ----
 
-    ask(timeoutMs: number): void {
+    sendRequest(timeoutMs: number): void {
         const piece = this.piece = new WatchPiece(this), deadline = piece.deadline = now() + timeoutMs;
         if (!this.region || this.region.isCurrent(this.address, this.length))
             this.conn.append(piece);
         else
-            this.region.confirm(this.address, this.length, {timeoutMs}).then(() => this.piece === piece && this.conn.append(piece),
-                (error: McompError) => this.piece === piece && this.failed({status: error.status, text: error.message, node: error.node, cause: error.cause}));
+            this.region.verify(this.address, this.length, {timeoutMs}).then(() => this.piece === piece && this.conn.append(piece),
+                (error: McompError) => this.piece === piece
+                    && this.onFailure({status: error.status, text: error.message, node: error.node, cause: error.cause}));
         if (timeoutMs !== Infinity)
             this.timer = callAt(deadline, () => this.piece === piece && this.onTime(piece, timeoutMs)).unref();
     }
 
     private onTime(piece: WatchPiece, timeoutMs: number): void {
-        const why = this.conn.explainWaiting(piece, timeoutMs);
-        this.leave();
-        this.pieceFailed(piece, true, why);
+        const reason = this.conn.explainWaiting(piece, timeoutMs);
+        this.abandon();
+        this.pieceFailed(piece, true, reason);
     }
 
-    /** Nobody wants an answer any more. */
-    leave(): void {
+    /** Abandons the request in flight, if any. */
+    abandon(): void {
         if (this.piece)
             this.conn.abandon(this.piece);
-        this.forget();
+        this.clearRequest();
     }
 
-    private forget(): void {
+    private clearRequest(): void {
         clearTimeout(this.timer);
         this.piece = this.timer = undefined;
     }
 
-    /** What a node answers. false: it makes no sense. */
+    /** Accepts a node's response. Returns false if it is malformed. */
     take({pages, segmentId}: WatchResult): boolean {
-        if (pages.some(({index, version, data}) => index >= this.seen.length || version === 0n || data.length !== this.share(index).length))
+        if (pages.some(({index, version, data}) => index >= this.seen.length || version === 0n || data.length !== this.pageSlice(index).length))
             return false;
-        if (segmentId !== this.segmentId) // other memory: what was seen of the former says nothing
+        if (segmentId !== this.segmentId) // the segment was replaced, so the old versions are meaningless
             this.seen.fill(0n);
         this.segmentId = segmentId;
-        this.fresh = pages.map(({index, version, data}) => ({index, version, data: Buffer.from(data)}));
+        this.pendingPages = pages.map(({index, version, data}) => ({index, version, data: Buffer.from(data)}));
         return true;
     }
 
     pieceDone(): void {
-        this.forget();
-        if (this.why)
-            this.news = this.news === "lost" ? undefined : "back";
-        this.why = undefined;
-        this.watch.serve();
+        this.clearRequest();
+        if (this.failure)
+            this.pendingEvent = this.pendingEvent === "lost" ? undefined : "back";
+        this.failure = undefined;
+        this.watch.deliver();
     }
 
     pieceFailed(_piece: Piece, _notDone: boolean, reason: Why): void {
         const {node, title} = this.conn;
-        if (this.region && reason.status === "ABORTED") { // look again whether it is there
-            this.forget();
-            this.watch.serve();
+        if (this.region && reason.status === "ABORTED") { // the epoch changed; verify the region again
+            this.clearRequest();
+            this.watch.deliver();
         } else {
-            this.failed({...reason, node, text: `${title}: ${reason.text}`});
+            this.onFailure({...reason, node, text: `${title}: ${reason.text}`});
         }
     }
 
-    private failed(why: Why): void {
-        this.forget();
-        if (!PASSES.has(why.status)) {
-            this.watch.cancel(why);
+    private onFailure(reason: Why): void {
+        this.clearRequest();
+        if (!TRANSIENT_STATUSES.has(reason.status)) {
+            this.watch.cancel(reason);
             return;
         }
-        if (!this.why)
-            this.news = "lost";
-        this.why ??= why;
-        this.watch.serve();
+        if (!this.failure)
+            this.pendingEvent = "lost";
+        this.failure ??= reason;
+        this.watch.deliver();
     }
 
-    // ---- telling ----
+    // ---- events ----
 
-    /** What the part has of a page. */
-    private share(index: number): Buffer {
+    /** Returns the slice of `copy` for this page. */
+    private pageSlice(index: number): Buffer {
         const begin = index * PAGE - Number(this.address % BigInt(PAGE));
         return this.copy.subarray(Math.max(0, begin), begin + PAGE);
     }
 
-    /** The next thing to tell; undefined: there is none. */
+    /** Returns the next event, or undefined if there is none. */
     next(): Change | undefined {
         const {node} = this.conn, range = {node, address: this.address, length: BigInt(this.length)};
-        while (!this.news) {
-            const change = this.changes.shift(), page = change ? undefined : this.fresh.shift();
+        while (!this.pendingEvent) {
+            const change = this.changes.shift(), page = change ? undefined : this.pendingPages.shift();
             if (change) {
                 this.copy.set(change.after, Number(change.address - this.address));
                 return change;
             }
             if (page)
-                this.open(page);
+                this.diffPage(page);
             else if (this.begun || this.seen.includes(0n))
                 return undefined;
             else
-                this.news = "begin";
+                this.pendingEvent = "begin";
         }
-        const kind = this.news;
-        this.news = undefined;
+        const kind = this.pendingEvent;
+        this.pendingEvent = undefined;
         this.begun ||= kind === "begin";
-        return withJSON(kind === "lost" ? {kind, ...range, error: new McompError(this.why!)} : {kind, ...range});
+        return withJSON(kind === "lost" ? {kind, ...range, error: new McompError(this.failure!)} : {kind, ...range});
     }
 
-    /** Find out what a page changes. */
-    private open({index, version, data}: Pick<WatchedPage, "index" | "version" | "data">): void {
-        const share = this.share(index), seen = this.seen[index]!, address = this.address + BigInt(share.byteOffset - this.copy.byteOffset);
+    /** Compares a received page with the copy, and queues the differences. */
+    private diffPage({index, version, data}: Pick<WatchedPage, "index" | "version" | "data">): void {
+        const slice = this.pageSlice(index), seen = this.seen[index]!, address = this.address + BigInt(slice.byteOffset - this.copy.byteOffset);
         if (this.begun)
-            this.changes.push(...findDifferences(share, data).map(([from, to]) => withJSON({kind: "bytes" as const, node: this.conn.node,
-                address: address + BigInt(from), length: BigInt(to - from), before: Buffer.from(share.subarray(from, to)),
+            this.changes.push(...findDifferences(slice, data).map(([from, to]) => withJSON({kind: "bytes" as const, node: this.conn.node,
+                address: address + BigInt(from), length: BigInt(to - from), before: Buffer.from(slice.subarray(from, to)),
                 after: Buffer.from(data.subarray(from, to)), writes: seen ? version - seen : 0n})));
         else
-            share.set(data);
+            slice.set(data);
         this.seen[index] = version;
     }
 }
 
-interface Place {
+interface WatchConnection {
     readonly conn: Connection;
     pages: number;
 }
 
-/** The watches of a grid that are in use. They share connections of their own, which other calls need not wait for. */
+/** The active watches of a grid. They share dedicated connections, so that they do not delay other calls. */
 export class Watches {
-    private readonly open = new Set<Watch>();
-    private readonly places: Place[] = [];
+    private readonly active = new Set<Watch>();
+    private readonly connections: WatchConnection[] = [];
     private closed = false;
 
     constructor(private readonly context: Context) {}
 
-    /** Room for so many pages. Whoever has it gives it back by its `pages`. */
-    place(node: number, pages: number): Place {
-        let place = this.places.find(({conn, pages: taken}) => conn.node === node && taken + pages <= CONN_PAGES);
-        if (!place)
-            this.places.push(place = {conn: new Connection(this.context, node), pages: 0});
-        place.pages += pages;
-        return place;
+    /** Reserves capacity for `pages` pages on a connection to the node. To release it, subtract them from the result's `pages`. */
+    reserve(node: number, pages: number): WatchConnection {
+        let shared = this.connections.find(({conn, pages: taken}) => conn.node === node && taken + pages <= CONN_PAGES);
+        if (!shared)
+            this.connections.push(shared = {conn: new Connection(this.context, node), pages: 0});
+        shared.pages += pages;
+        return shared;
     }
 
     add(watch: Watch): void {
-        this.open.add(watch);
+        this.active.add(watch);
         if (this.closed)
             watch.cancel(GRID_CLOSED);
     }
 
     remove(watch: Watch): void {
-        this.open.delete(watch);
+        this.active.delete(watch);
     }
 
-    /** With the grid. */
+    /** Cancels all watches and closes their connections. Called when the grid closes. */
     async close(): Promise<void> {
         this.closed = true;
-        for (const watch of this.open)
+        for (const watch of this.active)
             watch.cancel(GRID_CLOSED);
-        await Promise.all(this.places.map(({conn}) => conn.close()));
+        await Promise.all(this.connections.map(({conn}) => conn.close()));
     }
 }
 
@@ -267,24 +269,24 @@ const GRID_CLOSED: Why = {status: "CANCELLED", text: "the grid was closed, and t
 
 interface Waiter {
     resolve(result: IteratorResult<Change, undefined>): void;
-    reject(why: Why): void;
+    reject(reason: Why): void;
 }
 
-/** A range that is being watched: see {@link Grid.watch}. */
+/** An async iterator over the changes to a range. See {@link Grid.watch}. */
 export class Watch implements AsyncIterableIterator<Change>, Abortable {
     private readonly copy: Buffer;
     private readonly timeoutMs: number;
     private readonly signal: AbortSignal | undefined;
     private readonly waiters: Waiter[] = [];
-    private parts: Part[] = [];
-    private places: {readonly place: Place; readonly pages: number}[] = [];
-    private turn = 0; // which part is looked at first: one that changes all the time does not hide others
-    private state: "new" | "open" | "over" = "new";
-    private why: Why | undefined; // it has ended, and nobody was told
+    private parts: WatchPart[] = [];
+    private connections: {readonly shared: WatchConnection; readonly pages: number}[] = [];
+    private nextPart = 0; // round-robin start, so that a busy part does not starve the others
+    private state: "new" | "open" | "closed" = "new";
+    private failure: Why | undefined; // the error that closed the watch, until it is delivered
 
     /** @internal Use {@link Grid.watch}. */
     constructor(private readonly context: Context, private readonly watches: Watches, private readonly address: bigint, length: number,
-        {timeoutMs = LOST_AFTER, signal}: CallOptions, private readonly region?: Region) {
+        {timeoutMs = LOST_AFTER_MS, signal}: CallOptions, private readonly region?: Region) {
         checkRange(context, address, length);
         if (length < 1 || length > BYTES_MAX)
             throw new McompError({status: "INVALID_ARGUMENT", text: `cannot watch ${length} bytes: the length must be at least 1 and at most ${BYTES_MAX}`});
@@ -293,7 +295,7 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
         this.copy = Buffer.alloc(length);
     }
 
-    /** A copy of the range, as far as it was told; zeros where nothing has come yet. */
+    /** A copy of the range with all delivered changes applied. Parts that have not arrived yet are zero. */
     get bytes(): Buffer {
         return Buffer.from(this.copy);
     }
@@ -302,29 +304,29 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
         return this;
     }
 
-    /** The next change. While somebody waits for it the process lives. Errors: McompError, after which the watch is over. */
+    /** Returns the next change. A pending call keeps the process alive. Errors: McompError, after which the watch is closed. */
     async next(): Promise<IteratorResult<Change, undefined>> {
         const found = new Promise<IteratorResult<Change, undefined>>((resolve, reject) => this.waiters.push({resolve, reject}));
         hold();
         try {
             if (this.state === "new")
                 this.start();
-            this.serve();
+            this.deliver();
             return await found;
-        } catch (why) {
-            throw new McompError(why as Why); // made here, where its stack still leads to the caller
+        } catch (reason) {
+            throw new McompError(reason as Why); // created here, so that the stack trace includes the caller
         } finally {
             letGo();
         }
     }
 
-    /** End it, as `break` in a loop does. */
+    /** Closes the watch. A `break` in a `for await` loop calls this. */
     return(): Promise<IteratorResult<Change, undefined>> {
         this.close();
         return Promise.resolve({done: true, value: undefined});
     }
 
-    /** End it. Who waits for a change is told that there are no more. */
+    /** Closes the watch. Pending calls to next() complete with `done: true`. */
     close(): void {
         this.cancel(undefined);
     }
@@ -334,11 +336,12 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
         this.state = "open";
         for (const {node, address, length, offset} of splitRange(context, this.address, copy.length)) {
             for (let at = 0; at < length;) {
-                const from = address + BigInt(at), here = Math.min(length - at, PART_PAGES * PAGE - Number(from % BigInt(PAGE))), pages = pagesOf(from, here);
-                const place = this.watches.place(node, pages);
-                this.places.push({place, pages});
-                this.parts.push(new Part(this, place.conn, from, copy.subarray(offset + at, offset + at + here), this.region));
-                at += here;
+                const from = address + BigInt(at), partLength = Math.min(length - at, PART_PAGES * PAGE - Number(from % BigInt(PAGE)));
+                const pages = countPages(from, partLength);
+                const shared = this.watches.reserve(node, pages);
+                this.connections.push({shared, pages});
+                this.parts.push(new WatchPart(this, shared.conn, from, copy.subarray(offset + at, offset + at + partLength), this.region));
+                at += partLength;
             }
         }
         if (signal?.aborted)
@@ -352,51 +355,51 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
         this.cancel({status: "CANCELLED", text: "the watch was cancelled by its AbortSignal", cause: this.signal!.reason as unknown});
     }
 
-    /** @internal End it for a reason, if there is one. */
-    cancel(why: Why | undefined): void {
-        if (this.state === "over")
+    /** @internal Closes the watch, with an error if `reason` is set. */
+    cancel(reason: Why | undefined): void {
+        if (this.state === "closed")
             return;
-        this.state = "over";
-        this.why = why;
-        this.parts.forEach((part) => part.leave());
-        this.places.forEach(({place, pages}) => (place.pages -= pages));
-        this.parts = this.places = [];
+        this.state = "closed";
+        this.failure = reason;
+        this.parts.forEach((part) => part.abandon());
+        this.connections.forEach(({shared, pages}) => (shared.pages -= pages));
+        this.parts = this.connections = [];
         if (this.signal)
             stopListening(this.signal, this);
         this.watches.remove(this);
-        this.serve();
+        this.deliver();
     }
 
-    /** @internal Tell those who wait what there is to tell. */
-    serve(): void {
+    /** @internal Delivers available events to pending calls of next(). */
+    deliver(): void {
         while (this.waiters.length > 0) {
-            const value = this.state === "over" ? undefined : this.look();
-            if (!value && this.state !== "over")
+            const value = this.state === "closed" ? undefined : this.poll();
+            if (!value && this.state !== "closed")
                 return;
-            const {resolve, reject} = this.waiters.shift()!, why = this.why;
-            this.why = undefined;
+            const {resolve, reject} = this.waiters.shift()!, reason = this.failure;
+            this.failure = undefined;
             if (value)
                 resolve({done: false, value});
-            else if (why)
-                reject(why);
+            else if (reason)
+                reject(reason);
             else
                 resolve({done: true, value: undefined});
         }
     }
 
-    /** The next thing to tell. undefined: all parts have asked. */
-    private look(): Change | undefined {
+    /** Returns the next event. If there is none, returns undefined, and every part has a request in flight. */
+    private poll(): Change | undefined {
         const {parts} = this;
         for (let i = 0; i < parts.length; i++) {
-            const at = (this.turn + i) % parts.length, part = parts[at]!, change = part.isAsked ? undefined : part.next();
+            const at = (this.nextPart + i) % parts.length, part = parts[at]!, change = part.isInFlight ? undefined : part.next();
             if (change) {
-                this.turn = at;
+                this.nextPart = at;
                 return change;
             }
-            if (!part.isAsked)
-                part.ask(this.timeoutMs);
+            if (!part.isInFlight)
+                part.sendRequest(this.timeoutMs);
         }
-        this.turn = (this.turn + 1) % parts.length;
+        this.nextPart = (this.nextPart + 1) % parts.length;
         return undefined;
     }
 }

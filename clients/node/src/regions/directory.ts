@@ -1,42 +1,42 @@
 // SPDX-License-Identifier: Apache-2.0
-// The directory of regions as bytes, from its description: docs/regions.md. No I/O.
+// Encodes and decodes the region directory, whose format is in docs/regions.md. Does no I/O.
 import {fail} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
-import {distance} from "../base/suggest.js";
+import {editDistance} from "../base/suggest.js";
 
 export const PAGE = 4096n, HEADER_BYTES = 40, ENTRY_BYTES = 256, ID_BYTES = 12;
-const MAGIC = "mcompdir", FORMAT = 1, PLACES_MAX = 1008, DIMENSIONS_MAX = 8;
+const MAGIC = "mcompdir", FORMAT = 1, SLOTS_MAX = 1008, DIMENSIONS_MAX = 8;
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,63}$/;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
 
 export enum State { FREE = 0, IN_USE = 1, DROPPED = 2 }
 enum Flag { IN_PLACE = 1, ONE_NODE = 2 }
 
-/** A range of the grid with a name. */
+/** Describes a region: a named range of the grid. */
 export interface RegionInfo {
     readonly name: string;
-    /** Of its first byte. */
+    /** Address of the first byte. */
     readonly address: bigint;
-    /** Bytes. */
+    /** Length in bytes. */
     readonly length: bigint;
-    /** Of the elements of the array that it holds, as numpy writes it, "<f8"; "": it holds none. */
+    /** Element type of the array in the region, in NumPy notation such as "<f8". Empty if the region is not an array. */
     readonly type: string;
     /** Length of each dimension of the array. */
     readonly shape: readonly bigint[];
-    /** Never used twice in a grid. */
+    /** Unique id, never reused within a grid. */
     readonly id: bigint;
     readonly alignment: bigint;
-    /** Nanoseconds since 1970, by its creator's clock. */
+    /** Creation time in nanoseconds since 1970, by the creating client's clock. */
     readonly createdNs: bigint;
-    /** It was created with `at`: its bytes stay when it is dropped. */
+    /** True if the region was created with `at`. Its bytes are then preserved when it is dropped. */
     readonly inPlace: boolean;
-    /** It was created with `node`, and never reaches beyond that. */
+    /** True if the region was created with `node`. It then never extends beyond that node. */
     readonly oneNode: boolean;
 }
 
-/** A place that is not free. */
+/** An occupied slot of the directory. */
 export interface Entry extends RegionInfo {
-    readonly place: number;
+    readonly slot: number;
     readonly state: State;
 }
 
@@ -45,27 +45,27 @@ export interface Span {
     readonly to: bigint;
 }
 
-export function isName(name: string): boolean {
+export function isValidName(name: string): boolean {
     return NAME.test(name);
 }
 
-/** Bytes of an element; 0: this is no type. */
+/** Returns the size in bytes of one element of a NumPy type, or 0 if the type is invalid. */
 export function typeBytes(type: string): bigint {
     const match = type.length <= 24 ? TYPE.exec(type) : null, bytes = BigInt(match?.[1] ?? match?.[2] ?? match?.[3] ?? 0);
     return bytes >= 1n << 31n ? 0n : match?.[2] === undefined ? bytes : 4n * bytes;
 }
 
-/** The names of numpy for numbers on 64-bit Linux. */
-const NUMBERS = new Map(Object.entries({
+/** NumPy's aliases for numeric types on 64-bit Linux. */
+const TYPE_ALIASES = new Map(Object.entries({
     b1: "? bool", i1: "b byte int8", u1: "B ubyte uint8", i2: "h short int16", u2: "H ushort uint16", i4: "i intc int32", u4: "I uintc uint32",
     i8: "l q p int long longlong intp int64", u8: "L Q P uint ulong ulonglong uintp uint64", f2: "e half float16", f4: "f single float32",
     f8: "d double float float64", f16: "g longdouble float128", c8: "F csingle complex64", c16: "D cdouble complex complex128", c32: "G clongdouble complex256",
 }).flatMap(([code, names]) => [code, ...names.split(" ")].map((name) => [name, code])));
 
-/** The exact notation of numpy, "<f8", of what it also calls "f8", "float64" or "double". What is no type stays as it is. */
-export function findType(name: string): string {
+/** Converts a NumPy alias such as "f8", "float64" or "double" to its canonical form, "<f8". Returns other strings unchanged. */
+export function canonicalType(name: string): string {
     const [, order, rest = ""] = /^([<>=|]?)(.*)$/.exec(name) ?? [], time = /^(?:(datetime64|M8)|timedelta64|m8)(.*)$/.exec(rest);
-    const code = NUMBERS.get(rest) ?? (time ? `${time[1] ? "M8" : "m8"}${time[2]}` : /^[SUV]/.test(rest) ? rest : undefined);
+    const code = TYPE_ALIASES.get(rest) ?? (time ? `${time[1] ? "M8" : "m8"}${time[2]}` : /^[SUV]/.test(rest) ? rest : undefined);
     const found = code && `${/^([biu]1$|[SV])/.test(code) ? "|" : order === ">" ? ">" : "<"}${code}`;
     return !typeBytes(name) && found && typeBytes(found) ? found : name;
 }
@@ -93,100 +93,102 @@ export function encodeEntry(entry: Entry): Buffer {
     return out;
 }
 
-/** Bytes that a grid gets instead of those of a snapshot. */
+/** Bytes to restore in place of the snapshot's own. */
 export interface Patch {
     readonly address: bigint;
     readonly data: Buffer;
 }
 
-/** Of a new directory. */
-function newPlaces(segmentSize: bigint): number {
-    const most = BigInt(PLACES_MAX * ENTRY_BYTES) / PAGE + 1n, wanted = segmentSize / 16n / PAGE, pages = wanted < 2n ? 2n : wanted > most ? most : wanted;
+/** Returns the number of slots for a new directory. */
+function defaultSlotCount(segmentSize: bigint): number {
+    const maxPages = BigInt(SLOTS_MAX * ENTRY_BYTES) / PAGE + 1n, preferred = segmentSize / 16n / PAGE;
+    const pages = preferred < 2n ? 2n : preferred > maxPages ? maxPages : preferred;
     return Number((pages - 1n) * PAGE) / ENTRY_BYTES;
 }
 
-/** What the header says and, once decode() was called, the entries in the order of their addresses. */
+/** The directory's header fields and, after decode(), its entries in address order. */
 export class Directory {
     /** Address of the header. */
     readonly top: bigint;
     entries: Entry[] = [];
 
-    constructor(readonly size: bigint, readonly segmentSize: bigint, readonly places: number, readonly used = 0, readonly generation = 1n,
+    constructor(readonly size: bigint, readonly segmentSize: bigint, readonly slots: number, readonly used = 0, readonly generation = 1n,
                 readonly nextId = 1n) {
         this.top = size - PAGE;
     }
 
-    /** Errors: McompError NOT_FOUND: there is none; FAILED_PRECONDITION: a later format; DATA_LOSS. */
-    static of(size: bigint, segmentSize: bigint, header: Buffer): Directory {
+    /** Parses a header. Errors: McompError NOT_FOUND if the grid has no directory; FAILED_PRECONDITION if its format is newer; DATA_LOSS. */
+    static fromHeader(size: bigint, segmentSize: bigint, header: Buffer): Directory {
         if (header.toString("latin1", 0, 8) !== MAGIC)
             throw fail("NOT_FOUND", "the grid has no regions yet");
         if (header.readUInt32LE(8) !== FORMAT)
             throw fail("FAILED_PRECONDITION", `the grid's directory of regions has format ${header.readUInt32LE(8)}, and this package knows only format `
                 + `${FORMAT}: update it`);
-        const places = header.readUInt32LE(12), used = header.readUInt32LE(32), nextId = header.readBigUInt64LE(24);
-        if (places === 0 || used > places || nextId === 0n || BigInt(places * ENTRY_BYTES) + PAGE > segmentSize)
+        const slots = header.readUInt32LE(12), used = header.readUInt32LE(32), nextId = header.readBigUInt64LE(24);
+        if (slots === 0 || used > slots || nextId === 0n || BigInt(slots * ENTRY_BYTES) + PAGE > segmentSize)
             throw fail("DATA_LOSS", "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid");
-        return new Directory(size, segmentSize, places, used, header.readBigUInt64LE(16), nextId);
+        return new Directory(size, segmentSize, slots, used, header.readBigUInt64LE(16), nextId);
     }
 
-    /** For a grid that has none. */
-    static make(size: bigint, segmentSize: bigint): Directory {
-        const places = newPlaces(segmentSize);
-        if (segmentSize < BigInt(places * ENTRY_BYTES) + PAGE)
+    /** Creates an empty directory for a grid that has none. */
+    static create(size: bigint, segmentSize: bigint): Directory {
+        const slots = defaultSlotCount(segmentSize);
+        if (segmentSize < BigInt(slots * ENTRY_BYTES) + PAGE)
             throw fail("FAILED_PRECONDITION", "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
-        return new Directory(size, segmentSize, places);
+        return new Directory(size, segmentSize, slots);
     }
 
-    /** What changes if the bytes of the directory's grid become the first ones of a grid of another shape: the directory has to go to the end of that one.
-     *  Errors: McompError FAILED_PRECONDITION: there is no room for it. */
-    moved(size: bigint, segmentSize: bigint): Patch[] {
-        const {used, generation, nextId, begin, entries} = this, usual = newPlaces(segmentSize), fit = Number((segmentSize - PAGE) / BigInt(ENTRY_BYTES));
-        const isFree = new Directory(size, segmentSize, usual).begin >= begin; // no region is there
-        const places = Math.min(isFree ? Math.max(usual, this.places) : this.places, fit);
-        if (places < used)
-            throw fail("FAILED_PRECONDITION", `the directory of regions has ${used} entries, and a node of this grid has room for only ${places}`);
-        if (size === this.size && places === this.places)
+    /** Returns the patches that move the directory to the end of a grid of a different shape, for restoring a snapshot into that grid. Errors: McompError
+     *  FAILED_PRECONDITION if the directory does not fit. */
+    relocationPatches(size: bigint, segmentSize: bigint): Patch[] {
+        const {used, generation, nextId, start, entries} = this, defaultSlots = defaultSlotCount(segmentSize);
+        const fit = Number((segmentSize - PAGE) / BigInt(ENTRY_BYTES));
+        const isFree = new Directory(size, segmentSize, defaultSlots).start >= start; // no region can overlap it
+        const slots = Math.min(isFree ? Math.max(defaultSlots, this.slots) : this.slots, fit);
+        if (slots < used)
+            throw fail("FAILED_PRECONDITION", `the directory of regions has ${used} entries, and a node of this grid has room for only ${slots}`);
+        if (size === this.size && slots === this.slots)
             return [];
-        const moved = new Directory(size, segmentSize, places, used, generation + 1n, nextId), data = Buffer.alloc(Number(size - moved.begin));
+        const moved = new Directory(size, segmentSize, slots, used, generation + 1n, nextId), data = Buffer.alloc(Number(size - moved.start));
         for (const entry of entries)
-            encodeEntry(entry).copy(data, Number(moved.addressOf(entry.place) - moved.begin));
-        moved.header().copy(data, Number(moved.top - moved.begin));
-        const end = moved.begin < this.size ? moved.begin : this.size;
-        return [{address: begin, data: Buffer.alloc(Number(end - begin))}, {address: moved.begin, data}];
+            encodeEntry(entry).copy(data, Number(moved.addressOf(entry.slot) - moved.start));
+        moved.header().copy(data, Number(moved.top - moved.start));
+        const end = moved.start < this.size ? moved.start : this.size;
+        return [{address: start, data: Buffer.alloc(Number(end - start))}, {address: moved.start, data}];
     }
 
     header(): Buffer {
         const out = Buffer.alloc(HEADER_BYTES);
         out.write(MAGIC, "latin1");
         out.writeUInt32LE(FORMAT, 8);
-        out.writeUInt32LE(this.places, 12);
+        out.writeUInt32LE(this.slots, 12);
         out.writeBigUInt64LE(this.generation, 16);
         out.writeBigUInt64LE(this.nextId, 24);
         out.writeUInt32LE(this.used, 32);
         return out;
     }
 
-    /** That of the directory once these entries are in their places. */
+    /** Returns the header as it will be once these entries are stored. */
     headerWith(entries: readonly Entry[]): Buffer {
         const nextId = entries.reduce((next, {id}) => (id < next ? next : id + 1n), this.nextId);
-        return new Directory(this.size, this.segmentSize, this.places, Math.max(this.used, ...entries.map(({place}) => place + 1)), this.generation + 1n,
+        return new Directory(this.size, this.segmentSize, this.slots, Math.max(this.used, ...entries.map(({slot}) => slot + 1)), this.generation + 1n,
             nextId).header();
     }
 
-    /** Where it begins, and the part of the grid ends in which regions lie. */
-    get begin(): bigint {
-        return (this.top - BigInt(this.places * ENTRY_BYTES)) / PAGE * PAGE;
+    /** The directory's lowest address. All regions lie below it. */
+    get start(): bigint {
+        return (this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE * PAGE;
     }
 
-    addressOf(place: number): bigint {
-        return this.top - BigInt((place + 1) * ENTRY_BYTES);
+    addressOf(slot: number): bigint {
+        return this.top - BigInt((slot + 1) * ENTRY_BYTES);
     }
 
-    /** Take the entries of all places that were ever used, the last place first. Errors: McompError DATA_LOSS. */
+    /** Decodes all slots that were ever used. `data` has the highest slot first. Errors: McompError DATA_LOSS. */
     decode(data: Buffer): this {
         this.entries = [];
-        for (let place = 0; place < this.used; place++) {
-            const at = data.length - (place + 1) * ENTRY_BYTES, entry = this.decodeEntry(place, data.subarray(at, at + ENTRY_BYTES));
+        for (let slot = 0; slot < this.used; slot++) {
+            const at = data.length - (slot + 1) * ENTRY_BYTES, entry = this.decodeEntry(slot, data.subarray(at, at + ENTRY_BYTES));
             if (entry)
                 this.entries.push(entry);
         }
@@ -194,63 +196,63 @@ export class Directory {
         return this;
     }
 
-    private decodeEntry(place: number, data: Buffer): Entry | undefined {
+    private decodeEntry(slot: number, data: Buffer): Entry | undefined {
         const id = data.readBigUInt64LE(0), state = data.readUInt32LE(8), flags = data.readUInt32LE(12), dimensions = data.readUInt32LE(72);
         if (id === 0n && state === State.FREE)
             return undefined;
         const text = (from: number, to: number) => data.toString("latin1", from, to).replace(/\0+$/, "");
         const shape = Array.from({length: Math.min(dimensions, DIMENSIONS_MAX)}, (_, i) => data.readBigUInt64LE(144 + 8 * i));
-        const entry: Entry = {place, state, id, name: text(80, 144), type: text(48, 72), shape, address: data.readBigUInt64LE(16),
+        const entry: Entry = {slot, state, id, name: text(80, 144), type: text(48, 72), shape, address: data.readBigUInt64LE(16),
             length: data.readBigUInt64LE(24), alignment: data.readBigUInt64LE(32), createdNs: data.readBigUInt64LE(40),
             inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0};
-        if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !isName(entry.name) || dimensions > DIMENSIONS_MAX || entry.length === 0n
-            || endOf(entry) > this.begin || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
-            throw fail("DATA_LOSS", `entry ${place} of the directory of regions is damaged: a program wrote over it`);
+        if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !isValidName(entry.name) || dimensions > DIMENSIONS_MAX || entry.length === 0n
+            || endOf(entry) > this.start || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
+            throw fail("DATA_LOSS", `entry ${slot} of the directory of regions is damaged: a program wrote over it`);
         return entry;
     }
 
-    /** Errors: McompError NOT_FOUND, with the nearest name there is. */
+    /** Returns the entry with this name. Errors: McompError NOT_FOUND, which suggests the closest name. */
     find(name: string): Entry {
         const named = this.entries.filter((entry) => entry.state === State.IN_USE), found = named.find((entry) => entry.name === name);
         if (found)
             return found;
-        const [nearest] = named.map((entry) => ({name: entry.name, far: distance(name, entry.name)})).sort((a, b) => a.far - b.far);
+        const [nearest] = named.map((entry) => ({name: entry.name, far: editDistance(name, entry.name)})).sort((a, b) => a.far - b.far);
         const hint = nearest && nearest.far <= name.length / 3 + 1 ? `: did you mean ${nearest.name}?` : "";
         throw fail("NOT_FOUND", `there is no region ${JSON.stringify(name)}${hint}`);
     }
 
-    /** For another entry; undefined: all are taken. */
-    freePlace(): number | undefined {
-        const taken = new Set(this.entries.map((entry) => entry.place));
-        for (let place = 0; place < this.places; place++) {
-            if (!taken.has(place))
-                return place;
+    /** Returns the first free slot, or undefined if the directory is full. */
+    findFreeSlot(): number | undefined {
+        const taken = new Set(this.entries.map((entry) => entry.slot));
+        for (let slot = 0; slot < this.slots; slot++) {
+            if (!taken.has(slot))
+                return slot;
         }
         return undefined;
     }
 
-    /** Bytes of a node that belong to no region. from: where the node begins. */
-    free(from: bigint): bigint {
-        const to = from + this.segmentSize < this.begin ? from + this.segmentSize : this.begin;
+    /** Returns the number of unallocated bytes on the node whose segment starts at `from`. */
+    freeBytes(from: bigint): bigint {
+        const to = from + this.segmentSize < this.start ? from + this.segmentSize : this.start;
         const taken = this.entries.map((entry) => (endOf(entry) < to ? endOf(entry) : to) - (entry.address > from ? entry.address : from));
         return taken.reduce((left, bytes) => left - (bytes > 0n ? bytes : 0n), to - from);
     }
 
-    /** The first that has a byte of [from, to). */
-    meets({from, to}: Span): Entry | undefined {
+    /** Returns the first entry that overlaps [from, to). */
+    findOverlap({from, to}: Span): Entry | undefined {
         return this.entries.find((entry) => entry.address < to && endOf(entry) > from);
     }
 
-    /** Where a new region goes: on one node, or, if that cannot be, anywhere. used: bytes without a name that are in use. */
-    choose(length: bigint, alignment: bigint, node: number | undefined, used: readonly Span[] = []): bigint | undefined {
+    /** Finds an address for a new region: within one node if possible, otherwise across nodes. `used` lists unnamed ranges that contain data. */
+    findSpace(length: bigint, alignment: bigint, node: number | undefined, used: readonly Span[] = []): bigint | undefined {
         const taken = [...this.entries.map((entry) => ({from: entry.address, to: endOf(entry)})), ...used].sort((a, b) => (a.from < b.from ? -1 : 1));
         const k = this.segmentSize, ranges: Span[] = [];
-        for (let from = 0n; from < this.begin; from += k) {
+        for (let from = 0n; from < this.start; from += k) {
             if (node === undefined || BigInt(node) === from / k)
-                ranges.push({from, to: from + k < this.begin ? from + k : this.begin});
+                ranges.push({from, to: from + k < this.start ? from + k : this.start});
         }
         if (node === undefined)
-            ranges.push({from: 0n, to: this.begin});
+            ranges.push({from: 0n, to: this.start});
         for (const {from, to} of ranges) {
             let at = roundUp(from, alignment);
             for (const span of taken) {

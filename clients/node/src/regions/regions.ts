@@ -1,53 +1,53 @@
 // SPDX-License-Identifier: Apache-2.0
-// Names for ranges of the grid: the directory, read and changed through the calls that everybody has.
+// Creates, finds, grows and drops regions. The directory is accessed with ordinary reads and transactions.
 import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
 import {fail, hasStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import type {Grid} from "../grid.js";
-import {wholeOf} from "../structures/parts.js";
-import {arrayBytes, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, findType, HEADER_BYTES, ID_BYTES, isName, PAGE, type RegionInfo, type Span,
-    State} from "./directory.js";
+import {owningDictionary} from "../structures/parts.js";
+import {arrayBytes, canonicalType, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, HEADER_BYTES, ID_BYTES, isValidName, PAGE, type RegionInfo,
+    type Span, State} from "./directory.js";
 import {infoOf, Region} from "./region.js";
 
 /** A region to be created by {@link Grid.createRegion}. */
 export interface NewRegion {
-    /** Bytes; not needed with type and shape. */
+    /** Length in bytes. Optional if `type` and `shape` are given. */
     readonly length?: Integer | undefined;
-    /** It holds an array with elements of this type, as numpy names it: "<f8", "f8" or "float64". */
+    /** Element type of the array in the region, as NumPy names it: "<f8", "f8" or "float64". */
     readonly type?: string | undefined;
-    /** Length of each dimension of the array, at most 8. */
+    /** Length of each of the array's dimensions, of which there are at most 8. */
     readonly shape?: readonly Integer[] | undefined;
-    /** A power of 2 of which the address is a multiple. Default 64, for regions of 4096 bytes or more 4096. */
+    /** Alignment of the address, a power of 2. Default: 64, or 4096 for regions of 4096 bytes or more. */
     readonly alignment?: Integer | undefined;
-    /** Keep it on this node. Default: on any one node where it fits, otherwise across nodes. */
+    /** The node to place the region on. Default: any single node where it fits, otherwise across nodes. */
     readonly node?: number | undefined;
-    /** Name the bytes at this address, whatever they are. They stay, also when the region is dropped. */
+    /** Name the existing bytes at this address. They are preserved, even when the region is dropped. */
     readonly at?: Integer | undefined;
-    /** If there is such a region, with the same length, type and shape, that is the one. Default: ALREADY_EXISTS. */
+    /** Open the region if it exists with the same length, type and shape. By default, that fails with ALREADY_EXISTS. */
     readonly orOpen?: boolean | undefined;
 }
 
-const STAYS_ON_NODE = /^(dict|jobs|log)\//; // names of regions that hold dictionaries, queues of jobs, and logs
-const HIDDEN = " (bytes that are not zero count as in use, also where they have no name)";
-const LOOK_BYTES = 1 << 20; // read at once to see what is in use
-const OF_FREE = 16n, GROWTH = 4n, SPREAD_UNIT = 65536n, SPREAD_LEAST = 1n << 20n, SPREAD_MOST = 256n << 20n; // of regions whose length is chosen here
+const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
+const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
+const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
+const FREE_DIVISOR = 16n, GROWTH_FACTOR = 4n, SIZE_UNIT = 65536n, SIZE_MIN = 1n << 20n, SIZE_MAX = 256n << 20n; // for choosing a structure's default size
 
 function isInUse({state}: Entry): boolean {
     return state === State.IN_USE;
 }
 
-/** What the user wants, checked. */
-function wish(grid: Grid, name: string, {length, type: typeName = "", shape = [], alignment, node, at}: NewRegion): Entry {
-    if (!isName(name))
+/** Validates the options of a new region, and returns its directory entry without slot and id. */
+function buildEntry(grid: Grid, name: string, {length, type: typeName = "", shape = [], alignment, node, at}: NewRegion): Entry {
+    if (!isValidName(name))
         throw fail("INVALID_ARGUMENT", `${JSON.stringify(name)} is not a name for a region: use 1 to 64 letters, digits and characters of '._-/', beginning `
             + "with a letter");
-    const type = findType(typeName);
-    const sizes = shape.map((one) => toBigInt(one, "shape")), isArray = type !== "" || sizes.length > 0, taken = isArray ? arrayBytes(type, sizes) : 0n;
-    const bytes = length === undefined ? taken : toBigInt(length, "length"), address = at === undefined ? 0n : toBigInt(at, "at");
-    if (bytes <= 0n || sizes.some((one) => one < 1n) || (isArray && bytes !== taken))
-        throw fail("INVALID_ARGUMENT", isArray ? `an array of type ${JSON.stringify(type)} and shape [${sizes.join(", ")}] takes ${taken} bytes`
+    const type = canonicalType(typeName);
+    const sizes = shape.map((item) => toBigInt(item, "shape")), isArray = type !== "" || sizes.length > 0, shapeBytes = isArray ? arrayBytes(type, sizes) : 0n;
+    const bytes = length === undefined ? shapeBytes : toBigInt(length, "length"), address = at === undefined ? 0n : toBigInt(at, "at");
+    if (bytes <= 0n || sizes.some((item) => item < 1n) || (isArray && bytes !== shapeBytes))
+        throw fail("INVALID_ARGUMENT", isArray ? `an array of type ${JSON.stringify(type)} and shape [${sizes.join(", ")}] takes ${shapeBytes} bytes`
             : "a region needs a length, or type and shape of an array");
     const unit = alignment === undefined ? (at !== undefined ? 1n : bytes >= PAGE ? PAGE : 64n) : toBigInt(alignment, "alignment");
     if (unit < 1n || (unit & (unit - 1n)) !== 0n || address < 0n || address % unit !== 0n)
@@ -55,48 +55,48 @@ function wish(grid: Grid, name: string, {length, type: typeName = "", shape = []
     const k = grid.config.segmentSize;
     if (node !== undefined && (!grid.config.nodes[node] || (at !== undefined && (address / k !== BigInt(node) || (address + bytes - 1n) / k !== BigInt(node)))))
         throw fail("INVALID_ARGUMENT", `there is no node ${node}, or the bytes do not all lie there`);
-    return {place: 0, state: State.IN_USE, id: 0n, name, address, length: bytes, type, shape: sizes, alignment: unit, createdNs: BigInt(Date.now()) * 1000000n,
+    return {slot: 0, state: State.IN_USE, id: 0n, name, address, length: bytes, type, shape: sizes, alignment: unit, createdNs: BigInt(Date.now()) * 1000000n,
         inPlace: at !== undefined, oneNode: node !== undefined};
 }
 
-/** Of a dictionary, queue or log: by the name without its prefix, as in all clients, so that what has the same name is on the same node. */
+/** Hashes a structure's region name without its prefix, as all clients do, so that structures with the same name are placed on the same node. */
 function hashName(region: string): number {
     return crc32(Buffer.from(region.slice(region.indexOf("/") + 1)));
 }
 
-/** How a region on a single node is to be made. */
-export interface NewPart {
-    /** undefined: a sixteenth of the free memory of the node, from 1 to 256 MiB, with room to grow if that can be. */
+/** Options for creating a structure's region on a single node. */
+export interface SingleNodeOptions {
+    /** Length in bytes. Default: a sixteenth of the node's free memory, from 1 to 256 MiB, with space to grow if possible. */
     readonly length: bigint | undefined;
-    /** It goes so many nodes behind the one that its name says. */
-    readonly skip: number;
-    /** It exists only together with this one. */
-    readonly beside: RegionInfo | undefined;
-    /** Called before anything is made on a node. If it fails, nothing is. */
+    /** Added to the number of the node that the name hashes to. */
+    readonly nodeOffset: number;
+    /** If set, the new region is created only while this region exists. */
+    readonly parent: RegionInfo | undefined;
+    /** Called before anything is created on a node. If it fails, creation is aborted. */
     readonly check: (node: number) => Promise<void>;
 }
 
-/** The regions of a grid. The options are those of each call that it takes. */
+/** Operations on a grid's region directory. `options` applies to each underlying call. */
 export class Regions {
-    /** defaultMs: of calls whose options do not have a time-out. */
+    /** `defaultMs` is the timeout of calls whose options have none. */
     constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly options: CallOptions) {}
 
     private open(entry: Entry): Region {
         return new Region(this.grid, this.context, this.defaultMs, entry);
     }
 
-    /** The directory as it was at one instant. Errors: McompError NOT_FOUND: there is none. */
+    /** Reads a consistent copy of the directory. Errors: McompError NOT_FOUND if there is none. */
     private async load(): Promise<Directory> {
         const {grid, options} = this, {size, config} = grid, piece = Math.floor(config.maxMessage / ENTRY_BYTES) * ENTRY_BYTES;
         try {
             for (let header = await grid.read(size - PAGE, HEADER_BYTES, options); ;) {
-                const directory = Directory.of(size, config.segmentSize, header), data = Buffer.alloc(directory.used * ENTRY_BYTES);
-                for (let at = 0; at < data.length; at += piece) // each entry in one request
+                const directory = Directory.fromHeader(size, config.segmentSize, header), data = Buffer.alloc(directory.used * ENTRY_BYTES);
+                for (let at = 0; at < data.length; at += piece) // never split an entry across requests
                     await grid.readInto(directory.top - BigInt(data.length - at), data.subarray(at, at + piece), options);
-                const again = await grid.read(size - PAGE, HEADER_BYTES, options);
-                if (again.equals(header))
+                const reread = await grid.read(size - PAGE, HEADER_BYTES, options);
+                if (reread.equals(header))
                     return directory.decode(data);
-                header = again;
+                header = reread;
             }
         } catch (error) {
             if (hasStatus(error, "PERMISSION_DENIED"))
@@ -106,11 +106,11 @@ export class Regions {
         }
     }
 
-    /** Put entries into their places. false: another client was faster, and nothing was done. */
+    /** Stores entries in their slots. Returns false, and changes nothing, if another client has modified the directory. */
     private async store(directory: Directory, ...entries: Entry[]): Promise<boolean> {
         const transaction = this.grid.transaction().compare(directory.top, directory.header()).write(directory.top, directory.headerWith(entries));
         for (const entry of entries)
-            transaction.write(directory.addressOf(entry.place), encodeEntry(entry));
+            transaction.write(directory.addressOf(entry.slot), encodeEntry(entry));
         return (await transaction.commit(this.options)).committed;
     }
 
@@ -128,54 +128,55 @@ export class Regions {
         return this.open((await this.load()).find(name));
     }
 
-    /** beside: as in NewPart. Errors: NOT_FOUND: that is gone. */
-    async create(name: string, wanted: NewRegion, beside?: RegionInfo): Promise<Region> {
-        const entry = wish(this.grid, name, wanted), used: Span[] = [];
+    /** Creates a region. Errors: NOT_FOUND if `parent` is given and has been dropped. */
+    async create(name: string, spec: NewRegion, parent?: RegionInfo): Promise<Region> {
+        const entry = buildEntry(this.grid, name, spec), used: Span[] = [];
         for (;;) {
-            const directory = await this.loadOrMake();
-            if (beside && directory.find(beside.name).id !== beside.id)
-                throw fail("NOT_FOUND", `region ${beside.name} was dropped`);
-            const there = directory.entries.find((one) => one.state === State.IN_USE && one.name === name);
-            if (there) {
-                if (wanted.orOpen && there.length === entry.length && there.type === entry.type && there.shape.join() === entry.shape.join())
-                    return this.open(there);
-                throw fail("ALREADY_EXISTS", `region ${name} exists already, with ${there.length} bytes`);
+            const directory = await this.loadOrCreate();
+            if (parent && directory.find(parent.name).id !== parent.id)
+                throw fail("NOT_FOUND", `region ${parent.name} was dropped`);
+            const existing = directory.entries.find((item) => item.state === State.IN_USE && item.name === name);
+            if (existing) {
+                if (spec.orOpen && existing.length === entry.length && existing.type === entry.type && existing.shape.join() === entry.shape.join())
+                    return this.open(existing);
+                throw fail("ALREADY_EXISTS", `region ${name} exists already, with ${existing.length} bytes`);
             }
-            const place = directory.freePlace(), address = place === undefined ? undefined : this.choose(directory, entry, wanted.node, used);
-            if (place === undefined || address === undefined) {
-                if (!directory.entries.some((one) => one.state === State.DROPPED))
-                    throw fail("RESOURCE_EXHAUSTED", place === undefined
+            const slot = directory.findFreeSlot(), address = slot === undefined ? undefined : this.chooseAddress(directory, entry, spec.node, used);
+            if (slot === undefined || address === undefined) {
+                if (!directory.entries.some((item) => item.state === State.DROPPED))
+                    throw fail("RESOURCE_EXHAUSTED", slot === undefined
                         ? "the directory of regions is full: drop one that is not needed, or keep several things in one region"
-                        : `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? HIDDEN : ""}: drop a region that is not needed`);
+                        : `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: drop a region that is not needed`);
                 await this.clearDropped(directory);
                 continue;
             }
             const end = address + entry.length;
-            await this.renew(address, end);
+            await this.renewEpochs(address, end);
             const at = entry.inPlace ? end : await this.findUsed(address, end);
-            if (at < end) { // somebody's, without a name
-                used.push({from: at / PAGE * PAGE, to: await this.findUnused(at + 1n, directory.begin, entry.length)});
+            if (at < end) { // the range contains unnamed data
+                used.push({from: at / PAGE * PAGE, to: await this.findUnused(at + 1n, directory.start, entry.length)});
                 continue;
             }
-            const made = {...entry, place, address, id: directory.nextId};
-            if (await this.store(directory, made))
-                return this.open(made);
+            const created = {...entry, slot, address, id: directory.nextId};
+            if (await this.store(directory, created))
+                return this.open(created);
         }
     }
 
-    /** Create one on a single node, or find that of a faster program. The node depends on the name, so that such regions are spread; if it is full, the next
-     *  one is taken. */
-    async createOnOneNode(name: string, {length, skip, beside, check}: NewPart): Promise<Region> {
-        const directory = await this.loadOrMake(), {nodes, segmentSize} = this.grid.config, first = hashName(name) % nodes.length + skip;
-        for (let i = 0; ; i++) { // two attempts at each node
-            const node = (first + Math.floor(i / 2)) % nodes.length, chosen = directory.free(BigInt(node) * segmentSize) / OF_FREE / SPREAD_UNIT * SPREAD_UNIT;
-            const bytes = length ?? (chosen < SPREAD_LEAST ? SPREAD_LEAST : chosen > SPREAD_MOST ? SPREAD_MOST : chosen);
-            let alignment = SPREAD_UNIT;
-            while (i % 2 === 0 && length === undefined && alignment < GROWTH * bytes) // others have such an alignment, too
+    /** Creates a region on a single node, or opens it if another client created it first. The name is hashed to spread such regions over the nodes. If that
+     *  node is full, the next one is tried. */
+    async createOnOneNode(name: string, {length, nodeOffset, parent, check}: SingleNodeOptions): Promise<Region> {
+        const directory = await this.loadOrCreate(), {nodes, segmentSize} = this.grid.config, first = hashName(name) % nodes.length + nodeOffset;
+        for (let i = 0; ; i++) { // two attempts per node
+            const node = (first + Math.floor(i / 2)) % nodes.length;
+            const chosen = directory.freeBytes(BigInt(node) * segmentSize) / FREE_DIVISOR / SIZE_UNIT * SIZE_UNIT;
+            const bytes = length ?? (chosen < SIZE_MIN ? SIZE_MIN : chosen > SIZE_MAX ? SIZE_MAX : chosen);
+            let alignment = SIZE_UNIT;
+            while (i % 2 === 0 && length === undefined && alignment < GROWTH_FACTOR * bytes) // similar regions are aligned alike, leaving space to grow
                 alignment *= 2n;
             await check(node);
             try {
-                return await this.create(name, {length: bytes, alignment, node}, beside);
+                return await this.create(name, {length: bytes, alignment, node}, parent);
             } catch (error) {
                 if (hasStatus(error, "ALREADY_EXISTS"))
                     return this.find(name);
@@ -185,21 +186,21 @@ export class Regions {
         }
     }
 
-    /** The address of a new region. */
-    private choose(directory: Directory, entry: Entry, node: number | undefined, used: readonly Span[]): bigint | undefined {
+    /** Returns the address for a new region, or undefined if there is no free space. */
+    private chooseAddress(directory: Directory, entry: Entry, node: number | undefined, used: readonly Span[]): bigint | undefined {
         if (!entry.inPlace)
-            return directory.choose(entry.length, entry.alignment, node, used);
-        const other = directory.meets({from: entry.address, to: endOf(entry)});
-        if (endOf(entry) > directory.begin)
-            throw fail("OUT_OF_RANGE", `a region may take the bytes up to 0x${directory.begin.toString(16)}: behind them is the directory`);
+            return directory.findSpace(entry.length, entry.alignment, node, used);
+        const other = directory.findOverlap({from: entry.address, to: endOf(entry)});
+        if (endOf(entry) > directory.start)
+            throw fail("OUT_OF_RANGE", `a region may take the bytes up to 0x${directory.start.toString(16)}: behind them is the directory`);
         if (other?.state === State.IN_USE)
             throw fail("ALREADY_EXISTS", `region ${other.name} has bytes of this range`);
         return other ? undefined : entry.address;
     }
 
-    /** Does it hold a dictionary, a queue or a log? Programs may have chosen such a name for data of their own. */
+    /** Returns true if the region holds a dictionary, queue or log. The name alone is not enough, since a program may use it for its own data. */
     private async holdsStructure({name, type, address, length}: Entry): Promise<boolean> {
-        return STAYS_ON_NODE.test(name) && !type && length >= 5n && (await this.grid.read(address, 5, this.options)).toString("latin1") === "mcomp";
+        return STRUCTURE_NAME.test(name) && !type && length >= 5n && (await this.grid.read(address, 5, this.options)).toString("latin1") === "mcomp";
     }
 
     async grow(name: string, length: bigint): Promise<Region> {
@@ -210,15 +211,16 @@ export class Regions {
                 throw fail("INVALID_ARGUMENT", `region ${name} has ${entry.length} bytes and cannot have ${length}: only more, in whole rows`);
             if (length === entry.length)
                 return this.open(entry);
-            const next = directory.meets({from: endOf(entry), to: directory.begin}), border = (address / directory.segmentSize + 1n) * directory.segmentSize;
-            let limit = next ? next.address : directory.begin;
-            limit = border < limit && (entry.oneNode || (endOf(entry) <= border && await this.holdsStructure(entry))) ? border : limit;
+            const next = directory.findOverlap({from: endOf(entry), to: directory.start});
+            const nodeEnd = (address / directory.segmentSize + 1n) * directory.segmentSize;
+            let limit = next ? next.address : directory.start;
+            limit = nodeEnd < limit && (entry.oneNode || (endOf(entry) <= nodeEnd && await this.holdsStructure(entry))) ? nodeEnd : limit;
             if (address + length > limit && next?.state === State.DROPPED) {
                 await this.clearDropped(directory, next.id);
                 continue;
             }
             if (address + length <= limit) {
-                await this.renew(endOf(entry), address + length);
+                await this.renewEpochs(endOf(entry), address + length);
                 limit = await this.findUsed(endOf(entry), address + length);
             }
             if (address + length > limit)
@@ -230,18 +232,18 @@ export class Regions {
         }
     }
 
-    /** With all later parts, if it is a dictionary on several nodes. */
+    /** Drops a region. For a multi-node dictionary, also drops its other parts. */
     async drop(name: string): Promise<void> {
         for (;;) {
-            const directory = await this.load(), entry = directory.find(name), first = wholeOf(entry), inUse = directory.entries.filter(isInUse);
-            if (first && inUse.some((one) => one.name === first))
+            const directory = await this.load(), entry = directory.find(name), first = owningDictionary(entry), inUse = directory.entries.filter(isInUse);
+            if (first && inUse.some((item) => item.name === first))
                 throw fail("FAILED_PRECONDITION", `region ${name} is a part of the dictionary in ${first}: drop that`);
-            const dropped = [entry, ...inUse.filter((one) => wholeOf(one) === name)];
-            if (!await this.store(directory, ...dropped.map((one) => ({...one, state: one.inPlace ? State.FREE : State.DROPPED}))))
+            const dropped = [entry, ...inUse.filter((item) => owningDictionary(item) === name)];
+            if (!await this.store(directory, ...dropped.map((item) => ({...item, state: item.inPlace ? State.FREE : State.DROPPED}))))
                 continue;
             for (const {inPlace, address, length, id} of dropped) {
                 if (inPlace)
-                    await this.renew(address, address + length);
+                    await this.renewEpochs(address, address + length);
                 else
                     await this.clearDropped(await this.load(), id);
             }
@@ -249,10 +251,10 @@ export class Regions {
         }
     }
 
-    // ---- what others left ----
+    // ---- setup and cleanup ----
 
-    /** A grid without a directory gets one. Somebody else may make it at the same time. */
-    private async loadOrMake(): Promise<Directory> {
+    /** Loads the directory, creating it if the grid has none. Another client may create it concurrently. */
+    private async loadOrCreate(): Promise<Directory> {
         for (;;) {
             try {
                 return await this.load();
@@ -260,60 +262,61 @@ export class Regions {
                 if (!hasStatus(error, "NOT_FOUND"))
                     throw error;
             }
-            const {size, config} = this.grid, made = Directory.make(size, config.segmentSize), used = await this.findUsed(made.begin, size);
+            const {size, config} = this.grid, created = Directory.create(size, config.segmentSize), used = await this.findUsed(created.start, size);
             if (used === size)
-                await this.grid.transaction().compare(made.top, Buffer.alloc(HEADER_BYTES)).write(made.top, made.header()).commit(this.options);
-            else if ((await this.grid.read(made.top, 8, this.options)).compare(made.header(), 0, 8) !== 0)
-                throw fail("FAILED_PRECONDITION", `the directory of regions needs the grid from 0x${made.begin.toString(16)} on, and the byte at `
+                await this.grid.transaction().compare(created.top, Buffer.alloc(HEADER_BYTES)).write(created.top, created.header()).commit(this.options);
+            else if ((await this.grid.read(created.top, 8, this.options)).compare(created.header(), 0, 8) !== 0)
+                throw fail("FAILED_PRECONDITION", `the directory of regions needs the grid from 0x${created.start.toString(16)} on, and the byte at `
                     + `0x${used.toString(16)} there is not zero: move what is in use, and overwrite it with zeros`);
         }
     }
 
-    /** Overwrite the bytes of dropped regions, or of the one with this id, with zeros, and free their places. */
+    /** Zeroes all dropped regions, or only the one with this id, and frees their slots. */
     private async clearDropped(directory: Directory, id?: bigint): Promise<void> {
-        const most = BigInt(Math.min(LOOK_BYTES, this.grid.config.maxMessage >> 1)), k = directory.segmentSize;
-        for (const entry of directory.entries.filter((one) => one.state === State.DROPPED && (id === undefined || one.id === id))) {
+        const maxChunk = BigInt(Math.min(SCAN_BYTES, this.grid.config.maxMessage >> 1)), k = directory.segmentSize;
+        for (const entry of directory.entries.filter((item) => item.state === State.DROPPED && (id === undefined || item.id === id))) {
             const end = endOf(entry);
-            await this.renew(entry.address, end);
+            await this.renewEpochs(entry.address, end);
             for (let at = await this.findUsed(entry.address, end); at < end;) {
-                const length = [most, end - at, k - at % k].reduce((a, b) => (a < b ? a : b));
-                const result = await this.grid.transaction().compare(directory.addressOf(entry.place), encodeEntry(entry).subarray(0, ID_BYTES))
+                const length = [maxChunk, end - at, k - at % k].reduce((a, b) => (a < b ? a : b));
+                const result = await this.grid.transaction().compare(directory.addressOf(entry.slot), encodeEntry(entry).subarray(0, ID_BYTES))
                     .write(at, Buffer.alloc(Number(length))).commit(this.options);
-                at = result.committed ? await this.findUsed(at + length, end) : end; // else somebody has finished it
+                at = result.committed ? await this.findUsed(at + length, end) : end; // on failure, another client has finished clearing
             }
             for (let done = false; !done;) {
-                const now = await this.load(), mine = now.entries.find((one) => one.id === entry.id);
-                done = !mine || await this.store(now, {...mine, state: State.FREE});
+                const current = await this.load(), stored = current.entries.find((item) => item.id === entry.id);
+                done = !stored || await this.store(current, {...stored, state: State.FREE});
             }
         }
     }
 
-    /** Have the nodes of a range begin new epochs, since its bytes change hands: before a region gets them, before it is looked whether they are zero, and
-     *  after one has lost them. When it returns, nobody writes there any more for a region that is gone. */
-    private async renew(from: bigint, to: bigint): Promise<void> {
+    /** Starts new epochs on the nodes of a range that changes owner. Call it before checking that the range is zero and assigning it to a region, and after a
+     *  region has lost it. Once it returns, no write through a dropped region can reach the range. */
+    private async renewEpochs(from: bigint, to: bigint): Promise<void> {
         const k = this.context.segmentSize;
         for (let node = from / k; from < to && node <= (to - 1n) / k; node++)
             await this.grid.renewEpoch(Number(node), this.options);
     }
 
-    // ---- what is in use ----
+    // ---- scanning for data ----
 
-    /** The first byte that is not zero, or the end. */
+    /** Returns the address of the first non-zero byte, or `end` if there is none. */
     private findUsed(from: bigint, end: bigint): Promise<bigint> {
-        const zeros = Buffer.alloc(LOOK_BYTES); // comparing all at once is much faster than looking at each
-        return this.look(from, end, (data) => (data.equals(zeros.subarray(0, data.length)) ? -1 : data.findIndex((byte) => byte !== 0)));
+        const zeros = Buffer.alloc(SCAN_BYTES); // one bulk comparison is much faster than testing each byte
+        return this.scan(from, end, (data) => (data.equals(zeros.subarray(0, data.length)) ? -1 : data.findIndex((byte) => byte !== 0)));
     }
 
-    /** The first of as many pages of zeros in a row as so many bytes fill, or the end. Shorter gaps are of no use to who needs these bytes. */
+    /** Returns the start of the first run of zero pages that covers the full pages of `length`, or `end` if there is none. Shorter gaps could not hold the
+     *  region. */
     private async findUnused(from: bigint, end: bigint, length: bigint): Promise<bigint> {
-        const page = Number(PAGE), zeros = Buffer.alloc(page), wanted = length / PAGE * PAGE;
+        const page = Number(PAGE), zeros = Buffer.alloc(page), runBytes = length / PAGE * PAGE;
         let next = roundUp(from, PAGE), first = next;
-        const stopped = await this.look(next, end, (data) => {
+        const stopped = await this.scan(next, end, (data) => {
             for (let at = 0; at < data.length; at += page) {
                 next += PAGE;
                 if (!data.subarray(at, at + page).equals(zeros))
                     first = next;
-                else if (next - first >= wanted)
+                else if (next - first >= runBytes)
                     return at;
             }
             return -1;
@@ -321,9 +324,9 @@ export class Regions {
         return stopped < end ? first : end;
     }
 
-    private async look(from: bigint, end: bigint, find: (data: Buffer) => number): Promise<bigint> {
-        for (let at = from; at < end; at += BigInt(LOOK_BYTES)) {
-            const data = await this.grid.read(at, toLength(end - at < BigInt(LOOK_BYTES) ? end - at : LOOK_BYTES), this.options);
+    private async scan(from: bigint, end: bigint, find: (data: Buffer) => number): Promise<bigint> {
+        for (let at = from; at < end; at += BigInt(SCAN_BYTES)) {
+            const data = await this.grid.read(at, toLength(end - at < BigInt(SCAN_BYTES) ? end - at : SCAN_BYTES), this.options);
             const found = find(data);
             if (found >= 0)
                 return at + BigInt(found);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where a dictionary, a queue or a log is: its regions are found, made, and made longer. All have one, except for dictionaries on several nodes.
+// Finds, creates and grows the regions that store a dictionary, queue or log. Each structure has one region, except for a dictionary that spans several nodes.
 import {create} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
 import {fail, hasStatus, McompError} from "../base/errors.js";
@@ -10,75 +10,76 @@ import type {Grid} from "../grid.js";
 import type {RegionInfo} from "../regions/directory.js";
 import type {Region} from "../regions/region.js";
 import type {Op} from "../wire/frame.js";
-import {numberOfPart, partOf, regionOfPart, wholeOf} from "./parts.js";
+import {numberOfPart, owningDictionary, partOf, regionOfPart} from "./parts.js";
 
-const LENGTH_LEAST = 1n << 20n, BLOCK_BYTES = 1n << 16n;
+const LENGTH_MIN = 1n << 20n, BLOCK_BYTES = 1n << 16n;
 
-export type Kind = NonNullable<Response["result"]["case"]>;
+export type ResultKind = NonNullable<Response["result"]["case"]>;
 
-interface DictMade {
+interface DictSpec {
     readonly cache: boolean;
     readonly parts?: number;
 }
 
-/** What a new one is made as. */
-export type Made = {readonly dict: DictMade} | {readonly jobs: {readonly attempts: number}} | {readonly log: object};
+/** The type and options of a structure to create. */
+export type StructureSpec = {readonly dict: DictSpec} | {readonly jobs: {readonly attempts: number}} | {readonly log: object};
 
-/** What a structure needs of its grid. */
-export interface Access {
+/** The services of a Grid that a structure uses. */
+export interface GridAccess {
     readonly grid: Grid;
     readonly context: Context;
     readonly defaultMs: number;
-    readonly ask: (node: number, op: Op, kind: Kind, options: CallOptions) => Promise<object>;
-    /** Errors: CANCELLED. */
+    readonly request: (node: number, op: Op, kind: ResultKind, options: CallOptions) => Promise<object>;
+    /** Throws CANCELLED if the grid is closed. */
     checkOpen(): void;
 }
 
-/** A region that was opened. */
-export interface Spot {
-    /** Its name. */
+/** The location of one open part of a structure. */
+export interface PartLocation {
+    /** Name of the backing region. */
     readonly region: string;
     readonly node: number;
     readonly part: Part;
 }
 
-interface Opened {
+interface OpenedPart {
     readonly info: RegionInfo;
-    readonly spot: Spot;
+    readonly location: PartLocation;
     readonly result: OpenPartResult;
 }
 
-/** It is found, or made, when it is first used. */
-export abstract class Home {
+/** The regions of one structure. They are opened, or created, on first use. */
+export abstract class BackingRegions {
     private readonly length: bigint | undefined;
-    private spots: readonly Spot[] = [];
-    private search: {readonly timeoutMs: number | undefined; readonly end: Promise<unknown>} | undefined;
+    private locations: readonly PartLocation[] = [];
+    private opening: {readonly timeoutMs: number | undefined; readonly done: Promise<unknown>} | undefined;
 
-    /** region: the name of the first one. size: bytes of a new one; undefined: chosen by the free memory. nodes: that a new one is on. */
-    constructor(protected readonly access: Access, readonly name: string, readonly region: string, size: Integer | undefined, private readonly made: Made,
-        private readonly nodes = 1) {
+    /** `region` is the name of the first region. `size` (in bytes) and `nodes` apply only when the structure is created. The default size depends on the free
+     *  memory. */
+    constructor(protected readonly access: GridAccess, readonly name: string, readonly region: string, size: Integer | undefined,
+        private readonly spec: StructureSpec, private readonly nodes = 1) {
         this.length = size === undefined ? undefined : toBigInt(size, "size");
-        if (this.length !== undefined && this.length < LENGTH_LEAST)
+        if (this.length !== undefined && this.length < LENGTH_MIN)
             throw fail("INVALID_ARGUMENT", `${this.length} bytes are too few for ${name}: use 1 MiB or more`);
     }
 
-    /** Returns true if it was opened with a Grid that has the same name and node addresses as this context. */
+    /** Returns true if the structure was opened on a grid with the same name and node addresses as this context. */
     belongsTo({config: ours}: Context): boolean {
         const theirs = this.access.context.config;
         return theirs === ours || (theirs.grid === ours.grid && theirs.nodes.length === ours.nodes.length
             && theirs.nodes.every(({host, port}, i) => host === ours.nodes[i]!.host && port === ours.nodes[i]!.port));
     }
 
-    /** Errors: FAILED_PRECONDITION if something else is there. */
-    protected abstract check(found: OpenPartResult): void;
+    /** Throws FAILED_PRECONDITION if the region holds a different kind of structure. */
+    protected abstract checkKind(found: OpenPartResult): void;
 
     // ---- one region ----
 
-    /** Errors: UNIMPLEMENTED, with the remedy, if the server is of an earlier release. */
-    private async openPart(part: Part, how: {readonly count?: boolean} & Partial<Made>, options: CallOptions): Promise<OpenPartResult> {
+    /** Sends OpenPart to the part's node. Errors: UNIMPLEMENTED, with advice to upgrade, if the server is too old. */
+    private async openPart(part: Part, params: {readonly count?: boolean} & Partial<StructureSpec>, options: CallOptions): Promise<OpenPartResult> {
         const node = nodeOf(this.access.context, part.address);
         try {
-            return await this.access.ask(node, {case: "openPart", value: {part, ...how}}, "openPart", options) as OpenPartResult;
+            return await this.access.request(node, {case: "openPart", value: {part, ...params}}, "openPart", options) as OpenPartResult;
         } catch (cause) {
             if (!hasStatus(cause, "UNIMPLEMENTED"))
                 throw cause;
@@ -87,26 +88,26 @@ export abstract class Home {
         }
     }
 
-    /** Before a region is made there. Errors: as openPart(). */
-    private async checkRelease(node: number, options: CallOptions): Promise<void> {
+    /** Checks that the node supports structures, before a region is created on it. Errors: UNIMPLEMENTED. */
+    private async checkSupport(node: number, options: CallOptions): Promise<void> {
         const address = BigInt(node) * this.access.context.segmentSize;
         try {
-            await this.openPart(create(PartSchema, {address, length: LENGTH_LEAST}), {}, options);
+            await this.openPart(create(PartSchema, {address, length: LENGTH_MIN}), {}, options);
         } catch (error) {
             if (hasStatus(error, "UNIMPLEMENTED"))
                 throw error;
-        } // whatever else it says of these bytes, it knows the question
+        } // any other error shows that the node understands the request
     }
 
-    /** The region of a part, which may be new. Errors: NOT_FOUND: part 0 was dropped. */
-    private async findRegion(part: number, first: Opened | undefined, options: CallOptions): Promise<Region> {
+    /** Opens a part's region, creating it if necessary. Errors: NOT_FOUND if part 0 was dropped. */
+    private async openRegion(part: number, first: OpenedPart | undefined, options: CallOptions): Promise<Region> {
         const {grid, context} = this.access, name = regionOfPart(this.region, part), parts = BigInt(first?.result.dict?.options?.parts ?? this.nodes);
-        const each = this.length === undefined || parts === 1n ? this.length : roundUp((this.length + parts - 1n) / parts, BLOCK_BYTES);
+        const partLength = this.length === undefined || parts === 1n ? this.length : roundUp((this.length + parts - 1n) / parts, BLOCK_BYTES);
         const region = await grid.region(name, options).catch((error: unknown) => {
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
-            return grid.createOnOneNode(name, {length: each && each < LENGTH_LEAST ? LENGTH_LEAST : each, skip: part, beside: first?.info,
-                check: (node) => this.checkRelease(node, options)}, options);
+            return grid.createOnOneNode(name, {length: partLength && partLength < LENGTH_MIN ? LENGTH_MIN : partLength, nodeOffset: part, parent: first?.info,
+                check: (node) => this.checkSupport(node, options)}, options);
         });
         const {address, length} = region.info;
         if (nodeOf(context, address) !== nodeOf(context, address + length - 1n))
@@ -115,50 +116,51 @@ export abstract class Home {
         return region;
     }
 
-    /** It is not what it was when it was found: it was dropped, or is longer. */
+    /** Returns true if the region was dropped, replaced or resized since this info was read. */
     private async hasChanged({name, id, createdNs, length}: RegionInfo, options: CallOptions): Promise<boolean> {
-        const now = (await this.access.grid.regions(options)).find((one) => one.name === name);
-        return now?.id !== id || now.createdNs !== createdNs || now.length !== length;
+        const current = (await this.access.grid.regions(options)).find((other) => other.name === name);
+        return current?.id !== id || current.createdNs !== createdNs || current.length !== length;
     }
 
-    /** How to make part 0, which is not there. If its node has lost its memory, the other parts, whose regions are younger, still belong to the dictionary: it
-     *  gets their id, and is one of so many. */
-    private async findRest(first: RegionInfo, made: DictMade, options: CallOptions): Promise<{id: bigint; dict: DictMade}> {
-        const there = await this.access.grid.regions(options), isThere = there.some(({name, id}) => name === first.name && id === first.id);
-        const later = there.filter((one) => isThere && wholeOf(one) === first.name && one.id > first.id);
-        const parts = later.length > 0 ? 1 + Math.max(...later.map(({name}) => numberOfPart(name))) : made.parts;
+    /** Returns the id and options with which to create a missing part 0. If its node lost its memory, the other parts, whose regions are newer, still belong to
+     *  the dictionary. Part 0 then gets their id and part count. */
+    private async recoverSpec(first: RegionInfo, spec: DictSpec, options: CallOptions): Promise<{id: bigint; dict: DictSpec}> {
+        const existing = await this.access.grid.regions(options), firstExists = existing.some(({name, id}) => name === first.name && id === first.id);
+        const later = existing.filter((other) => firstExists && owningDictionary(other) === first.name && other.id > first.id);
+        const parts = later.length > 0 ? 1 + Math.max(...later.map(({name}) => numberOfPart(name))) : spec.parts;
         for (const {address, length} of later) {
             try {
                 const {id, dict} = await this.openPart(create(PartSchema, {address, length}), {}, options);
                 return {id, dict: {cache: dict?.options?.cache ?? false, parts: parts!}};
             } catch (error) {
-                if (!hasStatus(error, "NOT_FOUND")) // else it was lost, too
+                if (!hasStatus(error, "NOT_FOUND")) // NOT_FOUND means that this part was lost too
                     throw error;
             }
         }
-        return {id: 0n, dict: parts === undefined ? made : {...made, parts}};
+        return {id: 0n, dict: parts === undefined ? spec : {...spec, parts}};
     }
 
-    /** Open a part, or make it. undefined: another program has changed it meanwhile, so begin anew. */
-    private async open(part: number, first: Opened | undefined, count: boolean, options: CallOptions): Promise<Opened | undefined> {
-        const made: Made = first ? {dict: {cache: first.result.dict!.options!.cache}} : this.made;
+    /** Opens or creates a part. Returns undefined if another client changed it concurrently; the caller must then start over. */
+    private async open(part: number, first: OpenedPart | undefined, count: boolean, options: CallOptions): Promise<OpenedPart | undefined> {
+        const spec: StructureSpec = first ? {dict: {cache: first.result.dict!.options!.cache}} : this.spec;
         let info: RegionInfo | undefined;
         try {
-            const region = await this.findRegion(part, first, options), seen = info = region.info, {address, length, name} = seen;
-            // With the region's epoch, the node neither opens nor makes a structure in bytes that belong to another region by now.
-            const ask = (id: bigint, how: Partial<Made>) => region.change([{address, length: Number(length)}], options,
-                (within) => this.openPart(create(PartSchema, {address, length, id}), {count, ...how}, within));
-            const wanted = first?.result.id ?? 0n, result = await ask(wanted, {}).catch(async (error: unknown) => {
+            const region = await this.openRegion(part, first, options), regionInfo = info = region.info, {address, length, name} = regionInfo;
+            // The region's epoch keeps the node from opening or creating a structure in memory that now belongs to another region.
+            const openWithId = (id: bigint, params: Partial<StructureSpec>) => region.runTransaction([{address, length: Number(length)}], options,
+                (callOptions) => this.openPart(create(PartSchema, {address, length, id}), {count, ...params}, callOptions));
+            const expectedId = first?.result.id ?? 0n, result = await openWithId(expectedId, {}).catch(async (error: unknown) => {
                 if (!hasStatus(error, "NOT_FOUND"))
                     throw error;
-                if (first || !("dict" in made))
-                    return ask(wanted, made);
-                const {id, dict} = await this.findRest(seen, made.dict, options);
-                return ask(id, {dict});
+                if (first || !("dict" in spec))
+                    return openWithId(expectedId, spec);
+                const {id, dict} = await this.recoverSpec(regionInfo, spec.dict, options);
+                return openWithId(id, {dict});
             });
-            return {info, result, spot: {region: name, node: nodeOf(this.access.context, address), part: create(PartSchema, {address, length, id: result.id})}};
+            const location = {region: name, node: nodeOf(this.access.context, address), part: create(PartSchema, {address, length, id: result.id})};
+            return {info, result, location};
         } catch (error) {
-            if (info && hasStatus(error, "OUT_OF_RANGE") && await this.hasChanged(info, options)) // a restore has made it shorter
+            if (info && hasStatus(error, "OUT_OF_RANGE") && await this.hasChanged(info, options)) // a restore has shrunk the region
                 return undefined;
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
@@ -169,67 +171,67 @@ export abstract class Home {
         }
     }
 
-    // ---- all ----
+    // ---- all regions ----
 
-    /** Find or make it. count: also count what it holds. Returns what its nodes say. */
-    protected async find(options: CallOptions, count = false): Promise<[OpenPartResult, ...OpenPartResult[]]> {
+    /** Opens or creates all parts, and returns the nodes' responses. If `count` is set, the nodes also count the contents. */
+    protected async openAll(options: CallOptions, count = false): Promise<[OpenPartResult, ...OpenPartResult[]]> {
         for (;;) {
-            const first = await this.open(0, undefined, count, options), later: Opened[] = [];
+            const first = await this.open(0, undefined, count, options), later: OpenedPart[] = [];
             if (!first)
                 continue;
-            this.check(first.result);
+            this.checkKind(first.result);
             const parts = first.result.dict?.options?.parts ?? 1;
             for (let part = 1, opened; part < parts && (opened = await this.open(part, first, count, options)); part++)
                 later.push(opened);
             if (later.length < parts - 1)
                 continue;
-            this.spots = [first.spot, ...later.map(({spot}) => spot)];
+            this.locations = [first.location, ...later.map(({location: spot}) => spot)];
             return [first.result, ...later.map(({result}) => result)];
         }
     }
 
-    /** Where a key is, or a part of this number, as far as is known; undefined: it has to be found, or there is no such part. */
-    protected known(which: Uint8Array | number): Spot | undefined {
-        const {spots} = this;
-        return spots[typeof which === "number" ? which : partOf(which, spots.length)];
+    /** Returns the cached location of a key or part number. Returns undefined if the structure is not open yet, or has no such part. */
+    protected cachedLocation(keyOrPart: Uint8Array | number): PartLocation | undefined {
+        const {locations} = this;
+        return locations[typeof keyOrPart === "number" ? keyOrPart : partOf(keyOrPart, locations.length)];
     }
 
-    /** The same; it is found if need be. */
-    async locate(which: Uint8Array | 0, options: CallOptions): Promise<Spot>;
-    async locate(which: Uint8Array | number, options: CallOptions): Promise<Spot | undefined>;
-    async locate(which: Uint8Array | number, options: CallOptions): Promise<Spot | undefined> {
-        while (this.spots.length === 0)
-            await this.findTogether(options);
-        return this.known(which);
+    /** Returns the location of a key or part number, opening the structure if necessary. */
+    async locate(keyOrPart: Uint8Array | 0, options: CallOptions): Promise<PartLocation>;
+    async locate(keyOrPart: Uint8Array | number, options: CallOptions): Promise<PartLocation | undefined>;
+    async locate(keyOrPart: Uint8Array | number, options: CallOptions): Promise<PartLocation | undefined> {
+        while (this.locations.length === 0)
+            await this.openShared(options);
+        return this.cachedLocation(keyOrPart);
     }
 
-    /** Many calls may begin before it is found. Those that wait equally long look for it once. */
-    private findTogether(options: CallOptions): Promise<unknown> {
+    /** Opens the structure. Concurrent calls that have the same timeout and no signal share one attempt. */
+    private openShared(options: CallOptions): Promise<unknown> {
         const {timeoutMs, signal} = options;
         if (signal)
-            return this.find(options);
-        if (this.search?.timeoutMs !== timeoutMs || !this.search) {
-            const search = this.search = {timeoutMs, end: this.find(options).finally(() => {
-                if (this.search === search)
-                    this.search = undefined;
+            return this.openAll(options);
+        if (this.opening?.timeoutMs !== timeoutMs || !this.opening) {
+            const opening = this.opening = {timeoutMs, done: this.openAll(options).finally(() => {
+                if (this.opening === opening)
+                    this.opening = undefined;
             })};
         }
-        return this.search.end;
+        return this.opening.done;
     }
 
-    /** It is not there any more, or it was full. */
-    forget(spot: Spot): void {
-        if (this.spots.includes(spot))
-            this.spots = [];
+    /** Drops the cached locations, because this one is stale or its part was full. */
+    invalidate(location: PartLocation): void {
+        if (this.locations.includes(location))
+            this.locations = [];
     }
 
-    /** Make a region longer by half, unless another program has done so. */
-    async grow({region, part: {length}}: Spot, options: CallOptions): Promise<void> {
+    /** Grows a region by half, unless another client has already grown it. */
+    async grow({region, part: {length}}: PartLocation, options: CallOptions): Promise<void> {
         try {
             await this.access.grid.growRegion(region, (length * 3n / 2n + BLOCK_BYTES - 1n) / BLOCK_BYTES * BLOCK_BYTES, options);
         } catch (cause) {
-            const there = (await this.access.grid.regions(options)).find((one) => one.name === region);
-            if (there?.length !== length)
+            const existing = (await this.access.grid.regions(options)).find((other) => other.name === region);
+            if (existing?.length !== length)
                 return;
             if (!hasStatus(cause, "RESOURCE_EXHAUSTED"))
                 throw cause;

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// A dictionary as its steps see it.
+// The storage behind a dictionary: opens its parts, and counts and scans their entries.
 import {fail} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
 import type {DictScanResult, OpenPartResult} from "../gen/mcomp_pb.js";
-import type {Access} from "./backing_regions.js";
+import type {GridAccess} from "./backing_regions.js";
 import type {DictionaryOptions} from "./dictionary.js";
 import {PARTS_MAX} from "./parts.js";
 import {Structure} from "./structure.js";
 
-const PREFIX = "dict/"; // of the regions' names
-const NAME_MAX = 55;    // characters, on several nodes: so that the names of all its regions fit
+const PREFIX = "dict/"; // prefix of the region name
+const NAME_MAX = 55;    // limit for a multi-node dictionary, so that all its region names fit
 
-/** On how many nodes a new one is. */
-function countNodes({grid}: Access, name: string, nodes: number | "all"): number {
+/** Validates the `nodes` option, and returns the number of nodes for a new dictionary. */
+function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): number {
     const all = grid.config.nodes.length;
     if (nodes !== "all" && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= Math.min(all, PARTS_MAX)))
         throw fail("INVALID_ARGUMENT", `nodes = ${nodes}: ${name} can be on 1 to ${Math.min(all, PARTS_MAX)} nodes of this grid`);
@@ -22,18 +22,18 @@ function countNodes({grid}: Access, name: string, nodes: number | "all"): number
     return count;
 }
 
-export class Entries extends Structure {
+export class DictionaryStore extends Structure {
     readonly binary: boolean;
     readonly expireMs: number | undefined;
 
-    constructor(access: Access, name: string, private readonly cache: boolean, {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions) {
+    constructor(access: GridAccess, name: string, private readonly cache: boolean, {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions) {
         const parts = countNodes(access, name, nodes);
         super(access, name, PREFIX + name, size, {dict: {cache, parts}}, parts);
         this.binary = keys === "bytes";
         this.expireMs = expireMs;
     }
 
-    protected override check({dict}: OpenPartResult): void {
+    protected override checkKind({dict}: OpenPartResult): void {
         if (!dict)
             throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no dictionary`);
         if ((dict.options?.cache ?? false) !== this.cache)
@@ -42,17 +42,17 @@ export class Entries extends Structure {
     }
 
     async count(options: CallOptions): Promise<number> {
-        return (await this.find(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
+        return (await this.openAll(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
     }
 
-    /** All entries, some at a time. */
+    /** Yields all entries in batches. */
     async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
         for (let number = 0, from = 0n; ;) {
-            const found = await this.lookAt<DictScanResult>(number, (part) => ({case: "dictScan", value: {part, from, onlyKeys}}), "dictScan", options);
-            if (!found)
+            const batch = await this.queryPart<DictScanResult>(number, (part) => ({case: "dictScan", value: {part, from, onlyKeys}}), "dictScan", options);
+            if (!batch)
                 return;
-            yield found.entries;
-            from = found.next;
+            yield batch.entries;
+            from = batch.next;
             if (from === 0n)
                 number++;
         }

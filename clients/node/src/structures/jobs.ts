@@ -1,34 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-// Queues of jobs: docs/jobs.md. A node executes each step at one instant.
+// Job queues. Nodes execute each step atomically. See docs/jobs.md.
 import {create} from "@bufbuild/protobuf";
 import {type Context, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
-import {type Job as Found, JobDoneSchema, JobKeepSchema, JobPhase, JobPutSchema, JobRetrySchema, type JobScanResult, JobTakeSchema, type OpenPartResult,
+import {type Job as JobMessage, JobDoneSchema, JobKeepSchema, JobPhase, JobPutSchema, JobRetrySchema, type JobScanResult, JobTakeSchema, type OpenPartResult,
     Refusal, type StepResult} from "../gen/mcomp_pb.js";
-import type {Access} from "./backing_regions.js";
-import {Lease, type LeaseUser, renewalMsOf} from "./leases.js";
+import type {GridAccess} from "./backing_regions.js";
+import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
-import {Refused, type StepOf, type StepOptions, Structure} from "./structure.js";
+import {type StepOp, type StepOptions, StepRefusedError, Structure} from "./structure.js";
 import {decode, encode} from "./values.js";
 
-const PREFIX = "jobs/"; // of the regions' names
-const FAREWELL = 10000; // ms: to finish a job, or to give it back, after the signal of its worker has fired
-const END = 1000; // ms: the same for a program that ends
+const PREFIX = "jobs/"; // prefix of the region name
+const SHUTDOWN_GRACE_MS = 10000; // time to finish or release a job after its worker's signal has fired
+const EXIT_TIMEOUT_MS = 1000; // time to release a job when the program exits
 
 /** Options of {@link Grid.jobs}. */
 export interface QueueOptions {
-    /** Bytes of a new queue. Default: a sixteenth of the free memory of its node, from 1 to 256 MiB. */
+    /** Size in bytes of a new queue. Default: a sixteenth of its node's free memory, from 1 to 256 MiB. */
     readonly size?: Integer | undefined;
-    /** After so many, a job has failed. Only for a new queue. Default 5. */
+    /** Number of attempts after which a job counts as failed. Applies only to a new queue. Default 5. */
     readonly attempts?: number | undefined;
-    /** Milliseconds after which a job is free when its worker has died: 1000 to 86400000. Default 30000. */
+    /** Milliseconds after which the job of a dead worker becomes available again: 1000 to 86400000. Default 30000. */
     readonly leaseMs?: number | undefined;
-    /** Milliseconds before a job is tried again after an error. Default 10000. */
+    /** Milliseconds before a job is retried after an error. Default 10000. */
     readonly pauseMs?: number | undefined;
-    /** Called by {@link Job.run} with each error, and when another worker may do a job again that was done. Default: print it on standard error. */
+    /** Called by {@link Job.run} for each error, and when a job finished after its lease expired and so may run again. Default: print to standard error. */
     readonly onError?: ((error: unknown, job: Job) => void) | undefined;
 }
 
@@ -40,45 +40,44 @@ export interface DelayOptions extends CallOptions {
 
 /** Options of {@link Queue.take}. */
 export interface TakeOptions extends CallOptions {
-    /** Milliseconds to wait for a job, in addition to the usual time-out; Infinity: until there is one. A node that is down is waited for
-     *  during that time, too. Default 0. */
+    /** Milliseconds to wait for a job, in addition to the usual timeout. Infinity waits indefinitely. The wait continues while the node is down. Default 0. */
     readonly waitMs?: number | undefined;
 }
 
-/** How many jobs a queue has. */
+/** The number of jobs in a queue, by state. */
 export interface JobCounts {
-    /** Can be taken now. */
+    /** Jobs that can be taken now. */
     readonly waiting: number;
-    /** Can be taken later. */
+    /** Jobs whose delay has not elapsed. */
     readonly delayed: number;
-    /** A worker has them. */
+    /** Jobs that a worker holds. */
     readonly taken: number;
-    /** Were taken as often as allowed. */
+    /** Jobs that have used up their attempts. */
     readonly failed: number;
 }
 
-function milliseconds(value: number, what: string): number {
+function toDurationMs(value: number, what: string): number {
     if (!(value >= 0 && value < Infinity))
         throw fail("INVALID_ARGUMENT", `${what} = ${value} is no time: give milliseconds from 0 on`);
     return Math.ceil(value);
 }
 
-/** The steps of a queue. */
-export class Jobs extends Structure implements LeaseUser {
+/** The storage behind a queue: sends its operations to the node. */
+export class QueueStore extends Structure implements LeaseQueue {
     readonly leaseMs: number;
     readonly renewalMs: number;
     readonly pauseMs: number;
     readonly onError: NonNullable<QueueOptions["onError"]>;
 
-    constructor(access: Access, name: string, {size, attempts = 5, leaseMs = 30000, pauseMs = 10000, onError}: QueueOptions) {
+    constructor(access: GridAccess, name: string, {size, attempts = 5, leaseMs = 30000, pauseMs = 10000, onError}: QueueOptions) {
         super(access, name, PREFIX + name, size, {jobs: {attempts}});
         if (!(Number.isInteger(attempts) && attempts >= 1 && attempts <= 10000))
             throw fail("INVALID_ARGUMENT", `attempts = ${attempts}: give a number from 1 to 10000`);
         if (!(leaseMs >= 1000 && leaseMs <= 86400000))
             throw fail("INVALID_ARGUMENT", `leaseMs = ${leaseMs}: give milliseconds from 1000 to 86400000`);
         this.leaseMs = Math.ceil(leaseMs);
-        this.renewalMs = renewalMsOf(leaseMs);
-        this.pauseMs = milliseconds(pauseMs, "pauseMs");
+        this.renewalMs = renewalIntervalMs(leaseMs);
+        this.pauseMs = toDurationMs(pauseMs, "pauseMs");
         this.onError = onError ?? ((error, job) => console.error(`mcomp: job ${job.number} of ${name}, attempt ${job.attempts}:`, error));
     }
 
@@ -90,80 +89,80 @@ export class Jobs extends Structure implements LeaseUser {
         return this.access.defaultMs;
     }
 
-    protected override check({jobs}: OpenPartResult): void {
+    protected override checkKind({jobs}: OpenPartResult): void {
         if (!jobs)
             throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no queue of jobs`);
     }
 
     async put(value: unknown, delayMs: number, options: CallOptions): Promise<number> {
-        return Number((await this.step(this.putting(value, delayMs).step, options)).number);
+        return Number((await this.step(this.putStep(value, delayMs).step, options)).number);
     }
 
-    /** As a part of a transaction. */
-    putting(value: unknown, delayMs: number): StepItem {
-        const put = create(JobPutSchema, {value: {value: encode(value)}, delayMs: BigInt(milliseconds(delayMs, "delayMs"))});
+    /** Returns the transaction step for put(). */
+    putStep(value: unknown, delayMs: number): StepItem {
+        const put = create(JobPutSchema, {value: {value: encode(value)}, delayMs: BigInt(toDurationMs(delayMs, "delayMs"))});
         return {structure: this, step: {case: "jobPut", value: put}, text: `a new job of ${this.name}`, value: ({number}) => Number(number)};
     }
 
-    /** undefined: there is none. A job that comes after the call has failed is given back. */
-    async take(lease: Lease, waitMs: number, options: CallOptions): Promise<Found | undefined> {
-        const late = ({jobs}: StepResult) => jobs.forEach((job) => {
+    /** Takes a job, or returns undefined if there is none. A job that arrives after the call has failed is released. */
+    async take(lease: Lease, waitMs: number, options: CallOptions): Promise<JobMessage | undefined> {
+        const onLateResult = ({jobs}: StepResult) => jobs.forEach((job) => {
             const unwanted = new Lease(this);
-            unwanted.begin(job);
-            void unwanted.giveBack();
+            unwanted.start(job);
+            void unwanted.release();
         });
-        const take: StepOf = {case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})};
+        const take: StepOp = {case: "jobTake", value: create(JobTakeSchema, {leaseMs: this.leaseMs})};
         try {
-            return (await this.step(take, {...options, waitMs, late, onSend: (spot, name) => lease.noteTake(spot, name)})).jobs[0];
+            return (await this.step(take, {...options, waitMs, onLateResult, onSend: (location, name) => lease.recordTake(location, name)})).jobs[0];
         } catch (error) {
-            lease.dropTake(!(error instanceof Refused));
-            if (error instanceof Refused)
+            lease.dropTake(!(error instanceof StepRefusedError));
+            if (error instanceof StepRefusedError)
                 return undefined;
             throw error;
         }
     }
 
-    /** Returns whether the job is still the worker's. */
-    private async change(step: StepOf, options: StepOptions): Promise<boolean> {
+    /** Executes a step on a leased job. Returns false if the worker has lost the job. */
+    private async applyLeasedStep(step: StepOp, options: StepOptions): Promise<boolean> {
         try {
             await this.step(step, options);
             return true;
         } catch (error) {
-            if (error instanceof Refused && error.refusal === Refusal.JOB_LOST)
+            if (error instanceof StepRefusedError && error.refusal === Refusal.JOB_LOST)
                 return false;
             throw error;
         }
     }
 
-    keep({number, token}: Lease): Promise<boolean> {
-        return this.change({case: "jobKeep", value: create(JobKeepSchema, {number, token, leaseMs: this.leaseMs})}, {});
+    renew({number, token}: Lease): Promise<boolean> {
+        return this.applyLeasedStep({case: "jobKeep", value: create(JobKeepSchema, {number, token, leaseMs: this.leaseMs})}, {});
     }
 
     done(lease: Lease, options: StepOptions): Promise<boolean> {
         const {number, token} = lease;
-        lease.noteDone();
-        return this.change({case: "jobDone", value: create(JobDoneSchema, {number, token})}, options);
+        lease.markDone();
+        return this.applyLeasedStep({case: "jobDone", value: create(JobDoneSchema, {number, token})}, options);
     }
 
     retry({number, token}: Lease, delayMs: number, unused: boolean, options: StepOptions): Promise<boolean> {
-        const value = create(JobRetrySchema, {number, token, delayMs: BigInt(milliseconds(delayMs, "delayMs")), unused});
-        return this.change({case: "jobRetry", value}, options);
+        const value = create(JobRetrySchema, {number, token, delayMs: BigInt(toDurationMs(delayMs, "delayMs")), unused});
+        return this.applyLeasedStep({case: "jobRetry", value}, options);
     }
 
-    giveBack(lease: Lease, hasFailed: boolean): Promise<boolean> {
-        const options = {timeoutMs: END, isLast: true};
+    release(lease: Lease, hasFailed: boolean): Promise<boolean> {
+        const options = {timeoutMs: EXIT_TIMEOUT_MS, allowWhileClosing: true};
         return lease.isDone ? this.done(lease, options) : this.retry(lease, hasFailed ? this.pauseMs : 0, !hasFailed, options);
     }
 
     async counts(options: CallOptions): Promise<JobCounts> {
-        const {waiting, delayed, taken, failed} = (await this.find(options, true))[0].jobs!;
+        const {waiting, delayed, taken, failed} = (await this.openAll(options, true))[0].jobs!;
         return {waiting: Number(waiting), delayed: Number(delayed), taken: Number(taken), failed: Number(failed)};
     }
 
-    async failed(options: CallOptions): Promise<Found[]> {
-        const found: Found[] = [];
+    async failed(options: CallOptions): Promise<JobMessage[]> {
+        const found: JobMessage[] = [];
         for (let from = 0n, more = true; more; more = from > 0n) {
-            const {jobs, next} = await this.look<JobScanResult>((part) => ({case: "jobScan", value: {part, from}}), "jobScan", options);
+            const {jobs, next} = await this.query<JobScanResult>((part) => ({case: "jobScan", value: {part, from}}), "jobScan", options);
             found.push(...jobs.filter(({phase}) => phase === JobPhase.FAILED));
             from = next;
         }
@@ -171,73 +170,73 @@ export class Jobs extends Structure implements LeaseUser {
     }
 }
 
-/** A job that this program has taken. Its lease is extended, also while the event loop is blocked, until it is done or given back, the grid is
- *  closed, or nothing refers to the job any more. */
+/** A job that this program has taken. Its lease is renewed, even while the event loop is blocked, until the job is done or released, the grid is closed, or the
+ *  Job object is garbage collected. */
 export class Job<Value = unknown> {
-    /** What was put. */
+    /** The value passed to {@link Queue.put}. */
     readonly data: Value;
-    /** From 1 on, in the order in which jobs were put. */
+    /** Sequence number in the queue, starting at 1. */
     readonly number: number;
-    /** So often was it taken, this time included. */
+    /** Number of times the job has been taken, including this one. */
     readonly attempts: number;
     #ended = false;
-    readonly #steps: Jobs;
+    readonly #store: QueueStore;
     readonly #lease: Lease;
     readonly #signal: AbortSignal | undefined;
 
-    /** @internal Use {@link Queue}. lease: of its take; a failed job has none. signal: of its worker. */
-    constructor(steps: Jobs, found: Found, lease?: Lease, signal?: AbortSignal) {
+    /** @internal Use {@link Queue}. `lease` is absent for a failed job. `signal` is the worker's abort signal. */
+    constructor(store: QueueStore, found: JobMessage, lease?: Lease, signal?: AbortSignal) {
         const {number, token, attempts, value} = found;
-        this.#steps = steps;
+        this.#store = store;
         this.#signal = signal;
-        this.#lease = lease ?? new Lease(steps, number, token);
+        this.#lease = lease ?? new Lease(store, number, token);
         this.number = Number(number);
         this.attempts = attempts;
-        lease?.begin(found, this);
+        lease?.start(found, this);
         this.data = decode(value) as Value;
     }
 
-    /** Fires when the program does not have the job any more: another worker may have it, or it has ended. Pass it to calls that must end then. */
+    /** Fires when this program no longer holds the job, because the job has finished or another worker may have it. Pass it to calls that must stop then. */
     get lost(): AbortSignal {
-        return this.#lease.over.signal;
+        return this.#lease.lost.signal;
     }
 
-    /** @internal It was done, or given back. */
+    /** @internal True once the job is done or released. */
     get ended(): boolean {
         return this.#ended;
     }
 
-    /** @internal As a part of a transaction that ends the job, or gives it back. */
-    ending(retryDelayMs: number | undefined): StepItem {
+    /** @internal Returns the transaction step that completes the job, or that releases it if `retryDelayMs` is set. */
+    finishStep(retryDelayMs: number | undefined): StepItem {
         const {number, token} = this.#lease;
-        const step: StepOf = retryDelayMs === undefined ? {case: "jobDone", value: create(JobDoneSchema, {number, token})}
-            : {case: "jobRetry", value: create(JobRetrySchema, {number, token, delayMs: BigInt(milliseconds(retryDelayMs, "delayMs"))})};
-        return {structure: this.#steps, step, text: `job ${number} of ${this.#steps.name}`, value: () => true, onDone: () => this.#noteEnd()};
+        const step: StepOp = retryDelayMs === undefined ? {case: "jobDone", value: create(JobDoneSchema, {number, token})}
+            : {case: "jobRetry", value: create(JobRetrySchema, {number, token, delayMs: BigInt(toDurationMs(retryDelayMs, "delayMs"))})};
+        return {structure: this.#store, step, text: `job ${number} of ${this.#store.name}`, value: () => true, onDone: () => this.#markEnded()};
     }
 
-    #noteEnd(): void {
+    #markEnded(): void {
         this.#ended = true;
         this.#lease.end();
     }
 
-    async #end(step: Promise<boolean>): Promise<boolean> {
+    async #endAfter(step: Promise<boolean>): Promise<boolean> {
         const found = await step;
-        this.#noteEnd();
+        this.#markEnded();
         return found;
     }
 
-    /** Remove it. Returns false if the lease had ended, and the job was given to another worker. */
+    /** Completes the job and removes it from the queue. Returns false if the lease had expired and another worker has taken the job. */
     done(options: CallOptions = {}): Promise<boolean> {
-        return this.#end(this.#steps.done(this.#lease, options));
+        return this.#endAfter(this.#store.done(this.#lease, options));
     }
 
-    /** Give it back, to be taken again after `delayMs`. A failed job begins anew. Returns false as {@link done} does. */
+    /** Releases the job, to be taken again after `delayMs`. A failed job starts over with all its attempts. Returns false as {@link done} does. */
     retry({delayMs = 0, ...options}: DelayOptions = {}): Promise<boolean> {
-        return this.#end(this.#steps.retry(this.#lease, delayMs, false, options));
+        return this.#endAfter(this.#store.retry(this.#lease, delayMs, false, options));
     }
 
-    /** Call a function with the data. When its promise is fulfilled, the job is done. After an error, which goes to `onError` and not to the caller, it is
-     *  tried again later. If the signal of the loop has fired by then, the job is given back at once, and this attempt does not count. */
+    /** Calls `work` with the job's data, and completes the job when that succeeds. An error goes to `onError`, not to the caller, and the job is retried later.
+     *  If the loop's signal has fired by then, the job is released at once and the attempt does not count. */
     async run(work: (data: Value, job: this) => unknown): Promise<void> {
         let failure: {readonly error: unknown} | undefined;
         try {
@@ -247,27 +246,27 @@ export class Job<Value = unknown> {
         }
         const stopped = failure !== undefined && this.#signal?.aborted === true;
         if (failure && !stopped)
-            this.#steps.onError(failure.error, this as Job);
+            this.#store.onError(failure.error, this as Job);
         if (this.#ended)
             return;
         if (failure)
-            await this.#finish((options) => this.#steps.retry(this.#lease, stopped ? 0 : this.#steps.pauseMs, stopped, options));
-        else if (!await this.#finish((options) => this.#steps.done(this.#lease, options)))
-            this.#steps.onError(fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"), this as Job);
+            await this.#finish((options) => this.#store.retry(this.#lease, stopped ? 0 : this.#store.pauseMs, stopped, options));
+        else if (!await this.#finish((options) => this.#store.done(this.#lease, options)))
+            this.#store.onError(fail("ABORTED", "the job was done, but its lease had ended, so another worker may do it again"), this as Job);
     }
 
-    /** @internal The loop was left. If its signal has fired, the attempt does not count. */
-    async leave(): Promise<void> {
+    /** @internal Releases the job when its loop exits early. If the loop's signal has fired, the attempt does not count. */
+    async abandon(): Promise<void> {
         const stopped = this.#signal?.aborted === true;
         if (!this.#ended && !this.lost.aborted)
-            await this.#finish((options) => this.#steps.retry(this.#lease, stopped ? 0 : this.#steps.pauseMs, stopped, options));
+            await this.#finish((options) => this.#store.retry(this.#lease, stopped ? 0 : this.#store.pauseMs, stopped, options));
     }
 
-    /** Waits for a node that is down, but not for long once the worker shall end. */
+    /** Runs the job's final step, retrying while the node is down. Gives up SHUTDOWN_GRACE_MS after the worker's signal fires. */
     async #finish(step: (options: CallOptions) => Promise<boolean>): Promise<boolean> {
-        const late = new AbortController(), signal = this.#signal;
+        const graceTimeout = new AbortController(), signal = this.#signal;
         let timer: NodeJS.Timeout | undefined;
-        const onAbort = () => (timer = setTimeout(() => late.abort(signal!.reason), FAREWELL));
+        const onAbort = () => (timer = setTimeout(() => graceTimeout.abort(signal!.reason), SHUTDOWN_GRACE_MS));
         if (signal?.aborted)
             onAbort();
         else
@@ -275,7 +274,7 @@ export class Job<Value = unknown> {
         try {
             for (;;) {
                 try {
-                    return await this.#end(step({timeoutMs: Infinity, signal: late.signal}));
+                    return await this.#endAfter(step({timeoutMs: Infinity, signal: graceTimeout.signal}));
                 } catch (error) {
                     await pauseForRetry(error, Infinity);
                 }
@@ -287,52 +286,52 @@ export class Job<Value = unknown> {
     }
 }
 
-/** Jobs in the grid that are to be done once, made by {@link Grid.jobs}. Any number of programs put and take them, in all languages. Values are as in a
+/** A job queue in the grid. Open one with {@link Grid.jobs}. Any number of clients, in any language, can put and take jobs. Values are the same as in a
  *  {@link Dictionary}.
  *
- *  No job is lost, whatever is killed. One may run twice if its worker dies or loses its connection for longer than the lease, but only one worker can end
- *  it. */
+ *  No job is lost when a process is killed. A job may run twice if its worker dies or is disconnected for longer than the lease, but only one worker can
+ *  complete it. */
 export class Queue<Value = unknown> {
     /** @internal */
-    constructor(private readonly steps: Jobs) {}
+    constructor(private readonly store: QueueStore) {}
 
-    /** @internal As a part of a transaction. */
-    putting(value: Value, {delayMs = 0}: Pick<DelayOptions, "delayMs">): StepItem {
-        return this.steps.putting(value, delayMs);
+    /** @internal Returns the transaction step for put(). */
+    putStep(value: Value, {delayMs = 0}: Pick<DelayOptions, "delayMs">): StepItem {
+        return this.store.putStep(value, delayMs);
     }
 
-    /** Add a job. Returns its number. */
+    /** Adds a job and returns its number. */
     async put(value: Value, {delayMs = 0, ...options}: DelayOptions = {}): Promise<number> {
-        return await this.steps.put(value, delayMs, options);
+        return await this.store.put(value, delayMs, options);
     }
 
-    /** The next job; undefined: there was none for `waitMs`. */
-    async take({waitMs = 0, timeoutMs = this.steps.defaultMs, signal}: TakeOptions = {}): Promise<Job<Value> | undefined> {
+    /** Takes the next job. Returns undefined if none became available within `waitMs`. */
+    async take({waitMs = 0, timeoutMs = this.store.defaultMs, signal}: TakeOptions = {}): Promise<Job<Value> | undefined> {
         if (!(waitMs >= 0))
             throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
         checkTimeout(timeoutMs);
-        for (const end = now() + waitMs;;) {
-            const part = requestWaitMs(end), lease = new Lease(this.steps);
+        for (const deadline = now() + waitMs;;) {
+            const pollMs = requestWaitMs(deadline), lease = new Lease(this.store);
             try {
-                const found = await this.steps.take(lease, part, {timeoutMs: part + timeoutMs, signal});
+                const found = await this.store.take(lease, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
                 if (found)
-                    return new Job<Value>(this.steps, found, lease, signal);
-                if (now() >= end)
+                    return new Job<Value>(this.store, found, lease, signal);
+                if (now() >= deadline)
                     return undefined;
             } catch (error) {
                 if (!lease.wasBlocked || hasStatus(error, "CANCELLED"))
-                    await pauseForRetry(error, end);
+                    await pauseForRetry(error, deadline);
             }
         }
     }
 
-    /** Jobs, one after the other, for `for await`. It waits for the next one, also while a node is down, until the signal fires.
+    /** Yields jobs one at a time, for `for await`. Waits for the next job, even while the node is down, until the signal fires.
      *
-     *  End each job with {@link Job.run}, {@link Job.done} or {@link Job.retry}. If the loop is left before, by an error or `break`, its job is tried again
+     *  Finish each job with {@link Job.run}, {@link Job.done} or {@link Job.retry}. If an error or `break` exits the loop first, the current job is retried
      *  later. */
     async *each({signal}: Pick<CallOptions, "signal"> = {}): AsyncGenerator<Job<Value>, void, undefined> {
         while (!signal?.aborted) {
-            let job: Job<Value> | undefined, isLeft = true;
+            let job: Job<Value> | undefined, exitedEarly = true;
             try {
                 job = await this.take({waitMs: Infinity, timeoutMs: Infinity, signal});
             } catch (error) {
@@ -344,26 +343,26 @@ export class Queue<Value = unknown> {
                 if (signal?.aborted)
                     return;
                 yield job!;
-                isLeft = false;
+                exitedEarly = false;
             } finally {
-                if (isLeft)
-                    await job!.leave();
+                if (exitedEarly)
+                    await job!.abandon();
             }
         }
     }
 
-    /** `for await (const job of mails)`: as {@link each}. */
+    /** Supports `for await (const job of mails)`. See {@link each}. */
     [Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
         return this.each();
     }
 
-    /** How many jobs there are. */
+    /** Returns the number of jobs in each state. */
     counts(options: CallOptions = {}): Promise<JobCounts> {
-        return this.steps.counts(options);
+        return this.store.counts(options);
     }
 
-    /** Those that have failed, in the order in which they were put: call retry() or done() of each. */
+    /** Returns the failed jobs in queue order. Call retry() or done() on each. */
     async failed(options: CallOptions = {}): Promise<Job<Value>[]> {
-        return (await this.steps.failed(options)).map((job) => new Job<Value>(this.steps, job));
+        return (await this.store.failed(options)).map((job) => new Job<Value>(this.store, job));
     }
 }

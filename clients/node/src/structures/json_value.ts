@@ -5,12 +5,12 @@ import {types} from "node:util";
 import {fail} from "../base/errors.js";
 
 const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this limit
-const LENGTH_MAX = 1 << 20; // no value is longer, so serialization can stop there
+const LENGTH_MAX = 1 << 20; // the maximum value length, so serialization can stop there
 const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired ones
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
 
-const REMEDIES: Readonly<Record<string, string>> = {
+const HINTS: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
     Set: "convert it with Array.from()",
     Date: "it is an invalid date, so check how it was created, or use null",
@@ -38,14 +38,14 @@ function formatNumber(value: number): string {
     return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
 }
 
-/** "Object", "Map", "Date" and so on. Unlike instanceof, it also works for objects from another realm, such as a test sandbox. */
+/** Returns "Object", "Map", "Date" and so on. Unlike instanceof, this also works for objects from another realm, such as a test sandbox. */
 function typeName(value: unknown): string {
     return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
 function unsupported(value: unknown): TypeError {
     const name = typeName(value);
-    return new TypeError(`a value of type ${name} cannot be stored as JSON: ${REMEDIES[name] ?? "convert it to a plain object, array, string or number"}`);
+    return new TypeError(`a value of type ${name} cannot be stored as JSON: ${HINTS[name] ?? "convert it to a plain object, array, string or number"}`);
 }
 
 /** Applies an object's toJSON(). Buffers and invalid Dates are left alone, because they would come back as an object and as null. */
@@ -93,7 +93,7 @@ function format(value: unknown, depth: number): string {
     }
 }
 
-/** Errors: TypeError; McompError INVALID_ARGUMENT. */
+/** Serializes a value as JSON. Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function stringifyValue(value: unknown): string {
     const text = format(applyToJSON(value, ""), 0);
     if (text.length > LENGTH_MAX)
@@ -101,7 +101,7 @@ export function stringifyValue(value: unknown): string {
     return text;
 }
 
-/** Integers beyond 2^53 become bigints. Errors: SyntaxError; RangeError if it is nested too deeply. */
+/** Parses JSON, returning integers beyond 2^53 as bigints. Errors: SyntaxError; RangeError if it is nested too deeply. */
 export function parseValue(text: string): unknown {
     const parsed: unknown = JSON.parse(text);
     if (!/\d{16}/.test(text))

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// A worker thread that looks after leases when the event loop cannot: while it is blocked, and in process.exit().
+// A worker thread that manages leases when the event loop cannot: while it is blocked, and during process.exit().
 //
-// Each lease has a slot in shared memory, with a time at which it is overdue. As long as the event loop moves that time on, the thread sends nothing. Otherwise
-// it renews the lease on a connection of its own. It also resolves an overdue take, whose job would wait in the socket until its lease has ended.
+// Each lease has a slot in shared memory with a due time. While the event loop keeps advancing that time, the thread sends nothing. Otherwise it renews the
+// lease on its own connection. It also resolves an overdue take, whose job would sit in the socket buffer until its lease expired.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
-import type {TxnName} from "../wire/packer.js";
-import type {Spot} from "./backing_regions.js";
+import type {TxnId} from "../wire/packer.js";
+import type {PartLocation} from "./backing_regions.js";
 import {SLOT_WORDS, SOURCE, WORDS} from "./lease_thread_source.js";
 
-const TABLE_SLOTS = 256; // allocated at a time
-const TARGET_AGE = 10000; // ms: after this, the thread is sent a node's addresses and the certificate again
+const TABLE_SLOTS = 256; // slots per allocation
+const TARGET_REFRESH_MS = 10000; // after this time, a node's addresses and the certificate are sent to the thread again
 const NEVER = (1n << 64n) - 1n;
 
 /** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
@@ -18,7 +18,7 @@ export function isFailureCode(code: number): boolean {
     return code !== 0 && code <= 128;
 }
 
-/** The queue of a lease. */
+/** The queue settings that a slot needs. */
 export interface SlotQueue {
     readonly context: Context;
     readonly leaseMs: number;
@@ -26,7 +26,7 @@ export interface SlotQueue {
     readonly renewalMs: number;
 }
 
-/** A node, as the thread knows it. */
+/** A node whose connection details have been sent to the thread. */
 interface Target {
     readonly id: bigint;
     sentAt: number;
@@ -39,7 +39,7 @@ class LeaseThread {
     private lastId = 0n;
     private used = 0;
     private isRunning = false;
-    private readonly onExit = (code: number) => this.giveBackAll(!isFailureCode(code));
+    private readonly onExit = (code: number) => this.releaseAll(!isFailureCode(code));
 
     constructor() {
         const warn = (error: unknown) => {
@@ -73,11 +73,11 @@ class LeaseThread {
         this.free.push(words);
     }
 
-    /** Tells the thread how to reach a node, unless that was done recently. Returns the id of the target. */
+    /** Sends a node's connection details to the thread, unless that was done recently. Returns the target's id. */
     target(context: Context, node: number): bigint {
         const known = this.targets.get(context) ?? this.targets.set(context, []).get(context)!;
         const target = known[node] ??= {id: ++this.lastId, sentAt: -Infinity};
-        if (now() - target.sentAt > TARGET_AGE) {
+        if (now() - target.sentAt > TARGET_REFRESH_MS) {
             const {all, serving} = context.places[node]!, {segmentSize, connectTimeoutMs} = context;
             target.sentAt = now();
             this.worker?.postMessage({id: target.id, target: {endpoints: [...all.slice(serving), ...all.slice(0, serving)], segmentSize,
@@ -87,8 +87,8 @@ class LeaseThread {
         return target.id;
     }
 
-    /** Forgets a grid that was closed. After the last one, ends the thread and returns true. */
-    forget(context: Context): boolean {
+    /** Unregisters a closed grid. If it was the last one, stops the thread and returns true. */
+    unregister(context: Context): boolean {
         this.targets.get(context)?.forEach(({id}) => this.worker?.postMessage({id}));
         if (!this.targets.delete(context) || this.targets.size > 0)
             return false;
@@ -97,8 +97,8 @@ class LeaseThread {
         return true;
     }
 
-    /** Blocks until the thread has ended all leases, for at most the connect timeout. */
-    private giveBackAll(isClean: boolean): void {
+    /** Blocks until the thread has released all leases, for at most the connect timeout. */
+    private releaseAll(isClean: boolean): void {
         if (this.used === 0 || !this.isRunning)
             return;
         const finished = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
@@ -109,24 +109,24 @@ class LeaseThread {
 
 let thread: LeaseThread | undefined;
 
-/** A grid was closed. */
-export function forgetGrid(context: Context): void {
-    if (thread?.forget(context))
+/** Unregisters a closed grid from the lease thread. */
+export function unregisterGrid(context: Context): void {
+    if (thread?.unregister(context))
         thread = undefined;
 }
 
-/** What the thread knows of one lease. */
-export class Slot {
+/** One lease's state in the memory that is shared with the thread. */
+export class LeaseSlot {
     private readonly thread = thread ??= new LeaseThread();
     private words: BigUint64Array | undefined = this.thread.allocate();
     private node = 0;
 
     constructor(private readonly queue: SlotQueue) {}
 
-    /** Describes a take that is being sent. Call postpone() afterwards. */
-    setTake(spot: Spot, {session, lane, generation, sequence}: TxnName): void {
+    /** Records a take request that is being sent. Call postpone() afterwards. */
+    setTake(location: PartLocation, {session, lane, generation, sequence}: TxnId): void {
         this.change((words) => {
-            this.writeQueue(words, spot);
+            this.writeQueue(words, location);
             words[WORDS.number] = 0n;
             words[WORDS.session] = BigInt(session);
             words[WORDS.lane] = BigInt(lane);
@@ -146,7 +146,8 @@ export class Slot {
         this.change((words) => (words[WORDS.isDone] = 1n));
     }
 
-    /** The lease was good at this time of process.hrtime.bigint(). The thread takes over when the next renewal is late by a quarter. */
+    /** Records that the lease was valid at `since`, a process.hrtime.bigint() value. The thread takes over when the next renewal is a quarter of an interval
+     *  late. */
     postpone(since: bigint): void {
         if (!this.words)
             return;
@@ -159,7 +160,7 @@ export class Slot {
         return this.words !== undefined && this.words[WORDS.due]! <= process.hrtime.bigint();
     }
 
-    /** The thread is to look at the slot only if the process exits. */
+    /** Makes the thread ignore the slot unless the process exits. */
     park(): void {
         if (this.words)
             Atomics.store(this.words, WORDS.due, NEVER);
@@ -171,7 +172,7 @@ export class Slot {
         this.words = undefined;
     }
 
-    private writeQueue(words: BigUint64Array, {node, part}: Spot): void {
+    private writeQueue(words: BigUint64Array, {node, part}: PartLocation): void {
         this.node = node;
         words[WORDS.target] = this.thread.target(this.queue.context, node);
         words[WORDS.address] = part.address;

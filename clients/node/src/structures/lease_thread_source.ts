@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// The program of the thread that lease_thread.ts starts. It is text, and needs only Node's own modules, so that it works unchanged in any bundle.
+// Source code of the thread that lease_thread.ts starts. It is a string and uses only built-in modules, so that it works unchanged in any bundle.
 
 /** Indexes of the 64-bit words of a slot, which describes one lease in shared memory. Only the main thread writes them. */
 export const WORDS = {
     version: 0, // odd while the words from `target` on are being changed
-    due: 1, // process.hrtime.bigint() from which the thread looks after the lease; 0: the slot is free
+    due: 1, // process.hrtime.bigint() at which the thread takes over the lease, or 0 if the slot is free
     target: 2, address: 3, length: 4, partId: 5, leaseMs: 6, renewalMs: 7,
-    number: 8, token: 9, // of the job; 0 while it is being taken
+    number: 8, token: 9, // identify the job; 0 while the take is in flight
     session: 10, lane: 11, generation: 12, sequence: 13, // TransactionId of the take
     isDone: 14, // the program has finished the job, and the node may not know yet
 } as const;
@@ -18,7 +18,7 @@ const WORDS = ${JSON.stringify(WORDS)}, SLOT_WORDS = ${SLOT_WORDS};
 const CHECK_MS = 100, RETRY_MS = 1000, BLOCK_BYTES = 65536n;
 const OK = 1n, NOT_FOUND = 6n, COMMITTED = 1n;
 const DECIDE = 28, RESOLVE = 29, EXECUTE_STEPS = 62, TRANSACTION = 26, JOB_KEEP = 10, JOB_DONE = 11, JOB_RETRY = 12; // fields in mcomp.proto
-const tables = [], targets = new Map(), leases = new Map(); // leases: copies of slots, with what the thread has learnt of them
+const tables = [], targets = new Map(), leases = new Map(); // leases holds copies of slots, plus the thread's own state
 
 // ---- protobuf ----
 
@@ -44,7 +44,7 @@ function readVarint(bytes) {
     return last < 0 ? undefined : [bytes.subarray(0, last + 1).reduceRight((sum, byte) => sum << 7n | BigInt(byte & 127), 0n), bytes.subarray(last + 1)];
 }
 
-// The same for bytes that follow their length.
+// Like readVarint(), for a length-prefixed byte string.
 function readSized(bytes) {
     const [length, rest] = readVarint(bytes) ?? [];
     return rest && rest.length >= length ? [rest.subarray(0, Number(length)), rest.subarray(Number(length))] : undefined;
@@ -69,7 +69,7 @@ function connect({host, port}, {tls, identity}) {
     return require("node:tls").connect({host, port, ...tls, checkServerIdentity});
 }
 
-// Connects to the process that serves a node, and calls use(ask). ask(op) sends a request, and resolves to the fields of the response.
+// Connects to a node's primary and calls use(request). request(op) sends a request, and resolves to the fields of the response.
 async function withConnection(target, use) {
     const socket = connect(target.endpoints[0], target), pending = new Map();
     let input = Buffer.alloc(0), id = 1n;
@@ -98,11 +98,11 @@ async function withConnection(target, use) {
     }
 }
 
-// Calls action(lease, ask, target) for leases of one node. A node with two copies is tried at both addresses.
-async function serve(target, list, action) {
+// Calls action(list, request, target) for the leases of one node. A replicated node is tried at both addresses.
+async function withFailover(target, list, action) {
     for (let tries = target.endpoints.length; tries > 0; tries--) {
         try {
-            return await withConnection(target, (ask) => action(list, ask, target));
+            return await withConnection(target, (request) => action(list, request, target));
         } catch {
             target.endpoints.push(target.endpoints.shift());
         }
@@ -111,13 +111,13 @@ async function serve(target, list, action) {
 
 // ---- leases ----
 
-// Cancels a take at its node. If it was executed already, notes its job. Resolve alone would wait for a request from another connection.
-async function resolve(lease, ask) {
+// Cancels a take at its node, or records its job if it has already executed. Resolve alone would wait for a request from another connection.
+async function resolve(lease, request) {
     if (lease.number || lease.isResolved)
         return;
     const id = message(1, uint(1, lease.session), uint(2, lease.lane), fixed(3, lease.generation), uint(4, lease.sequence));
-    await ask(message(DECIDE, id));
-    const response = await ask(message(RESOLVE, id, uint(2, 1))), {1: outcome, 5: answer} = parse(response[TRANSACTION]);
+    await request(message(DECIDE, id));
+    const response = await request(message(RESOLVE, id, uint(2, 1))), {1: outcome, 5: answer} = parse(response[TRANSACTION]);
     if (response[2] !== OK)
         throw new Error("not resolved");
     if (outcome === COMMITTED && answer?.length)
@@ -125,36 +125,36 @@ async function resolve(lease, ask) {
     lease.isResolved = true;
 }
 
-// Sends a step about the job, if there is one. NOT_FOUND may mean that the queue has grown, which it does by half of its length at a time.
-async function change(lease, ask, {segmentSize}, kind, ...fields) {
-    const most = segmentSize - lease.address % segmentSize;
+// Sends a step for the lease's job, if it has one. NOT_FOUND may mean that the queue has grown, so retry with each possible length: it grows by half.
+async function sendStep(lease, request, {segmentSize}, kind, ...fields) {
+    const maxLength = segmentSize - lease.address % segmentSize;
     for (let {length} = lease; lease.number;) {
         const part = message(1, uint(1, lease.address), uint(2, length), fixed(3, lease.partId));
         const step = message(5, part, message(kind, uint(1, lease.number), uint(2, lease.token), ...fields));
-        const status = (await ask(message(EXECUTE_STEPS, message(2, step))))[2];
-        if (status === OK || (status === NOT_FOUND && length >= most))
+        const status = (await request(message(EXECUTE_STEPS, message(2, step))))[2];
+        if (status === OK || (status === NOT_FOUND && length >= maxLength))
             return;
         if (status !== NOT_FOUND)
             throw new Error("not changed");
         length = (length * 3n / 2n + BLOCK_BYTES - 1n) / BLOCK_BYTES * BLOCK_BYTES;
-        length = length < most ? length : most;
+        length = length < maxLength ? length : maxLength;
     }
 }
 
 const after = (ms) => process.hrtime.bigint() + BigInt(ms) * 1000000n;
 
-const renew = (list, ask, target) => Promise.all(list.map(async (lease) => {
+const renew = (list, request, target) => Promise.all(list.map(async (lease) => {
     const next = after(lease.renewalMs);
-    await resolve(lease, ask);
-    await change(lease, ask, target, JOB_KEEP, uint(3, lease.leaseMs));
+    await resolve(lease, request);
+    await sendStep(lease, request, target, JOB_KEEP, uint(3, lease.leaseMs));
     lease.next = lease.number ? next : Infinity;
 }));
 
-// Jobs that a crashing program holds are left to their leases, so that the attempts count.
-const giveBack = (isClean) => async (list, ask, target) => {
-    await Promise.all(list.map((lease) => resolve(lease, ask))); // first, or the takes would get the jobs that are given back
-    await Promise.all(list.map((lease) => lease.isDone ? change(lease, ask, target, JOB_DONE)
-        : (isClean || lease.isResolved) && change(lease, ask, target, JOB_RETRY, uint(4, 1))));
+// If the program crashed, its jobs are left to expire, so that the attempts count.
+const release = (isClean) => async (list, request, target) => {
+    await Promise.all(list.map((lease) => resolve(lease, request))); // first, or pending takes would get the released jobs
+    await Promise.all(list.map((lease) => lease.isDone ? sendStep(lease, request, target, JOB_DONE)
+        : (isClean || lease.isResolved) && sendStep(lease, request, target, JOB_RETRY, uint(4, 1))));
 };
 
 // Returns the lease in a slot, or undefined if the slot is being changed.
@@ -169,7 +169,7 @@ function readSlot(table, at, key) {
     return leases.get(key);
 }
 
-// Returns the leases that are due at this time, by their targets.
+// Returns the leases that are due at the given time, grouped by target.
 function findDue(now) {
     const found = new Map();
     tables.forEach((table, number) => {
@@ -190,7 +190,7 @@ setInterval(() => {
         target.isBusy = true;
         for (const lease of list)
             lease.next = after(lease.renewalMs < RETRY_MS ? lease.renewalMs : RETRY_MS);
-        serve(target, list, renew).finally(() => (target.isBusy = false));
+        withFailover(target, list, renew).finally(() => (target.isBusy = false));
     }
 }, CHECK_MS);
 
@@ -200,7 +200,7 @@ parentPort.on("message", async ({table, id, target, exit}) => {
     } else if (target) {
         targets.set(id, target);
     } else if (exit) {
-        await Promise.all([...findDue(Infinity)].map(([target, list]) => serve(target, list, giveBack(exit.isClean))));
+        await Promise.all([...findDue(Infinity)].map(([target, list]) => withFailover(target, list, release(exit.isClean))));
         Atomics.store(exit.finished, 0, 1);
         Atomics.notify(exit.finished, 0);
     } else {

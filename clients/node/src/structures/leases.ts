@@ -1,63 +1,64 @@
 // SPDX-License-Identifier: Apache-2.0
-// Leases of the jobs that this program has.
+// Renews the leases of the jobs that this program holds.
 import {callAt, type Context, now} from "../base/context.js";
-import type {TxnName} from "../wire/packer.js";
-import type {Spot} from "./backing_regions.js";
-import {forgetGrid, isFailureCode, Slot, type SlotQueue} from "./lease_thread.js";
+import type {TxnId} from "../wire/packer.js";
+import type {PartLocation} from "./backing_regions.js";
+import {isFailureCode, LeaseSlot, type SlotQueue, unregisterGrid} from "./lease_thread.js";
 
-const RENEWALS = 3; // in a lease
-const RENEWAL_MOST = 10000; // ms: after a restart, a node gives jobs of others away after 15 s
-const LOOK = 1000; // ms: until a renewal that failed is tried again
-const LATE = 5000; // ms: that process.exit() still looks for the job of a take that has failed
+const RENEWALS = 3; // renewals per lease period
+const RENEWAL_MAX_MS = 10000; // a restarted node reassigns unrenewed jobs after 15 s
+const RETRY_MS = 1000; // delay before a failed renewal is retried
+const LATE_TAKE_MS = 5000; // how long after a failed take process.exit() still checks for its job
 
 /** Returns the milliseconds between renewals of a lease. */
-export function renewalMsOf(leaseMs: number): number {
-    return Math.floor(Math.min(leaseMs / RENEWALS, RENEWAL_MOST));
+export function renewalIntervalMs(leaseMs: number): number {
+    return Math.floor(Math.min(leaseMs / RENEWALS, RENEWAL_MAX_MS));
 }
 
-/** What a lease needs of its queue. */
-export interface LeaseUser extends SlotQueue {
-    /** Returns whether the job is still the worker's. */
-    keep(lease: Lease): Promise<boolean>;
-    /** Gives the job back, or removes it if it is done. The attempt counts only if `hasFailed` is set. */
-    giveBack(lease: Lease, hasFailed: boolean): Promise<boolean>;
+/** The queue operations that a lease uses. */
+export interface LeaseQueue extends SlotQueue {
+    /** Renews the lease. Returns false if the worker has lost the job. */
+    renew(lease: Lease): Promise<boolean>;
+    /** Releases the job, or removes it if it is done. The attempt counts only if `hasFailed` is set. */
+    release(lease: Lease, hasFailed: boolean): Promise<boolean>;
 }
 
 const held = new Set<Lease>();
 const isFailing = () => isFailureCode(Number(process.exitCode ?? 0));
-const onExit = () => void Promise.all([...held].map((lease) => lease.giveBack(isFailing()))); // the process goes on until that is done
-const forgotten = new FinalizationRegistry<Lease>((lease) => lease.end());
+const onExit = () => void Promise.all([...held].map((lease) => lease.release(isFailing()))); // the pending requests keep the process alive
+const finalizer = new FinalizationRegistry<Lease>((lease) => lease.end());
 
-/** Follows a take, and extends the lease of its job. It does not refer to the job, so that one that the program has forgotten is free when its lease ends. */
+/** Tracks a take request and renews the lease of its job. It holds no reference to the Job, so a job that the program has dropped can be garbage collected, and
+ *  its lease then expires. */
 export class Lease {
-    /** Fires when the program does not have the job any more. */
-    readonly over = new AbortController();
-    /** The event loop was blocked during the take, so the lease thread may have cancelled it. */
+    /** Fires when the program no longer holds the job. */
+    readonly lost = new AbortController();
+    /** True if the event loop was blocked during the take, so that the lease thread may have cancelled it. */
     wasBlocked = false;
-    /** The program has called done(), which may not have reached the node. */
+    /** True once the program has called done(). The request may not have reached the node. */
     isDone = false;
     private timer: NodeJS.Timeout | undefined;
-    private giving: Promise<unknown> | undefined;
-    private slot: Slot | undefined;
+    private releasing: Promise<unknown> | undefined;
+    private slot: LeaseSlot | undefined;
 
-    /** number, token: 0 while the job is being taken. */
-    constructor(private readonly user: LeaseUser, public number = 0n, public token = 0n) {}
+    /** `number` and `token` are 0 while the take is in flight. */
+    constructor(private readonly queue: LeaseQueue, public number = 0n, public token = 0n) {}
 
     get context(): Context {
-        return this.user.context;
+        return this.queue.context;
     }
 
-    /** The take is being sent as this transaction. */
-    noteTake(spot: Spot, name: TxnName): void {
+    /** Records that the take is being sent as this transaction. */
+    recordTake(location: PartLocation, txnId: TxnId): void {
         this.wasBlocked ||= this.slot?.isOverdue ?? false;
-        const slot = this.slot ??= new Slot(this.user);
-        slot.setTake(spot, name);
+        const slot = this.slot ??= new LeaseSlot(this.queue);
+        slot.setTake(location, txnId);
         slot.postpone(process.hrtime.bigint());
         if (!this.timer)
-            this.wait(this.user.renewalMs);
+            this.scheduleRenewal(this.queue.renewalMs);
     }
 
-    /** The take has brought no job. isUncertain: one may still come, which the caller gives back. */
+    /** Records that the take returned no job. If `isUncertain` is set, a job may still arrive, and the caller must release it. */
     dropTake(isUncertain: boolean): void {
         const {slot} = this;
         this.wasBlocked ||= slot?.isOverdue ?? false;
@@ -65,13 +66,13 @@ export class Lease {
         clearTimeout(this.timer);
         slot?.park();
         if (slot && isUncertain)
-            setTimeout(() => slot.release(), LATE).unref();
+            setTimeout(() => slot.release(), LATE_TAKE_MS).unref();
         else
             slot?.release();
     }
 
-    /** The job was taken just now. undefined: the program does not get it. */
-    begin({number, token}: {readonly number: bigint; readonly token: bigint}, job?: object): void {
+    /** Starts the lease of a job that was just taken. `job` is undefined if the job will not be handed to the program. */
+    start({number, token}: {readonly number: bigint; readonly token: bigint}, job?: object): void {
         this.number = number;
         this.token = token;
         this.slot?.setJob(number, token);
@@ -79,57 +80,57 @@ export class Lease {
             process.on("beforeExit", onExit);
         held.add(this);
         if (job)
-            forgotten.register(job, this, this);
+            finalizer.register(job, this, this);
     }
 
-    /** The program has finished the job, so it must not be given back. */
-    noteDone(): void {
+    /** Records that the program has finished the job, so that it is not put back in the queue. */
+    markDone(): void {
         this.isDone = true;
         this.slot?.setDone();
     }
 
-    private wait(ms: number): void {
-        this.timer = callAt(now() + ms, () => void this.keep()).unref();
+    private scheduleRenewal(ms: number): void {
+        this.timer = callAt(now() + ms, () => void this.renew()).unref();
     }
 
-    private async keep(): Promise<void> {
-        const begin = now(), since = process.hrtime.bigint();
-        let pause = this.user.renewalMs;
-        if (!this.slot || this.giving)
+    private async renew(): Promise<void> {
+        const startedAt = now(), since = process.hrtime.bigint();
+        let pause = this.queue.renewalMs;
+        if (!this.slot || this.releasing)
             return;
         this.wasBlocked ||= this.slot.isOverdue;
         try {
-            if (this.number === 0n || await this.user.keep(this))
+            if (this.number === 0n || await this.queue.renew(this))
                 this.slot?.postpone(since);
             else
                 this.end();
         } catch {
-            pause = Math.min(pause, LOOK);
+            pause = Math.min(pause, RETRY_MS);
         }
         if (this.slot)
-            this.wait(Math.max(0, pause - (now() - begin)));
+            this.scheduleRenewal(Math.max(0, pause - (now() - startedAt)));
     }
 
-    /** The program has the job no more. */
+    /** Stops renewing the lease, because the program no longer holds the job. */
     end(): void {
         clearTimeout(this.timer);
         this.slot?.release();
         this.slot = undefined;
-        forgotten.unregister(this);
+        finalizer.unregister(this);
         if (held.delete(this) && held.size === 0)
             process.off("beforeExit", onExit);
-        this.over.abort();
+        this.lost.abort();
     }
 
-    /** The program ends, or does not want the job. If `hasFailed` is set, the attempt counts. */
-    giveBack(hasFailed = false): Promise<unknown> {
+    /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the attempt counts. */
+    release(hasFailed = false): Promise<unknown> {
         clearTimeout(this.timer);
-        return this.giving ??= this.user.giveBack(this, hasFailed).catch(() => {}).finally(() => this.end()); // else it is free when its lease ends
+        return this.releasing ??= this.queue.release(this, hasFailed).catch(() => {}).finally(() => this.end()); // on failure, the lease expires
     }
 }
 
-/** A grid is about to be closed. */
-export async function giveJobsBack(context: Context): Promise<void> {
-    await Promise.all([...held].filter((lease) => lease.context === context).map((lease) => lease.giveBack(isFailing())));
-    forgetGrid(context);
+/** Releases all jobs of a grid that is about to be closed. */
+export async function releaseJobs(context: Context): Promise<void> {
+    await Promise.all([...held].filter((lease) => lease.context === context).map((lease) => lease.release(isFailing())));
+    unregisterGrid(context);
 }

@@ -1,73 +1,73 @@
 // SPDX-License-Identifier: Apache-2.0
-// Logs of events: docs/logs.md.
+// Event logs. See docs/logs.md.
 import {create} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
-import {LogAppendSchema, type LogReadResult, type LogState as Found, type OpenPartResult} from "../gen/mcomp_pb.js";
-import type {Access} from "./backing_regions.js";
+import {LogAppendSchema, type LogReadResult, type LogState as LogStateMessage, type OpenPartResult} from "../gen/mcomp_pb.js";
+import type {GridAccess} from "./backing_regions.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
 import {Structure} from "./structure.js";
 import {decode, encode} from "./values.js";
 
-const PREFIX = "log/"; // of the regions' names
+const PREFIX = "log/"; // prefix of the region name
 
 /** Options of {@link Grid.log}. */
 export interface LogOptions {
-    /** Bytes of a new log. Default: a sixteenth of the free memory of its node, from 1 to 256 MiB. */
+    /** Size in bytes of a new log. Default: a sixteenth of its node's free memory, from 1 to 256 MiB. */
     readonly size?: Integer | undefined;
 }
 
 /** Options of {@link Log.read}. */
 export interface ReadOptions extends CallOptions {
-    /** Number of the last entry that the reader has seen. Default 0: it begins with the oldest. */
+    /** Number of the last entry that the reader has seen. Default 0, which starts at the oldest entry. */
     readonly after?: number | undefined;
-    /** Milliseconds to wait for another entry when there are no more; 0: do not wait. A node that is down is waited for during that time, too.
-     *  Default Infinity: until the signal fires. */
+    /** Milliseconds to wait for a new entry at the end of the log, or 0 not to wait. The wait continues while the node is down. Default Infinity, which waits
+     *  until the signal fires. */
     readonly waitMs?: number | undefined;
 }
 
 /** An entry of a {@link Log}. */
 export interface LogEntry<Value = unknown> {
-    /** From 1 on, without gaps. */
+    /** Sequence number, starting at 1, without gaps. */
     readonly number: number;
-    /** When it was appended, by the node's clock. */
+    /** When the entry was appended, by the node's clock. */
     readonly time: Date;
-    /** What was appended. */
+    /** The value passed to {@link Log.append}. */
     readonly data: Value;
 }
 
-/** What a {@link Log} has. */
+/** The extent and space usage of a {@link Log}. */
 export interface LogState {
-    /** Number of the oldest entry that is there. */
+    /** Number of the oldest retained entry. */
     readonly first: number;
-    /** Number of the newest; `first - 1`: there is none. */
+    /** Number of the newest entry, or `first - 1` if the log is empty. */
     readonly last: number;
-    /** When the oldest was appended; undefined: there is none. */
+    /** When the oldest entry was appended, or undefined if the log is empty. */
     readonly firstTime: Date | undefined;
-    /** Bytes that the entries take. */
+    /** Bytes used by the entries. */
     readonly used: number;
-    /** Bytes that there are for them. */
+    /** Capacity for entries, in bytes. */
     readonly room: number;
 }
 
-/** The entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored. */
+/** The last entry that a reader has seen. The node checks its timestamp to detect a log that was replaced or restored. */
 interface Position {
     readonly number: number;
-    /** 0: unknown. */
+    /** The entry's timestamp, or 0 if it is unknown. */
     readonly timeMs: bigint;
 }
 
 const START: Position = {number: 0, timeMs: 0n};
 
-/** What a log does at its node. */
-export class Events extends Structure {
-    /** Of the latest reader, so that a later read from there is checked, too. */
+/** The storage behind a log: sends its operations to the node. */
+export class LogStore extends Structure {
+    /** Position of the most recent reader, so that a later read that resumes there is checked too. */
     position = START;
 
-    constructor(access: Access, name: string, {size}: LogOptions) {
+    constructor(access: GridAccess, name: string, {size}: LogOptions) {
         super(access, name, PREFIX + name, size, {log: {}});
     }
 
@@ -75,108 +75,108 @@ export class Events extends Structure {
         return this.access.defaultMs;
     }
 
-    protected override check({log}: OpenPartResult): void {
+    protected override checkKind({log}: OpenPartResult): void {
         if (!log)
             throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no log`);
     }
 
     async append(value: unknown, options: CallOptions): Promise<number> {
-        return Number((await this.step(this.appending(value).step, options)).number);
+        return Number((await this.step(this.appendStep(value).step, options)).number);
     }
 
-    /** As a part of a transaction. */
-    appending(value: unknown): StepItem {
+    /** Returns the transaction step for append(). */
+    appendStep(value: unknown): StepItem {
         const append = create(LogAppendSchema, {value: {value: encode(value)}});
         return {structure: this, step: {case: "logAppend", value: append}, text: `a new entry of ${this.name}`, value: ({number}) => Number(number)};
     }
 
-    /** The next entries, as many as one answer has, or none after `waitMs`. */
+    /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first. */
     async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
         this.access.checkOpen();
         const read = {after: BigInt(number), afterTimeMs: timeMs, waitMs: Math.ceil(waitMs)};
         try {
-            return await this.look<LogReadResult>((part) => ({case: "logRead", value: {part, ...read}}), "logRead", options);
+            return await this.query<LogReadResult>((part) => ({case: "logRead", value: {part, ...read}}), "logRead", options);
         } catch (error) {
-            if (hasStatus(error, "OUT_OF_RANGE")) // the program has been told, and may now read the new log from anywhere
+            if (hasStatus(error, "OUT_OF_RANGE")) // reported once; the program may then read the new log from any position
                 this.position = START;
             throw error;
         }
     }
 
-    async state(options: CallOptions): Promise<Found> {
-        return (await this.find(options, true))[0].log!;
+    async state(options: CallOptions): Promise<LogStateMessage> {
+        return (await this.openAll(options, true))[0].log!;
     }
 }
 
-/** Events in the grid, in the order in which they happened, made by {@link Grid.log}. Programs in all languages append to it, and each reader gets all entries.
- *  Values are as in a {@link Dictionary}, up to 60000 bytes. When the log is full, its oldest entries make room. */
+/** An append-only event log in the grid. Open one with {@link Grid.log}. Clients in any language can append to it, and every reader gets all entries in order.
+ *  Values are the same as in a {@link Dictionary}, up to 60000 bytes. A full log overwrites its oldest entries. */
 export class Log<Value = unknown> {
     /** @internal */
-    constructor(private readonly events: Events) {}
+    constructor(private readonly store: LogStore) {}
 
-    /** @internal As a part of a transaction. */
-    appending(value: Value): StepItem {
-        return this.events.appending(value);
+    /** @internal Returns the transaction step for append(). */
+    appendStep(value: Value): StepItem {
+        return this.store.appendStep(value);
     }
 
-    /** Add an entry. Returns its number. */
+    /** Appends an entry and returns its number. */
     append(value: Value, options: CallOptions = {}): Promise<number> {
-        return this.events.append(value, options);
+        return this.store.append(value, options);
     }
 
-    /** The entries after a number, the oldest first, and then new ones as they come:
+    /** Yields the entries that follow `after`, oldest first, and then new ones as they arrive:
      *
      *  ```ts
      *  for await (const {number, data} of orders.read({after: seen, signal}))
      *      console.log(number, data);
      *  ```
      *
-     *  If the first number is not `after + 1`, the entries between were overwritten. It ends when the signal fires, or no entry has come for `waitMs`.
-     *  Errors: OUT_OF_RANGE: the log was dropped or restored, and does not have the entry that was read last. */
-    async *read({after = 0, waitMs = Infinity, timeoutMs = this.events.defaultMs, signal}: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
+     *  If the first number is not `after + 1`, the entries in between were overwritten. Iteration stops when the signal fires, or when no entry arrives for
+     *  `waitMs`. Errors: OUT_OF_RANGE if the log was dropped or restored, and no longer has the last entry read. */
+    async *read({after = 0, waitMs = Infinity, timeoutMs = this.store.defaultMs, signal}: ReadOptions = {}): AsyncGenerator<LogEntry<Value>, void, undefined> {
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
             throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
         checkTimeout(timeoutMs);
-        const {events} = this;
-        let last = events.position.number === after ? events.position : {number: after, timeMs: 0n};
-        let needsTime = after > 0 && last.timeMs === 0n; // only a request that does not wait returns it
-        for (let end = now() + waitMs; !signal?.aborted;) {
-            const part = needsTime ? 0 : requestWaitMs(end);
-            let found: LogReadResult;
+        const {store} = this;
+        let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
+        let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
+        for (let deadline = now() + waitMs; !signal?.aborted;) {
+            const pollMs = needsTime ? 0 : requestWaitMs(deadline);
+            let batch: LogReadResult;
             try {
-                found = await events.next(last, part, {timeoutMs: part + timeoutMs, signal});
+                batch = await store.next(last, pollMs, {timeoutMs: pollMs + timeoutMs, signal});
             } catch (error) {
                 if (signal?.aborted && hasStatus(error, "CANCELLED"))
                     return;
-                await pauseForRetry(error, end);
+                await pauseForRetry(error, deadline);
                 continue;
             }
-            if (needsTime && found.entries.length === 0)
-                events.position = last = {number: after, timeMs: found.afterTimeMs};
+            if (needsTime && batch.entries.length === 0)
+                store.position = last = {number: after, timeMs: batch.afterTimeMs};
             needsTime = false;
-            if (found.entries.length === 0 && now() >= end)
+            if (batch.entries.length === 0 && now() >= deadline)
                 return;
-            for (const {number, timeMs, value} of found.entries) {
+            for (const {number, timeMs, value} of batch.entries) {
                 if (signal?.aborted)
                     return;
-                events.position = last = {number: Number(number), timeMs};
+                store.position = last = {number: Number(number), timeMs};
                 yield {number: last.number, time: new Date(Number(timeMs)), data: decode(value) as Value};
             }
-            if (found.entries.length > 0)
-                end = now() + waitMs;
+            if (batch.entries.length > 0)
+                deadline = now() + waitMs;
         }
     }
 
-    /** `for await (const {data} of orders)`: all entries, and then new ones. */
+    /** Supports `for await (const {data} of orders)`, which yields all entries and then new ones. */
     [Symbol.asyncIterator](): AsyncGenerator<LogEntry<Value>, void, undefined> {
         return this.read();
     }
 
-    /** Which entries there are, and how much room they take. */
+    /** Returns the range of retained entries and the space that they use. */
     async state(options: CallOptions = {}): Promise<LogState> {
-        const {first, next, firstMs, usedBytes, roomBytes} = await this.events.state(options);
+        const {first, next, firstMs, usedBytes, roomBytes} = await this.store.state(options);
         return {first: Number(first), last: Number(next) - 1, firstTime: firstMs > 0n ? new Date(Number(firstMs)) : undefined, used: Number(usedBytes),
             room: Number(roomBytes)};
     }

@@ -1,21 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-// Long waits of workers and log readers, which consist of many requests and outlast outages.
+// Long polling for workers and log readers. One wait consists of many requests, and survives outages.
 import {setTimeout as sleep} from "node:timers/promises";
 import {now} from "../base/context.js";
 import {hasStatus} from "../base/errors.js";
 
-const REQUEST_WAIT = 20000; // ms: longest time that a node waits in one request
-const RETRY_PAUSE = 200; // ms: before a request is repeated during an outage
-const OUTAGE = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const; // ABORTED: a transaction that waits for another node locks the data
+const REQUEST_WAIT_MS = 20000; // longest time that a node waits in one request
+const RETRY_DELAY_MS = 200; // delay before a request is retried during an outage
+// ABORTED: the data is locked by a transaction that is waiting for another node
+const OUTAGE_STATUSES = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const;
 
-/** Returns how long the node may wait in the next request of a wait that ends at this time of now(). */
-export function requestWaitMs(end: number): number {
-    return Math.max(0, Math.min(end - now(), REQUEST_WAIT));
+/** Returns how long the node may wait in the next request. `deadline` is on the now() clock. */
+export function requestWaitMs(deadline: number): number {
+    return Math.max(0, Math.min(deadline - now(), REQUEST_WAIT_MS));
 }
 
-/** Pauses before a failed request is repeated. Throws the error unless it is an outage and the wait has not ended. */
-export async function pauseForRetry(error: unknown, end: number): Promise<void> {
-    if (!OUTAGE.some((status) => hasStatus(error, status)) || now() >= end)
+/** Sleeps before a retry. Rethrows the error unless it indicates an outage and the deadline has not passed. */
+export async function pauseForRetry(error: unknown, deadline: number): Promise<void> {
+    if (!OUTAGE_STATUSES.some((status) => hasStatus(error, status)) || now() >= deadline)
         throw error;
-    await sleep(RETRY_PAUSE);
+    await sleep(RETRY_DELAY_MS);
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that change dictionaries and queues of jobs, too.
+// Transactions that include steps: changes to dictionaries, queues and logs.
 import {create, fromBinary} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
@@ -8,29 +8,29 @@ import type {CallOptions} from "../conn/call.js";
 import {Refusal, StepSchema, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
-import type {Spot} from "./backing_regions.js";
-import {keyOf, type StepOf, type Structure} from "./structure.js";
+import type {PartLocation} from "./backing_regions.js";
+import {keyOf, type StepOp, type Structure} from "./structure.js";
 
-/** A change of a dictionary or queue that was refused, and so the whole transaction. */
+/** A dictionary or queue change that was refused, which aborted the whole transaction. */
 export interface RefusedStep {
-    /** Its number among the changes of dictionaries and queues, from 0. */
+    /** Zero-based index among the transaction's dictionary and queue changes. */
     readonly step: number;
-    /** `present`, `absent`: there is such a key, or none. `jobLost`: the job is done, or another worker's by now. `type`, `range`: the value is no number of
-     *  this type, or the sum does not fit into 64 bits. */
+    /** `present`: the key exists. `absent`: it does not. `jobLost`: the job is done, or another worker has taken it. `type`: the value is not a number of this
+     *  type. `range`: the sum overflows 64 bits. */
     readonly reason: "present" | "absent" | "jobLost" | "type" | "range" | "other";
-    /** The same for people. */
+    /** Human-readable description of the refusal. */
     readonly text: string;
 }
 
-/** One of a transaction. */
+/** One step of a transaction. */
 export interface StepItem {
     readonly structure: Structure;
-    readonly step: StepOf;
-    /** What it is about, for people. */
+    readonly step: StepOp;
+    /** Describes the step's target, for error messages. */
     readonly text: string;
-    /** What the caller gets. */
+    /** Converts the step's result to the value that the caller gets. */
     readonly value: (result: StepResult) => unknown;
-    /** It is committed. */
+    /** Called after the transaction has committed. */
     readonly onDone?: () => void;
 }
 
@@ -42,7 +42,7 @@ const REASONS: {readonly [refusal in Refusal]?: readonly [RefusedStep["reason"],
     [Refusal.RANGE]: ["range", "the sum does not fit into 64 bits"],
 };
 
-class TogetherShare extends Share {
+class StepPlanShare extends Share {
     readonly steps: number[] = [];
     override readonly touched: {address: bigint; length: number}[] = [];
 
@@ -51,10 +51,10 @@ class TogetherShare extends Share {
     }
 }
 
-/** The results of so many steps in the answer to a Resolve, each behind its length. undefined: they are not there. */
-function takeResults(answer: Uint8Array, count: number): StepResult[] | undefined {
-    const found: StepResult[] = [];
-    for (let at = 0; found.length < count;) {
+/** Parses `count` length-prefixed step results from a Resolve response. Returns undefined if any is missing. */
+function parseStepResults(answer: Uint8Array, count: number): StepResult[] | undefined {
+    const results: StepResult[] = [];
+    for (let at = 0; results.length < count;) {
         let length = 0, byte = 128;
         for (let shift = 0; byte >= 128 && shift < 28 && at < answer.length; shift += 7) {
             byte = answer[at++]!;
@@ -62,46 +62,46 @@ function takeResults(answer: Uint8Array, count: number): StepResult[] | undefine
         }
         if (byte >= 128 || length > answer.length - at)
             return undefined;
-        found.push(fromBinary(StepResultSchema, answer.subarray(at, at += length)));
+        results.push(fromBinary(StepResultSchema, answer.subarray(at, at += length)));
     }
-    return found;
+    return results;
 }
 
-class Together extends Plan {
+class StepPlan extends Plan {
     override readonly request = "executeSteps";
     readonly results: StepResult[] = [];
     refused: {readonly step: number; readonly refusal: Refusal} | undefined;
 
-    constructor(items: Items, context: Context, private readonly steps: readonly StepItem[], readonly spots: readonly Spot[]) {
+    constructor(items: Items, context: Context, private readonly steps: readonly StepItem[], readonly locations: readonly PartLocation[]) {
         super(items, context);
-        spots.forEach(({node, part}, number) => {
-            const share = this.shareOn(node, 0) as TogetherShare;
+        locations.forEach(({node, part}, number) => {
+            const share = this.shareOn(node, 0) as StepPlanShare;
             share.steps.push(number);
-            const key = keyOf(steps[number]!.step); // a queue or log has one end that all change
+            const key = keyOf(steps[number]!.step); // without a key, all changes to a queue or log contend for one line
             share.touched.push({address: part.address + (key ? BigInt(crc32(key)) % part.length : 0n), length: 1});
         });
     }
 
     protected override makeShare(node: number): Share {
-        return new TogetherShare(node);
+        return new StepPlanShare(node);
     }
 
     override prepare(share: Share): "prepare" | "prepareSteps" {
-        return (share as TogetherShare).steps.length > 0 ? "prepareSteps" : "prepare";
+        return (share as StepPlanShare).steps.length > 0 ? "prepareSteps" : "prepare";
     }
 
     override changes(outcome: Outcome): RangeOutcome[] {
-        return [...super.changes(outcome), ...(this.spots ?? []).map(({part: {address, length}}) => ({address, length, outcome}))];
+        return [...super.changes(outcome), ...(this.locations ?? []).map(({part: {address, length}}) => ({address, length, outcome}))];
     }
 
     override message(share: Share): ReturnType<Plan["message"]> {
-        const steps = (share as TogetherShare).steps.map((number) => create(StepSchema, {part: this.spots[number]!.part, step: this.steps[number]!.step}));
+        const steps = (share as StepPlanShare).steps.map((number) => create(StepSchema, {part: this.locations[number]!.part, step: this.steps[number]!.step}));
         return {...super.message(share), steps};
     }
 
     override takeData(share: Share, result: TransactionResult): boolean {
-        const numbers = (share as TogetherShare).steps, length = share.answerBytes;
-        const steps = result.steps.length > 0 ? result.steps : takeResults(result.answer.subarray(length), numbers.length);
+        const numbers = (share as StepPlanShare).steps, length = share.answerBytes;
+        const steps = result.steps.length > 0 ? result.steps : parseStepResults(result.answer.subarray(length), numbers.length);
         if (steps?.length !== numbers.length || !super.takeData(share, {...result, answer: result.answer.subarray(0, length)}))
             return false;
         numbers.forEach((number, i) => this.results[number] = steps[i]!);
@@ -111,30 +111,30 @@ class Together extends Plan {
     override takeFailed(share: Share, result: TransactionResult): boolean {
         if (result.refusal === Refusal.UNSPECIFIED)
             return super.takeFailed(share, result);
-        const step = (share as TogetherShare).steps[result.refusedStep];
+        const step = (share as StepPlanShare).steps[result.refusedStep];
         this.refused = step === undefined ? undefined : {step, refusal: result.refusal};
         return step !== undefined;
     }
 }
 
-export interface TogetherResult {
+export interface StepCommitResult {
     readonly plan: Plan;
     readonly committed: boolean;
     readonly steps?: unknown[];
     readonly refused?: RefusedStep;
 }
 
-/** Commit a transaction with steps. Regions are found or made first, and full ones grow, if they can. */
-export async function commitTogether(items: Items, steps: readonly StepItem[], context: Context, options: CommitOptions, defaultMs: number)
-    : Promise<TogetherResult> {
-    const {timeoutMs, signal} = options, calls: CallOptions = {timeoutMs, signal};
+/** Commits a transaction that has steps. Opens or creates their regions first, and grows full ones if possible. */
+export async function commitWithSteps(items: Items, steps: readonly StepItem[], context: Context, options: CommitOptions, defaultMs: number)
+    : Promise<StepCommitResult> {
+    const {timeoutMs, signal} = options, callOptions: CallOptions = {timeoutMs, signal};
     if (options.waitMs)
         throw new McompError({status: "INVALID_ARGUMENT", text: "a transaction that changes dictionaries or queues cannot wait: leave out waitMs, or those"});
     for (;;) {
-        const spots: Spot[] = [];
+        const locations: PartLocation[] = [];
         for (const {structure, step} of steps)
-            spots.push(await structure.locate(keyOf(step), calls));
-        const plan = new Together(items, context, steps, spots);
+            locations.push(await structure.locate(keyOf(step), callOptions));
+        const plan = new StepPlan(items, context, steps, locations);
         try {
             if (await new Run(context, plan, options, defaultMs).run()) {
                 for (const {onDone} of steps)
@@ -148,18 +148,18 @@ export async function commitTogether(items: Items, steps: readonly StepItem[], c
                         + "node: upgrade it"});
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
-            steps.forEach(({structure}, i) => structure.forget(spots[i]!)); // one is longer, or another one, since it was found
+            steps.forEach(({structure}, i) => structure.invalidate(locations[i]!)); // a region has grown or been replaced since it was opened
             continue;
         }
         const {refused} = plan;
         if (!refused)
             return {plan, committed: false};
-        const {structure, text} = steps[refused.step]!, spot = spots[refused.step]!;
+        const {structure, text} = steps[refused.step]!, location = locations[refused.step]!;
         if (refused.refusal !== Refusal.FULL) {
-            const [reason, why] = REASONS[refused.refusal] ?? ["other", `the node refused it (${Refusal[refused.refusal]})`];
-            return {plan, committed: false, refused: {step: refused.step, reason, text: `step ${refused.step}, ${text}: ${why}; nothing was changed`}};
+            const [reason, explanation] = REASONS[refused.refusal] ?? ["other", `the node refused it (${Refusal[refused.refusal]})`];
+            return {plan, committed: false, refused: {step: refused.step, reason, text: `step ${refused.step}, ${text}: ${explanation}; nothing was changed`}};
         }
-        await structure.grow(spot, calls);
-        structure.forget(spot);
+        await structure.grow(location, callOptions);
+        structure.invalidate(location);
     }
 }

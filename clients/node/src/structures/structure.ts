@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is asked of a dictionary, a queue or a log, and how it is changed.
+// Base class of dictionaries, queues and logs: sends queries and single-step transactions.
 import {fromBinary} from "@bufbuild/protobuf";
 import {fail, hasStatus, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
@@ -8,25 +8,25 @@ import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSc
 import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
 import type {Op} from "../wire/frame.js";
-import type {TxnName} from "../wire/packer.js";
-import {Home, type Kind, type Spot} from "./backing_regions.js";
+import type {TxnId} from "../wire/packer.js";
+import {BackingRegions, type PartLocation, type ResultKind} from "./backing_regions.js";
 
-export type StepOf = Step["step"];
+export type StepOp = Step["step"];
 
 /** Options of a step. */
 export interface StepOptions extends CallOptions {
-    /** Milliseconds that the node may wait until it can be done. */
+    /** Milliseconds that the node may wait for the step to become possible. */
     readonly waitMs?: number;
-    /** Gets the result if it was done after the call had ended with an error. */
-    readonly late?: (result: StepResult) => void;
-    /** Called whenever it is sent, with the place and the name of its transaction. */
-    readonly onSend?: (spot: Spot, name: TxnName) => void;
-    /** It belongs to the end of the grid. */
-    readonly isLast?: boolean;
+    /** Called with the result if the step succeeds after the call has already failed. */
+    readonly onLateResult?: (result: StepResult) => void;
+    /** Called each time the step is sent, with its location and transaction id. */
+    readonly onSend?: (location: PartLocation, txnId: TxnId) => void;
+    /** Allows the step while the grid is closing. */
+    readonly allowWhileClosing?: boolean;
 }
 
-/** A node has not done a step. */
-export class Refused extends Error {
+/** Thrown when a node refuses a step. */
+export class StepRefusedError extends Error {
     constructor(readonly refusal: Refusal) {
         super(Refusal[refusal]);
     }
@@ -42,18 +42,18 @@ class StepShare extends Share {
 class StepWork extends Work {
     override readonly request = "executeSteps";
     override readonly onLate: (() => void) | undefined;
-    override readonly onSend: ((name: TxnName) => void) | undefined;
+    override readonly onSend: ((txnId: TxnId) => void) | undefined;
     override readonly shares: readonly Share[];
     result: StepResult | undefined;
     refusal = Refusal.UNSPECIFIED;
     private readonly part: Part;
 
-    constructor(spot: Spot, private readonly step: StepOf, {late, onSend}: StepOptions) {
+    constructor(location: PartLocation, private readonly step: StepOp, {onLateResult, onSend}: StepOptions) {
         super();
-        this.part = spot.part;
-        this.shares = [new StepShare(spot.node)];
-        this.onSend = onSend && ((name) => onSend(spot, name));
-        this.onLate = late && (() => late(this.result!));
+        this.part = location.part;
+        this.shares = [new StepShare(location.node)];
+        this.onSend = onSend && ((txnId) => onSend(location, txnId));
+        this.onLate = onLateResult && (() => onLateResult(this.result!));
     }
 
     override changes(outcome: Outcome): RangeOutcome[] {
@@ -61,12 +61,12 @@ class StepWork extends Work {
     }
 
     override message(): ReturnType<Work["message"]> {
-        const {part, step} = this; // as create() makes it, which takes longer than all else here
+        const {part, step} = this; // build a literal, because create() would dominate the cost of this call
         return {$typeName: "mcomp.v1.Items", compares: [], reads: [], writes: [], adds: [], steps: [{$typeName: "mcomp.v1.Step", part, step}]} satisfies Items;
     }
 
     override takeData(_share: Share, {steps, answer}: TransactionResult): boolean {
-        this.result = steps[0] ?? resolved(answer);
+        this.result = steps[0] ?? parseResolvedResult(answer);
         return this.result !== undefined;
     }
 
@@ -76,8 +76,8 @@ class StepWork extends Work {
     }
 }
 
-/** The result in the answer to a Resolve, behind its length. */
-function resolved(answer: Uint8Array): StepResult | undefined {
+/** Parses the length-prefixed step result in a Resolve response. */
+function parseResolvedResult(answer: Uint8Array): StepResult | undefined {
     let length = 0, at = 0;
     for (let shift = 0; at < answer.length && shift < 28; shift += 7) {
         const byte = answer[at++]!;
@@ -88,60 +88,61 @@ function resolved(answer: Uint8Array): StepResult | undefined {
     return undefined;
 }
 
-/** The key that a step is about, if it is one of a dictionary. */
-export function keyOf({value}: StepOf): Uint8Array | 0 {
+/** Returns the key of a dictionary step, or 0 for other steps. */
+export function keyOf({value}: StepOp): Uint8Array | 0 {
     return (value as {key?: Uint8Array} | undefined)?.key ?? 0;
 }
 
-export abstract class Structure extends Home {
-    /** Something has failed there. Errors: the same, unless the structure may be elsewhere by now. */
-    private forgetIfMoved(spot: Spot, error: unknown): void {
+export abstract class Structure extends BackingRegions {
+    /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
+    private invalidateIfMoved(location: PartLocation, error: unknown): void {
         if (!hasStatus(error, "NOT_FOUND"))
             throw error;
-        this.forget(spot);
+        this.invalidate(location);
     }
 
-    /** Ask something about a part. undefined: there is no part of this number. */
-    async lookAt<Result extends object>(which: Uint8Array | number, op: (part: Part) => Op, kind: Kind, options: CallOptions): Promise<Result | undefined> {
+    /** Sends a read-only request to the part with this key or number. Returns undefined if there is no such part. */
+    async queryPart<Result extends object>(keyOrPart: Uint8Array | number, op: (part: Part) => Op, kind: ResultKind,
+        options: CallOptions): Promise<Result | undefined> {
         for (;;) {
-            const spot = this.known(which) ?? await this.locate(which, options);
-            if (!spot)
+            const location = this.cachedLocation(keyOrPart) ?? await this.locate(keyOrPart, options);
+            if (!location)
                 return undefined;
             try {
-                return await this.access.ask(spot.node, op(spot.part), kind, options) as Result;
+                return await this.access.request(location.node, op(location.part), kind, options) as Result;
             } catch (error) {
-                this.forgetIfMoved(spot, error);
+                this.invalidateIfMoved(location, error);
             }
         }
     }
 
-    /** The same of a key; without one it has a single part. */
-    look<Result extends object>(op: (part: Part) => Op, kind: Kind, options: CallOptions, key: Uint8Array | 0 = 0): Promise<Result> {
-        return this.lookAt<Result>(key, op, kind, options) as Promise<Result>;
+    /** Sends a read-only request to the key's part, or to part 0 if no key is given. */
+    query<Result extends object>(op: (part: Part) => Op, kind: ResultKind, options: CallOptions, key: Uint8Array | 0 = 0): Promise<Result> {
+        return this.queryPart<Result>(key, op, kind, options) as Promise<Result>;
     }
 
-    /** Change something. A full structure grows, if it can. Errors: Refused. */
-    async step(step: StepOf, options: StepOptions): Promise<StepResult> {
-        if (!options.isLast)
+    /** Executes one step as a transaction. Grows the structure if it is full. Errors: StepRefusedError. */
+    async step(step: StepOp, options: StepOptions): Promise<StepResult> {
+        if (!options.allowWhileClosing)
             this.access.checkOpen();
         const content = step.case === "dictPut" || step.case === "jobPut" ? step.value.value?.value.value : undefined;
-        const most = this.access.context.config.maxMessage;
-        if (content instanceof Uint8Array && content.length > most)
-            throw fail("INVALID_ARGUMENT", `a value of ${content.length} bytes: server.max_message = ${most} is too small. Use 2MiB or more`);
+        const maxMessage = this.access.context.config.maxMessage;
+        if (content instanceof Uint8Array && content.length > maxMessage)
+            throw fail("INVALID_ARGUMENT", `a value of ${content.length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`);
         const {context, defaultMs} = this.access, operation = operationName(step.case!), key = keyOf(step);
         for (;;) {
-            const spot = this.known(key) ?? await this.locate(key, options), work = new StepWork(spot, step, options);
+            const location = this.cachedLocation(key) ?? await this.locate(key, options), work = new StepWork(location, step, options);
             try {
                 if (await new Run(context, work, options, defaultMs, false, operation).run())
                     return work.result!;
             } catch (error) {
-                this.forgetIfMoved(spot, error);
+                this.invalidateIfMoved(location, error);
                 continue;
             }
             if (work.refusal !== Refusal.FULL)
-                throw new Refused(work.refusal);
-            await this.grow(spot, options);
-            this.forget(spot);
+                throw new StepRefusedError(work.refusal);
+            await this.grow(location, options);
+            this.invalidate(location);
         }
     }
 }

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-// Values of dictionaries and jobs, with the types that programs in all languages see.
+// Converts dictionary, job and log values to and from the typed form that clients in all languages share.
 import {create} from "@bufbuild/protobuf";
 import {fail} from "../base/errors.js";
 import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
 import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
-const INTEGER_LEAST = -(1n << 63n), INTEGER_MOST = (1n << 63n) - 1n, VALUE_MOST = 1 << 20;
+const INT64_MIN = -(1n << 63n), INT64_MAX = (1n << 63n) - 1n, VALUE_BYTES_MAX = 1 << 20;
 
-/** What fits into a value. */
-function within(bytes: Uint8Array): Uint8Array {
-    if (bytes.length > VALUE_MOST)
+/** Returns the bytes. Errors: INVALID_ARGUMENT if they exceed the maximum value size. */
+function checkSize(bytes: Uint8Array): Uint8Array {
+    if (bytes.length > VALUE_BYTES_MAX)
         throw fail("INVALID_ARGUMENT", `a value of ${bytes.length} bytes: values have up to 1 MiB. Store it in parts, or in a region`);
     return bytes;
 }
 
-/** Errors: INVALID_ARGUMENT if the text has an unpaired surrogate. */
+/** Encodes text as UTF-8. Errors: INVALID_ARGUMENT if it has an unpaired surrogate. */
 export function encodeText(text: string, what: string): Buffer {
     const bytes = Buffer.from(text);
     if (bytes.length !== text.length) // ASCII needs no check
@@ -37,24 +37,24 @@ function decodeJSON(bytes: Uint8Array): unknown {
     }
 }
 
-/** Errors: TypeError; McompError INVALID_ARGUMENT. */
+/** Converts a JavaScript value to its stored form. Errors: TypeError; McompError INVALID_ARGUMENT. */
 export function encode(value: unknown): Stored["value"] {
     if (typeof value === "string")
-        return {case: "text", value: within(encodeText(value, "the value"))};
+        return {case: "text", value: checkSize(encodeText(value, "the value"))};
     if (value instanceof Uint8Array)
-        return {case: "data", value: Buffer.from(within(value))}; // a copy: what is sent again must be the same
+        return {case: "data", value: Buffer.from(checkSize(value))}; // copied, so that a retry sends the same bytes
     if (typeof value === "number" && (!Number.isSafeInteger(value) || Object.is(value, -0)))
         return {case: "real", value};
     if (typeof value === "number" || typeof value === "bigint") {
         const integer = BigInt(value);
-        if (integer < INTEGER_LEAST || integer > INTEGER_MOST)
+        if (integer < INT64_MIN || integer > INT64_MAX)
             throw fail("INVALID_ARGUMENT", `${integer} does not fit into 64 bits: store it as a string`);
         return {case: "integer", value: integer};
     }
-    return {case: "json", value: within(Buffer.from(stringifyValue(value)))};
+    return {case: "json", value: checkSize(Buffer.from(stringifyValue(value)))};
 }
 
-/** Never fails: malformed text or JSON, which clients up to 0.3 could store, is returned as a Buffer. */
+/** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
     switch (value.case) {

@@ -133,7 +133,7 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
     }
 
     epoch({index, message}: TxnPiece): bigint {
-        return (message === "EXECUTE" || message === "PREPARE") && this.user?.epochs ? this.user.epochs.of(this.node(index)) : 0n;
+        return (message === "EXECUTE" || message === "PREPARE") && this.user?.epochs ? this.user.epochs.forRequest(this.node(index)) : 0n;
     }
 
     private append(index: number, message: TxnMessage, bytes: number): TxnPiece {

@@ -1,31 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// The fast path of a transaction on one node: the node executes it at once, and says so. Whatever else happens is for an attempt, which goes on with the
-// message as if it had sent it.
+// Fast path for a single-node transaction that commits at once. On any other outcome, an Attempt takes over the request as if it had sent it.
 import {now} from "../base/context.js";
 import type {Why} from "../base/errors.js";
 import type {Connection} from "../conn/connection.js";
 import type {Piece} from "../conn/piece.js";
 import type {Lane} from "../conn/sessions.js";
-import {type TransactionResult, TransactionResult_Outcome as Says} from "../gen/mcomp_pb.js";
+import {type TransactionResult, TransactionResult_Outcome as TxnOutcome} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 import {type Attempt, type AttemptUser, executeEnd, TxnPiece, type TxnOwner} from "./attempt.js";
 
 export interface FastPathUser extends AttemptUser {
-    /** The transaction is committed. The fast path is over. */
+    /** Called when the transaction has committed on the fast path. */
     executed(): void;
-    /** Make an attempt that goes on with this message. The fast path is over. */
-    goOn(lane: Lane, piece: TxnPiece): Attempt;
+    /** Leaves the fast path. Returns an Attempt that takes over this request. */
+    fallBack(lane: Lane, piece: TxnPiece): Attempt;
 }
 
 export class FastPath implements TxnOwner {
-    /** When the node is asked what became of it: onTime() is to be called then. */
-    readonly end: number;
+    /** The time at which onTime() must be called, to query the node for the transaction's outcome. */
+    readonly deadline: number;
     private readonly piece: TxnPiece;
 
     constructor(private readonly user: FastPathUser, private readonly conn: Connection, private readonly lane: Lane) {
-        this.end = executeEnd(now(), user.deadline);
+        this.deadline = executeEnd(now(), user.deadline);
         this.piece = new TxnPiece(this, 0, "EXECUTE", user.plan.shares[0]!.bytes);
-        this.piece.deadline = this.end;
+        this.piece.deadline = this.deadline;
         conn.append(this.piece);
     }
 
@@ -36,16 +35,16 @@ export class FastPath implements TxnOwner {
     }
 
     epoch(): bigint {
-        return this.user.epochs?.of(this.conn.node) ?? 0n;
+        return this.user.epochs?.forRequest(this.conn.node) ?? 0n;
     }
 
-    goOn(): Attempt {
-        return this.user.goOn(this.lane, this.piece);
+    fallBack(): Attempt {
+        return this.user.fallBack(this.lane, this.piece);
     }
 
     takeResult(piece: TxnPiece, result: TransactionResult): boolean {
-        const {plan} = this.user, done = result.outcome === Says.COMMITTED && plan.takeData(plan.shares[0]!, result);
-        return done || this.goOn().takeResult(piece, result);
+        const {plan} = this.user, done = result.outcome === TxnOutcome.COMMITTED && plan.takeData(plan.shares[0]!, result);
+        return done || this.fallBack().takeResult(piece, result);
     }
 
     pieceDone(): void {
@@ -54,15 +53,15 @@ export class FastPath implements TxnOwner {
         this.user.executed();
     }
 
-    pieceFailed(piece: Piece, notDone: boolean, why: Why): void {
-        this.goOn().pieceFailed(piece, notDone, why);
+    pieceFailed(piece: Piece, notDone: boolean, reason: Why): void {
+        this.fallBack().pieceFailed(piece, notDone, reason);
     }
 
-    pieceLost(piece: Piece, partly: boolean, why: Why): boolean {
-        return this.goOn().pieceLost(piece, partly, why);
+    pieceLost(piece: Piece, partly: boolean, reason: Why): boolean {
+        return this.fallBack().pieceLost(piece, partly, reason);
     }
 
     onTime(): void {
-        this.goOn().onTime();
+        this.fallBack().onTime();
     }
 }

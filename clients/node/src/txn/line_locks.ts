@@ -1,123 +1,124 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions on several nodes abort each other where they meet, which is fine for a few. When many want the same words, hardly one would get through: so
-// those of one grid handle that touch the same lines take turns, in the order in which they came. Those of other clients they meet as ever.
+// Client-side FIFO locks on lines. Multi-node transactions abort each other when they conflict, so under heavy contention almost none would commit.
+// Transactions of one Grid object that touch the same lines therefore run in arrival order. Conflicts with other clients are still resolved by aborting.
 import {callAt, now} from "../base/context.js";
 import {List, type Listed} from "../base/lists.js";
 import type {Share} from "./plan.js";
 
-const LINE = 64n;     // bytes: what nodes lock for a transaction
-const ENDS = 32n;     // lines: of a long range only so many count, at each end
-const LONGEST = 1000; // ms of a turn. Then the next ones go on, too: a node that has died must not stop who does not need it
+const LINE_BYTES = 64n;     // bytes; the unit in which nodes lock memory for a transaction
+const END_LINES = 32n;     // of a long range, only this many lines at each end are locked
+const HOLD_MAX_MS = 1000; // locks expire after this time, so that a dead node cannot block transactions that do not need it
 
-/** What a transaction wants of a line. */
-interface Claim extends Listed<Claim> {
-    readonly place: Place;
-    /** It only reads or compares there. */
+/** A transaction's request to lock one line. */
+interface LineClaim extends Listed<LineClaim> {
+    readonly request: LockRequest;
+    /** True if the transaction only reads or compares the line. */
     readonly isShared: boolean;
-    isInside: boolean;
+    isGranted: boolean;
 }
 
-/** A transaction's place in the queues of all its lines. */
-export class Place {
-    readonly claims = new Map<bigint, Claim>();
-    /** Lines at which others go first. */
-    before = 0;
-    hasLeft = false;
+/** A transaction's requests for all the lines that it touches. */
+export class LockRequest {
+    readonly claims = new Map<bigint, LineClaim>();
+    /** Number of lines that have not been granted yet. */
+    pendingLines = 0;
+    isReleased = false;
     timer: NodeJS.Timeout | undefined;
 
-    /** enter is called when it is its turn. */
-    constructor(shares: readonly Share[], readonly enter: () => unknown) {
+    /** `onGranted` is called when all lines are locked. */
+    constructor(shares: readonly Share[], readonly onGranted: () => unknown) {
         for (const {compares, reads, writes, adds, touched} of shares) {
             for (const part of [...writes, ...adds, ...touched])
-                this.claim(part, false);
+                this.addClaims(part, false);
             for (const part of [...compares, ...reads])
-                this.claim(part, true);
+                this.addClaims(part, true);
         }
     }
 
-    private claim({address, length}: {address: bigint; length: number}, isShared: boolean): void {
-        const first = address / LINE, last = (address + BigInt(length) - 1n) / LINE;
+    private addClaims({address, length}: {address: bigint; length: number}, isShared: boolean): void {
+        const first = address / LINE_BYTES, last = (address + BigInt(length) - 1n) / LINE_BYTES;
         for (let line = first; line <= last; line++) {
-            if (line === first + ENDS && last - line > ENDS)
-                line = last - ENDS + 1n;
+            if (line === first + END_LINES && last - line > END_LINES)
+                line = last - END_LINES + 1n;
             if (!this.claims.has(line))
-                this.claims.set(line, {place: this, isShared, isInside: false});
+                this.claims.set(line, {request: this, isShared, isGranted: false});
         }
     }
 }
 
-/** Who may go on at a line, one alone or some that only read, and who waits, in the order of arrival. */
-class Line {
-    readonly inside = new List<Claim>();
-    readonly waiting = new List<Claim>();
+/** A FIFO reader-writer lock for one line. */
+class LineLock {
+    readonly holders = new List<LineClaim>();
+    readonly waiters = new List<LineClaim>();
 
-    /** Let in those who may. */
-    *open(): Generator<Place> {
-        for (let claim; (claim = this.waiting.first) && (!this.inside.first || (this.inside.first.isShared && claim.isShared));) {
-            this.waiting.remove(claim);
-            this.inside.add(claim);
-            claim.isInside = true;
-            yield claim.place;
+    /** Grants the lock to as many waiters as possible, and yields their requests. */
+    *grant(): Generator<LockRequest> {
+        for (let claim; (claim = this.waiters.first) && (!this.holders.first || (this.holders.first.isShared && claim.isShared));) {
+            this.waiters.remove(claim);
+            this.holders.add(claim);
+            claim.isGranted = true;
+            yield claim.request;
         }
     }
 }
 
-export class Turns {
-    private readonly lines = new Map<bigint, Line>();
-    /** Whose turn has come. They enter one after the other: who leaves at once makes room for the next, and of thousands not one may do so inside the other. */
-    private readonly ready: Place[] = [];
-    private isEntering = false;
+export class LineLocks {
+    private readonly lines = new Map<bigint, LineLock>();
+    /** Granted requests whose callbacks have not run yet. A callback may release its locks at once and so unblock the next one. This queue keeps thousands of
+     *  them from recursing. */
+    private readonly ready: LockRequest[] = [];
+    private isRunningReady = false;
 
-    /** Get in line. Its turn may come at once. */
-    wait(place: Place): void {
-        place.before = place.claims.size + 1; // it is not ready before it stands at all lines
-        for (const [number, claim] of place.claims) {
-            const line = this.lines.get(number) ?? new Line();
+    /** Queues the request on all its lines. Its callback may run before this returns. */
+    acquire(request: LockRequest): void {
+        request.pendingLines = request.claims.size + 1; // the extra count keeps it from being granted before it is queued everywhere
+        for (const [number, claim] of request.claims) {
+            const line = this.lines.get(number) ?? new LineLock();
             this.lines.set(number, line);
-            line.waiting.add(claim);
-            this.open(line);
+            line.waiters.add(claim);
+            this.grantWaiters(line);
         }
-        this.advance(place);
-        this.enter();
+        this.countGrant(request);
+        this.runReady();
     }
 
-    private open(line: Line): void {
-        for (const place of line.open())
-            this.advance(place);
+    private grantWaiters(line: LineLock): void {
+        for (const request of line.grant())
+            this.countGrant(request);
     }
 
-    private advance(place: Place): void {
-        if (--place.before === 0)
-            this.ready.push(place);
+    private countGrant(request: LockRequest): void {
+        if (--request.pendingLines === 0)
+            this.ready.push(request);
     }
 
-    private enter(): void {
-        if (this.isEntering)
+    private runReady(): void {
+        if (this.isRunningReady)
             return;
-        this.isEntering = true;
-        for (const place of this.ready) { // it grows meanwhile
-            if (place.hasLeft)
+        this.isRunningReady = true;
+        for (const request of this.ready) { // callbacks may append to the array
+            if (request.isReleased)
                 continue;
-            place.timer = callAt(now() + LONGEST, () => this.leave(place)).unref();
-            place.enter();
+            request.timer = callAt(now() + HOLD_MAX_MS, () => this.release(request)).unref();
+            request.onGranted();
         }
         this.ready.length = 0;
-        this.isEntering = false;
+        this.isRunningReady = false;
     }
 
-    /** It is through, or does not wait any more. */
-    leave(place: Place): void {
-        if (place.hasLeft)
+    /** Releases the request's locks, or cancels it if it is still waiting. */
+    release(request: LockRequest): void {
+        if (request.isReleased)
             return;
-        place.hasLeft = true;
-        clearTimeout(place.timer);
-        for (const [number, claim] of place.claims) {
+        request.isReleased = true;
+        clearTimeout(request.timer);
+        for (const [number, claim] of request.claims) {
             const line = this.lines.get(number)!;
-            (claim.isInside ? line.inside : line.waiting).remove(claim);
-            this.open(line);
-            if (!line.inside.first)
+            (claim.isGranted ? line.holders : line.waiters).remove(claim);
+            this.grantWaiters(line);
+            if (!line.holders.first)
                 this.lines.delete(number);
         }
-        this.enter();
+        this.runReady();
     }
 }

@@ -4,9 +4,9 @@ import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
 import {McompError, MEMORY_GONE, type Outcome, type RangeOutcome} from "../base/errors.js";
 import type {ItemsSchema, TransactionResult} from "../gen/mcomp_pb.js";
-import type {TxnName} from "../wire/packer.js";
+import type {TxnId} from "../wire/packer.js";
 import {append} from "../base/lists.js";
-import {takeWord} from "../wire/packer.js";
+import {readUint64} from "../wire/packer.js";
 import {RANGES_MAX} from "../conn/piece.js";
 import {allWith} from "../base/ranges.js";
 import {bytesOf, findOverlap, nodeOf, splitRange, WORD_BYTES} from "../base/split.js";
@@ -82,7 +82,7 @@ export abstract class Work {
     /** Called if it is committed after the call has ended with an error. */
     readonly onLate: (() => void) | undefined = undefined;
     /** Called whenever it is sent to its only node. */
-    readonly onSend: ((name: TxnName) => void) | undefined = undefined;
+    readonly onSend: ((name: TxnId) => void) | undefined = undefined;
     abstract readonly shares: readonly Share[];
 
     /** The request for a vote on a share. */
@@ -229,7 +229,7 @@ export class Plan extends Work {
             at += part.length;
         }
         for (const part of share.adds) {
-            this.befores[part.number] = takeWord(answer, at);
+            this.befores[part.number] = readUint64(answer, at);
             at += WORD_BYTES;
         }
         return true;

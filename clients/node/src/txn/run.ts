@@ -9,7 +9,7 @@ import {TransactionResult_Reason as Reason} from "../gen/mcomp_pb.js";
 import {FastPath, type FastPathUser} from "./fastpath.js";
 import type {Work} from "./plan.js";
 import type {Lane, LaneWaiter, SessionPool} from "../conn/sessions.js";
-import {Place} from "./line_locks.js";
+import {LockRequest} from "./line_locks.js";
 
 const WAIT_MAX = 60000; // ms: at a node
 const PAUSE = 1, PAUSE_LAST = 100; // ms: between attempts
@@ -38,7 +38,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     private aborted = {reason: Reason.UNSPECIFIED, node: 0}; // the last attempt: why, and for which node
     private pause: NodeJS.Timeout | undefined;
     private waitsAt: SessionPool | undefined;
-    private place: Place | undefined;
+    private place: LockRequest | undefined;
     private why: Why | undefined;
     private refused = false;
 
@@ -80,7 +80,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
             if (this.waitMs > 0)
                 conn!.sessions.park(lane);
             this.fast = new FastPath(this, conn!, lane);
-            this.wakeBy(this.fast.end);
+            this.wakeBy(this.fast.deadline);
         } else {
             this.tryAll();
         }
@@ -95,8 +95,8 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
             return;
         }
         if (this.plan.shares.length > 1 && !this.place) {
-            this.place = new Place(this.plan.shares, () => this.isUnderWay() && this.try());
-            this.context.turns.wait(this.place);
+            this.place = new LockRequest(this.plan.shares, () => this.isUnderWay() && this.try());
+            this.context.turns.acquire(this.place);
             return;
         }
         this.attempts++;
@@ -110,7 +110,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         this.conclude(true);
     }
 
-    goOn(lane: Lane, piece: TxnPiece): Attempt {
+    fallBack(lane: Lane, piece: TxnPiece): Attempt {
         this.fast = undefined;
         this.wakeBy(this.deadline);
         return this.attempt = new Attempt(this.context, this, {lane, piece});
@@ -172,7 +172,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         } else if (this.waitsAt) {
             this.blame(this.waitsAt.explainWaiting(this.timeoutMs), this.waitsAt.node, false);
             this.failWith("notDone");
-        } else if (this.place && this.place.before > 0) {
+        } else if (this.place && this.place.pendingLines > 0) {
             this.why = {status: "ABORTED", text: `timed out after ${this.timeoutMs} ms waiting for earlier transactions of this client on the same bytes; `
                 + "nothing was changed"};
             this.failWith("notDone");
@@ -182,7 +182,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     }
 
     cancel(why: Why): void {
-        const unsent = (this.fast?.goOn() ?? this.attempt)?.leave() ?? true;
+        const unsent = (this.fast?.fallBack() ?? this.attempt)?.leave() ?? true;
         this.why = why;
         this.failWith(unsent ? "notDone" : "unknown");
     }
@@ -198,7 +198,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         const {place} = this;
         this.place = undefined;
         if (place)
-            this.context.turns.leave(place);
+            this.context.turns.release(place);
     }
 
     private conclude(committed: boolean): void {

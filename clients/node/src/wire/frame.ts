@@ -5,8 +5,8 @@ import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/pro
 import {BinaryWriter, WireType} from "@bufbuild/protobuf/wire";
 import {type DictGet, type Execute, RequestSchema, type Response, ResponseSchema, Status, WriteResultSchema} from "../gen/mcomp_pb.js";
 import {encodeExecute} from "./items.js";
-import {packer, packHead} from "./packer.js";
-import {decodeAnswer, encodeGet, encodePut} from "./steps.js";
+import {packer, packHeader} from "./packer.js";
+import {decodeDictResponse, encodeGet, encodePut} from "./steps.js";
 
 /** What a request asks for. */
 export type Op = MessageInitShape<typeof RequestSchema>["op"];
@@ -47,7 +47,7 @@ export function encodeRange(kind: "read" | "write", id: number, timeoutMs: numbe
         packer.number(2, length);
     packer.word(1, address);
     packer.message(kind === "write" ? WRITE : READ, end, behind);
-    return packHead(id, timeoutMs, regionEpoch, behind);
+    return packHeader(id, timeoutMs, regionEpoch, behind);
 }
 
 const WRITTEN = [STATUS << 3, Status.OK, WRITE << 3 | WireType.LengthDelimited, 0]; // behind the id, in an answer OK to a write
@@ -59,7 +59,7 @@ export function decodeResponse(body: Uint8Array): Response {
     const {value: id, end} = getVarint(body, 1, body.length), isExact = id >= 0 && id <= Number.MAX_SAFE_INTEGER;
     if (body[0] === ID << 3 && isExact && body.length === end + WRITTEN.length && WRITTEN.every((byte, i) => body[end + i] === byte))
         return {$typeName: "mcomp.v1.Response", id: BigInt(id), status: Status.OK, message: "", result: {case: "write", value: written}};
-    return decodeAnswer(body) ?? fromBinary(ResponseSchema, Buffer.from(body));
+    return decodeDictResponse(body) ?? fromBinary(ResponseSchema, Buffer.from(body));
 }
 
 /** A varint read from bytes. value is -1 when more bytes must come, -2 when it is none of 64 bits; above 2^53 it is not exact. */

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions on one node, packed without the generated code.
+// Hand-written encoder for single-node transactions.
 import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {ExecuteSchema} from "../gen/mcomp_pb.js";
-import {packer, packHead, packName, type TxnName} from "./packer.js";
+import {packer, packHeader, packTxnId, type TxnId} from "./packer.js";
 
-const EXECUTE = 26;    // of requests
-const ITEM_BYTES = 32; // more than an address, a length or a number, and their tags
+const EXECUTE = 26;    // field number in Request
+const ITEM_BYTES = 32; // upper bound for an address and a length or value, with their tags
 
 type Execute = MessageInitShape<typeof ExecuteSchema>;
 type Items = Exclude<Execute["items"], undefined>;
 
-/** An item of this kind. False: there is no room. */
+/** Encodes a compare or write item as the given field. Returns false if the buffer is full. */
 function packBytes(field: number, address: bigint, data: Uint8Array): boolean {
     const {end} = packer;
-    if (!packer.hasRoom(data.length + ITEM_BYTES))
+    if (!packer.hasSpace(data.length + ITEM_BYTES))
         return false;
     if (data.length > 0)
         packer.bytes(2, data);
@@ -24,7 +24,7 @@ function packBytes(field: number, address: bigint, data: Uint8Array): boolean {
 
 function packWord(field: number, address: bigint, value: bigint): boolean {
     const {end} = packer;
-    if (!packer.hasRoom(ITEM_BYTES))
+    if (!packer.hasSpace(ITEM_BYTES))
         return false;
     packer.word(2, value);
     packer.word(1, address);
@@ -45,7 +45,7 @@ function packItems({compares = [], reads = [], writes = [], adds = []}: Items): 
     return fits;
 }
 
-/** The frame of an Execute, which is valid until the next one is packed; undefined: it is an unusual one. */
+/** Encodes an Execute request. The frame is valid until the next one is encoded. Returns undefined if the generated code must encode it. */
 export function encodeExecute(id: number, timeoutMs: number, {id: name, items, waitMs = 0}: Execute, regionEpoch: bigint): Uint8Array | undefined {
     if (!name || !items || items.steps?.length)
         return undefined;
@@ -56,7 +56,7 @@ export function encodeExecute(id: number, timeoutMs: number, {id: name, items, w
     if (!packItems(items))
         return undefined;
     packer.message(2, itemsEnd);
-    packName(name as TxnName);
+    packTxnId(name as TxnId);
     packer.message(EXECUTE, end);
-    return packHead(id, timeoutMs, regionEpoch);
+    return packHeader(id, timeoutMs, regionEpoch);
 }

@@ -1,59 +1,59 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes and reads messages without the generated code, which takes ten times as long, for those that are sent and received most.
+// Minimal protobuf writer and reader for the most frequent messages. The generated code takes ten times as long.
 import type {TransactionId} from "../gen/mcomp_pb.js";
 
-const ROOM = 65536;
-const SPARE = 256; // more than stands in front of what hasRoom() was asked for: tags, lengths, the name of a transaction
-const VARINT = 0, FIXED = 1, BYTES = 2; // types of fields
+const BUFFER_BYTES = 65536;
+const RESERVED_BYTES = 256; // reserve for what precedes the payload in a frame: tags, lengths and the transaction id
+const VARINT = 0, FIXED = 1, BYTES = 2; // protobuf wire types
 
-// One word, seen in several ways: arithmetic with bigints takes longer.
+// Views of one 64-bit scratch word. Converting through them is faster than bigint arithmetic.
 const word = BigUint64Array.of(1n), halves = new Uint32Array(word.buffer), wordView = new DataView(word.buffer);
-const LOW = halves.indexOf(1); // depends on the processor
+const LOW = halves.indexOf(1); // depends on the CPU's byte order
 
-/** Writes a message from its last byte to the first, so that all lengths are known. */
+/** Writes a message back to front, so that each length is known before its prefix is written. */
 export class Packer {
-    private readonly room = new Uint8Array(ROOM);
-    private readonly view = new DataView(this.room.buffer);
-    private at = ROOM;
+    private readonly buffer = new Uint8Array(BUFFER_BYTES);
+    private readonly view = new DataView(this.buffer.buffer);
+    private at = BUFFER_BYTES;
 
     begin(): void {
-        this.at = ROOM;
+        this.at = BUFFER_BYTES;
     }
 
-    /** A mark for message(). */
+    /** The current offset. Pass it to message() after writing a nested message's fields. */
     get end(): number {
         return this.at;
     }
 
-    /** A few short fields and so many bytes can still be written. */
-    hasRoom(bytes: number): boolean {
-        return this.at >= bytes + SPARE;
+    /** Returns true if `bytes` bytes and a few short fields still fit into the buffer. */
+    hasSpace(bytes: number): boolean {
+        return this.at >= bytes + RESERVED_BYTES;
     }
 
     private varint(value: number): void {
-        const {room} = this;
+        const {buffer} = this;
         if (value < 128) {
-            room[--this.at] = value;
+            buffer[--this.at] = value;
             return;
         }
         if (value > 0xffffffff)
-            this.long(value >>> 0, Math.floor(value / 2 ** 32));
+            this.longVarint(value >>> 0, Math.floor(value / 2 ** 32));
         else
-            this.long(value, 0);
+            this.longVarint(value, 0);
     }
 
-    /** A varint of 128 or more, given as two halves of 32 bits. */
-    private long(low: number, high: number): void {
-        const {room} = this, last = this.at - 1, bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
+    /** Writes a varint of 128 or more, given as two 32-bit halves. */
+    private longVarint(low: number, high: number): void {
+        const {buffer} = this, last = this.at - 1, bits = high === 0 ? 32 - Math.clz32(low) : 64 - Math.clz32(high);
         for (let at = this.at -= Math.ceil(bits / 7); at < last; at++) {
-            room[at] = low & 127 | 128;
+            buffer[at] = low & 127 | 128;
             low = low >>> 7 | high << 25;
             high >>>= 7;
         }
-        room[last] = low;
+        buffer[last] = low;
     }
 
-    /** Below 2^53. 0 is left out. */
+    /** Writes a varint field with a value below 2^53. Omits the field if the value is 0. */
     number(field: number, value: number): void {
         if (value === 0)
             return;
@@ -61,7 +61,7 @@ export class Packer {
         this.varint(field << 3 | VARINT);
     }
 
-    /** From 0 to 2^64 - 1. 0 is left out. */
+    /** Writes a uint64 varint field. Omits the field if the value is 0. */
     word(field: number, value: bigint): void {
         word[0] = value;
         const low = halves[LOW]!, high = halves[1 - LOW]!;
@@ -69,7 +69,7 @@ export class Packer {
             this.number(field, low);
             return;
         }
-        this.long(low, high);
+        this.longVarint(low, high);
         this.varint(field << 3 | VARINT);
     }
 
@@ -82,73 +82,73 @@ export class Packer {
 
     bytes(field: number, data: Uint8Array): void {
         this.at -= data.length;
-        this.room.set(data, this.at);
+        this.buffer.set(data, this.at);
         this.varint(data.length);
         this.varint(field << 3 | BYTES);
     }
 
-    /** What was written since `end` is this field, together with so many bytes that are sent behind the frame. */
-    message(field: number, end: number, behind = 0): void {
-        this.varint(end - this.at + behind);
+    /** Wraps everything written since `end` as a length-delimited field. Its length includes `trailingBytes`, which are sent separately after the frame. */
+    message(field: number, end: number, trailingBytes = 0): void {
+        this.varint(end - this.at + trailingBytes);
         this.varint(field << 3 | BYTES);
     }
 
-    /** A copy of what was written since `end`. */
-    since(end: number): Uint8Array {
-        return this.room.slice(this.at, end);
+    /** Returns a copy of everything written since `end`. */
+    copySince(end: number): Uint8Array {
+        return this.buffer.slice(this.at, end);
     }
 
-    /** Without what was written since `end`. */
+    /** Discards everything written since `end`. */
     reset(end: number): void {
         this.at = end;
     }
 
-    /** With its length in front, which includes so many bytes behind it. It is valid until the next begin(). */
-    frame(behind: number): Uint8Array {
-        this.varint(ROOM - this.at + behind);
-        return this.room.subarray(this.at);
+    /** Prepends the length, including `trailingBytes`, and returns the frame. It is valid until the next begin(). */
+    frame(trailingBytes: number): Uint8Array {
+        this.varint(BUFFER_BYTES - this.at + trailingBytes);
+        return this.buffer.subarray(this.at);
     }
 }
 
-/** The one for requests: a frame is copied before the next is begun. */
+/** The packer that all requests share. Each frame must be copied before the next one is started. */
 export const packer = new Packer();
 
-/** What stands in front of the operation of a request, and its length. It is valid until the next begin(). */
-export function packHead(id: number, timeoutMs: number, regionEpoch = 0n, behind = 0): Uint8Array {
+/** Prepends the request's header fields and length to its operation, and returns the frame. It is valid until the next begin(). */
+export function packHeader(id: number, timeoutMs: number, regionEpoch = 0n, trailingBytes = 0): Uint8Array {
     packer.fixed(3, regionEpoch);
     packer.number(2, timeoutMs);
     packer.number(1, id);
-    return packer.frame(behind);
+    return packer.frame(trailingBytes);
 }
 
-/** Name of a transaction. */
-export type TxnName = Pick<TransactionId, "session" | "lane" | "generation" | "sequence">;
+/** The fields that identify a transaction. */
+export type TxnId = Pick<TransactionId, "session" | "lane" | "generation" | "sequence">;
 
-/** Execute.id. */
-export function packName(name: TxnName): void {
+/** Writes the field Execute.id. */
+export function packTxnId(id: TxnId): void {
     const {end} = packer;
-    packer.word(4, name.sequence);
-    packer.fixed(3, name.generation);
-    packer.number(2, name.lane);
-    packer.number(1, name.session);
+    packer.word(4, id.sequence);
+    packer.fixed(3, id.generation);
+    packer.number(2, id.lane);
+    packer.number(1, id.session);
     packer.message(1, end);
 }
 
-/** The 64-bit little-endian integer at a place. */
-export function takeWord(data: Uint8Array, at: number): bigint {
+/** Reads a little-endian 64-bit integer at offset `at`. */
+export function readUint64(data: Uint8Array, at: number): bigint {
     for (let i = 0; i < 8; i++)
         wordView.setUint8(i, data[at + i]!);
     return wordView.getBigUint64(0, true);
 }
 
-/** A message is not as Unpacker takes it: the generated code has to. */
-export class Unusual extends Error {}
-export const unusual = new Unusual(); // made once: its stack is of no interest
+/** Thrown if the hand-written decoder cannot handle a message. The caller falls back to the generated code. */
+export class UnsupportedEncoding extends Error {}
+export const unsupported = new UnsupportedEncoding(); // preallocated, because its stack trace is never used
 
-/** Reads the fields of a message one after the other. Errors: Unusual. */
+/** Reads the fields of a message in order. Errors: UnsupportedEncoding. */
 export class Unpacker {
-    private field = 0;  // the current one
-    private value = 0;  // of a varint; else its length, and it ends at `at`
+    private field = 0;  // number of the current field
+    private value = 0;  // its value if it is a varint; otherwise its length, with `at` pointing past its end
     private isBytes = false;
 
     constructor(private readonly data: Uint8Array, private at: number, private readonly end: number) {}
@@ -166,45 +166,45 @@ export class Unpacker {
             if (byte < 128 && value <= Number.MAX_SAFE_INTEGER)
                 return value;
         }
-        throw unusual;
+        throw unsupported;
     }
 
-    /** False: that was the last one. */
+    /** Advances to the next field. Returns false at the end of the message. */
     next(): boolean {
         if (this.at === this.end)
             return false;
         const tag = this.varint(), type = tag & 7;
         this.field = tag >>> 3;
         if (type !== VARINT && type !== BYTES)
-            throw unusual;
+            throw unsupported;
         this.value = this.varint();
         if (type === BYTES && (this.at += this.value) > this.end)
-            throw unusual;
+            throw unsupported;
         this.isBytes = type === BYTES;
         return true;
     }
 
-    /** The current field has this number. */
+    /** Returns true if the current field has this number. */
     is(field: number): boolean {
         return this.field === field;
     }
 
     number(): number {
         if (this.isBytes)
-            throw unusual;
+            throw unsupported;
         return this.value;
     }
 
-    /** A part of what was received, whose memory is used again when the event loop goes on. */
+    /** Returns a view into the receive buffer. It is valid only until control returns to the event loop. */
     bytes(): Uint8Array {
         if (!this.isBytes)
-            throw unusual;
+            throw unsupported;
         return this.data.subarray(this.at - this.value, this.at);
     }
 
     message(): Unpacker {
         if (!this.isBytes)
-            throw unusual;
+            throw unsupported;
         return new Unpacker(this.data, this.at - this.value, this.at);
     }
 }

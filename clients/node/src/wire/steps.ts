@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// What dictionaries send and receive most, gets and puts, without the generated code. Everything else is left to that.
-import {type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult, TransactionResult_Outcome as Says,
+// Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated code.
+import {type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult, TransactionResult_Outcome as TxnOutcome,
     TransactionResult_Reason as Reason, type Value} from "../gen/mcomp_pb.js";
-import {packer, packHead, packName, type TxnName, Unpacker, Unusual, unusual} from "./packer.js";
+import {packer, packHeader, packTxnId, type TxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
 
-const DICT_GET = 64, EXECUTE_STEPS = 62, TRANSACTION = 26; // of requests and answers
-const ANSWER = 5, STEPS = 7; // of a TransactionResult
-const NOTHING = new Uint8Array();
+const DICT_GET = 64, EXECUTE_STEPS = 62, TRANSACTION = 26; // field numbers in Request and Response
+const ANSWER = 5, STEPS = 7; // field numbers in TransactionResult
+const EMPTY = new Uint8Array();
 
-const packed = new WeakMap<Part, Uint8Array>(); // a dictionary is the same in all requests
+const packed = new WeakMap<Part, Uint8Array>(); // cache: a part's encoding is the same in every request
 
 function packPart(part: Part): void {
     let data = packed.get(part);
@@ -17,136 +17,136 @@ function packPart(part: Part): void {
         packer.fixed(3, part.id);
         packer.number(2, Number(part.length));
         packer.number(1, Number(part.address));
-        data = packer.since(end);
+        data = packer.copySince(end);
         packed.set(part, data);
         packer.reset(end);
     }
     packer.bytes(1, data);
 }
 
-/** The frame of a get, which is valid until the next one is packed; undefined: it is an unusual one. */
+/** Encodes a DictGet request. The frame is valid until the next one is encoded. Returns undefined if the generated code must encode it. */
 export function encodeGet(id: number, timeoutMs: number, {part, key}: Partial<DictGet>): Uint8Array | undefined {
     if (!part || !key || key.length === 0 || part.address + part.length > Number.MAX_SAFE_INTEGER)
         return undefined;
     packer.begin();
-    if (!packer.hasRoom(key.length))
+    if (!packer.hasSpace(key.length))
         return undefined;
     const {end} = packer;
     packer.bytes(2, key);
     packPart(part);
     packer.message(DICT_GET, end);
-    return packHead(id, timeoutMs);
+    return packHeader(id, timeoutMs);
 }
 
-const TEXTS = {data: 1, text: 2, json: 5} as const; // fields of a Value
+const BYTES_FIELDS = {data: 1, text: 2, json: 5} as const; // field numbers in Value
 
-/** The same of a put, whose transaction has this name. */
-export function encodePut(id: number, timeoutMs: number, name: TxnName, part: Part,
+/** Like encodeGet(), for a put that runs as transaction `txnId`. */
+export function encodePut(id: number, timeoutMs: number, txnId: TxnId, part: Part,
     {key, value, expireMs, only, wantBefore}: DictPut): Uint8Array | undefined {
-    const kind = value?.value.case, most = BigInt(Number.MAX_SAFE_INTEGER);
+    const kind = value?.value.case, max = BigInt(Number.MAX_SAFE_INTEGER);
     if ((kind !== "data" && kind !== "text" && kind !== "json") || only.case === "ifVersion" || wantBefore || key.length === 0
-        || part.address + part.length > most || expireMs > most)
+        || part.address + part.length > max || expireMs > max)
         return undefined;
     const content = value!.value.value as Uint8Array;
     packer.begin();
-    if (!packer.hasRoom(key.length + content.length))
+    if (!packer.hasSpace(key.length + content.length))
         return undefined;
-    const {end} = packer; // of all but the name
+    const {end} = packer; // all enclosing messages end here
     if (only.case)
         packer.number(only.case === "ifAbsent" ? 4 : 5, Number(only.value));
     packer.number(3, Number(expireMs));
     const valueEnd = packer.end;
-    packer.bytes(TEXTS[kind], content);
+    packer.bytes(BYTES_FIELDS[kind], content);
     packer.message(2, valueEnd);
     packer.bytes(1, key);
     packer.message(2, end); // Step.dict_put
     packPart(part);
     packer.message(5, end); // Items.steps
     packer.message(2, end); // Execute.items
-    packName(name);
+    packTxnId(txnId);
     packer.message(EXECUTE_STEPS, end);
-    return packHead(id, timeoutMs);
+    return packHeader(id, timeoutMs);
 }
 
-// ---- answers ----
+// ---- responses ----
 
-function takeValue(from: Unpacker): Value {
-    const found: Value = {$typeName: "mcomp.v1.Value", value: {case: undefined}};
-    while (from.next()) {
-        const kind = from.is(TEXTS.data) ? "data" : from.is(TEXTS.text) ? "text" : from.is(TEXTS.json) ? "json" : undefined;
+function decodeValue(reader: Unpacker): Value {
+    const decoded: Value = {$typeName: "mcomp.v1.Value", value: {case: undefined}};
+    while (reader.next()) {
+        const kind = reader.is(BYTES_FIELDS.data) ? "data" : reader.is(BYTES_FIELDS.text) ? "text" : reader.is(BYTES_FIELDS.json) ? "json" : undefined;
         if (!kind)
-            throw unusual;
-        found.value = {case: kind, value: Buffer.from(from.bytes())};
+            throw unsupported;
+        decoded.value = {case: kind, value: Buffer.from(reader.bytes())};
     }
-    return found;
+    return decoded;
 }
 
-function takeEntry(from: Unpacker): DictEntry {
-    const found: DictEntry = {$typeName: "mcomp.v1.DictEntry", key: new Uint8Array(), version: 0n, leftMs: 0n};
-    while (from.next()) {
-        if (from.is(2))
-            found.value = takeValue(from.message());
-        else if (from.is(3))
-            found.version = BigInt(from.number());
-        else if (from.is(4))
-            found.leftMs = BigInt(from.number());
+function decodeEntry(reader: Unpacker): DictEntry {
+    const decoded: DictEntry = {$typeName: "mcomp.v1.DictEntry", key: new Uint8Array(), version: 0n, leftMs: 0n};
+    while (reader.next()) {
+        if (reader.is(2))
+            decoded.value = decodeValue(reader.message());
+        else if (reader.is(3))
+            decoded.version = BigInt(reader.number());
+        else if (reader.is(4))
+            decoded.leftMs = BigInt(reader.number());
         else
-            throw unusual;
+            throw unsupported;
     }
-    return found;
+    return decoded;
 }
 
-function takeStep(from: Unpacker): StepResult {
-    const found: StepResult = {$typeName: "mcomp.v1.StepResult", found: false, version: 0n, number: 0n, jobs: []};
-    while (from.next()) {
-        if (from.is(1))
-            found.found = from.number() > 0;
-        else if (from.is(2))
-            found.version = BigInt(from.number());
+function decodeStepResult(reader: Unpacker): StepResult {
+    const decoded: StepResult = {$typeName: "mcomp.v1.StepResult", found: false, version: 0n, number: 0n, jobs: []};
+    while (reader.next()) {
+        if (reader.is(1))
+            decoded.found = reader.number() > 0;
+        else if (reader.is(2))
+            decoded.version = BigInt(reader.number());
         else
-            throw unusual;
+            throw unsupported;
     }
-    return found;
+    return decoded;
 }
 
-function takeResult(from: Unpacker): Response["result"] {
-    if (from.is(DICT_GET)) {
-        const inner = from.message(), entry = inner.next() ? takeEntry(inner.message()) : undefined;
+function decodeResult(reader: Unpacker): Response["result"] {
+    if (reader.is(DICT_GET)) {
+        const inner = reader.message(), entry = inner.next() ? decodeEntry(inner.message()) : undefined;
         if (inner.next() || (entry && !inner.is(1)))
-            throw unusual;
+            throw unsupported;
         return {case: "dictGet", value: {$typeName: "mcomp.v1.DictGetResult", ...(entry && {entry})}};
     }
-    if (!from.is(TRANSACTION))
-        throw unusual;
-    const inner = from.message(), steps: StepResult[] = [];
-    let answer = NOTHING;
-    if (!inner.next() || !inner.is(1) || inner.number() !== Says.COMMITTED as number)
-        throw unusual;
+    if (!reader.is(TRANSACTION))
+        throw unsupported;
+    const inner = reader.message(), steps: StepResult[] = [];
+    let answer = EMPTY;
+    if (!inner.next() || !inner.is(1) || inner.number() !== TxnOutcome.COMMITTED as number)
+        throw unsupported;
     while (inner.next()) {
         if (inner.is(ANSWER))
             answer = inner.bytes();
         else if (inner.is(STEPS))
-            steps.push(takeStep(inner.message()));
+            steps.push(decodeStepResult(inner.message()));
         else
-            throw unusual;
+            throw unsupported;
     }
-    return {case: "transaction", value: {$typeName: "mcomp.v1.TransactionResult", outcome: Says.COMMITTED, reason: Reason.UNSPECIFIED, failedCompares: [],
+    return {case: "transaction", value: {$typeName: "mcomp.v1.TransactionResult", outcome: TxnOutcome.COMMITTED, reason: Reason.UNSPECIFIED, failedCompares: [],
         found: [], answer, more: [], steps, refusal: 0, refusedStep: 0}};
 }
 
-/** An answer OK to a get or put; undefined: it is another one, or an unusual one. */
-export function decodeAnswer(body: Uint8Array): Response | undefined {
+/** Decodes a successful response to a get or put. Returns undefined if the generated code must decode it. */
+export function decodeDictResponse(body: Uint8Array): Response | undefined {
     try {
-        const from = new Unpacker(body, 0, body.length);
-        if (!from.next() || !from.is(1))
+        const reader = new Unpacker(body, 0, body.length);
+        if (!reader.next() || !reader.is(1))
             return undefined;
-        const id = BigInt(from.number());
-        if (!from.next() || !from.is(2) || from.number() !== Status.OK as number || !from.next())
+        const id = BigInt(reader.number());
+        if (!reader.next() || !reader.is(2) || reader.number() !== Status.OK as number || !reader.next())
             return undefined;
-        const result = takeResult(from);
-        return from.next() ? undefined : {$typeName: "mcomp.v1.Response", id, status: Status.OK, message: "", result};
+        const result = decodeResult(reader);
+        return reader.next() ? undefined : {$typeName: "mcomp.v1.Response", id, status: Status.OK, message: "", result};
     } catch (error) {
-        if (error instanceof Unusual)
+        if (error instanceof UnsupportedEncoding)
             return undefined;
         throw error;
     }
