@@ -98,8 +98,8 @@ async function restoreToFakeGrid(file: SnapshotFile, pages: number, count: numbe
         return Promise.resolve();
     });
     const {regionsLost} = await restore.run(() => Promise.resolve(state));
-    return {found, regionsLost};
     assert.throws(() => new Restore(file, config(1), () => PAGE, () => Promise.resolve()), {status: "OUT_OF_RANGE"});
+    return {found, regionsLost};
 }
 
 /** Writes interleaved chunks of two nodes, with one chunk per index block. */
