@@ -16,6 +16,8 @@
 #define DICT_CLOCK_SAVED_AT 80u /* Offset of its member `saved`. */
 #define DICT_CLOCK_END 112u
 #define DICT_CLOCK_UNUSED UINT64_C(1)
+#define DICT_CLOCK_SAVE_INTERVAL_US UINT64_C(1000000)
+#define DICT_CLOCK_TIME_MAX_US (UINT64_C(1) << 57) /* The year 6536. Keeps an expiry time within its 48 bits, even if the stored clock is damaged. */
 
 struct dict_clock {
     uint64_t queue_time_us; /* jobs_header.time_us, which is a lower bound for the clock. 0 in a dictionary. */
@@ -33,18 +35,42 @@ static inline bool dict_clock_is_unused(const struct dict_clock *clock)
     return clock->saved.system.boot_id == DICT_CLOCK_UNUSED;
 }
 
+/** Returns true if the region holds a valid saved state. */
+static inline bool dict_clock_was_saved(const struct dict_clock *clock)
+{
+    return clock->saved.time_us != 0 && clock->saved.time_us < DICT_CLOCK_TIME_MAX_US && clock->saved.system.wall_us < DICT_CLOCK_TIME_MAX_US;
+}
+
 /** Returns true if the clock follows the uptime of this boot. In that case no function but dict_clock_save() needs now->wall_us. */
-bool dict_clock_follows_uptime(const struct dict_clock *clock, const struct system_time *now);
+static inline bool dict_clock_follows_uptime(const struct dict_clock *clock, const struct system_time *now)
+{
+    return dict_clock_was_saved(clock) && clock->saved.system.boot_id == now->boot_id && clock->saved.system.uptime_us <= now->uptime_us;
+}
 
 /** Returns the clock's reading in microseconds. For a point in time of which only the wall-clock time is known, set the other members of `now` to 0. */
-uint64_t dict_clock_read(const struct dict_clock *clock, const struct system_time *now);
+static inline uint64_t dict_clock_read(const struct dict_clock *clock, const struct system_time *now)
+{
+    const struct system_time *then = &clock->saved.system;
+    uint64_t time_us = now->wall_us;
+    if (dict_clock_follows_uptime(clock, now))
+        time_us = clock->saved.time_us + (now->uptime_us - then->uptime_us);
+    else if (dict_clock_was_saved(clock))
+        time_us = clock->saved.time_us + (now->wall_us > then->wall_us ? now->wall_us - then->wall_us : 0);
+    return clock->queue_time_us > time_us && clock->queue_time_us < DICT_CLOCK_TIME_MAX_US ? clock->queue_time_us : time_us;
+}
 
 /** Returns how far the wall clock was ahead of this clock when it was last saved, in microseconds. */
-int64_t dict_clock_wall_offset(const struct dict_clock *clock);
+static inline int64_t dict_clock_wall_offset(const struct dict_clock *clock)
+{
+    return dict_clock_was_saved(clock) ? (int64_t)(clock->saved.system.wall_us - clock->saved.time_us) : 0;
+}
 
 /** Returns true if the clock must be saved before a time is stored in the region. This bounds how far a stored time can be ahead of the clock after a reboot.
  *  time_us is the result of dict_clock_read(). */
-bool dict_clock_is_stale(const struct dict_clock *clock, const struct system_time *now, uint64_t time_us);
+static inline bool dict_clock_is_stale(const struct dict_clock *clock, const struct system_time *now, uint64_t time_us)
+{
+    return !dict_clock_follows_uptime(clock, now) || time_us - clock->saved.time_us >= DICT_CLOCK_SAVE_INTERVAL_US;
+}
 
 /** Returns true if the clock must be saved although nothing changes: it was saved on another boot, or the wall clock has been set since. */
 bool dict_clock_is_out_of_sync(const struct dict_clock *clock, const struct system_time *now);

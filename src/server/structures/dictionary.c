@@ -225,16 +225,15 @@ static void init_segment_step(struct segment_step *step, struct key_context *con
 }
 
 /** Returns the journal position of the last change to the data that a get has read. */
-static uint64_t journal_position(struct key_context *context)
+static uint64_t journal_position(const struct key_context *context)
 {
-    struct segment_step step;
-    init_segment_step(&step, context, false);
-    uint64_t last = 0;
-    for (uint32_t i = 0; i < step.span_count; i++) {
-        uint64_t seen = segment_journal_seen(context->lookup.with->node->segment, step.span[i].offset, step.span[i].length);
-        last = seen > last ? seen : last;
-    }
-    return last;
+    const struct dict_lookup *lookup = &context->lookup;
+    struct segment *segment = lookup->with->node->segment;
+    uint64_t region = lookup->at->offset, header = segment_journal_seen(segment, region, DICT_HEAD_BYTES);
+    uint64_t word = segment_journal_seen(segment, region + dict_slot_at(lookup->slot), DICT_WORD_BYTES);
+    uint64_t block = segment_journal_seen(segment, region + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
+    uint64_t last = header > word ? header : word;
+    return block > last ? block : last;
 }
 
 enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
