@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: long copies are right wherever source and destination lie. Method: all distances near each other within a page, and lengths around the parts. */
+/* Tests that long copies are correct for any alignment: all small offsets within a page, and lengths around the chunk boundaries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@
 
 #define PAGE 4096u
 
-static void copies_are_whole(void **state)
+static void long_copies_are_complete(void **state)
 {
     static const size_t lengths[] = {0, 1, PAGE - 1, PAGE, PAGE + 1, 3 * PAGE / 2, 3 * PAGE - 1, 3 * PAGE};
     static _Alignas(PAGE) uint8_t from[4 * PAGE], to[4 * PAGE + 1];
@@ -29,7 +29,7 @@ static void copies_are_whole(void **state)
     }
 }
 
-static void short_copies_are_whole_and_no_more(void **state)
+static void short_copies_write_exactly_their_length(void **state)
 {
     uint8_t from[128], to[130], expected[130];
     (void)state;
@@ -47,6 +47,6 @@ static void short_copies_are_whole_and_no_more(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(copies_are_whole), cmocka_unit_test(short_copies_are_whole_and_no_more)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(long_copies_are_complete), cmocka_unit_test(short_copies_write_exactly_their_length)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: no single lost packet ends an idle connection, and none that has data waits long to send it again. Method: what the kernel says of a socket. */
+/* Checks the socket options: one lost probe must not close an idle connection, and unacknowledged data is retransmitted soon. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@ static int option(int fd, int name)
     return getsockopt(fd, IPPROTO_TCP, name, &value, &bytes) == 0 ? value : -1;
 }
 
-static void several_probes_may_get_lost(void **state)
+static void tolerates_several_lost_probes(void **state)
 {
     static const int silent_s[] = {6, 10, 60, 900};
     (void)state;
@@ -30,7 +30,7 @@ static void several_probes_may_get_lost(void **state)
     }
 }
 
-static void data_is_soon_sent_again(void **state)
+static void retransmission_timeout_is_capped(void **state)
 {
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), before = option(fd, TCP_RTO_MAX_MS);
     (void)state;
@@ -42,8 +42,8 @@ static void data_is_soon_sent_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(several_probes_may_get_lost),
-        cmocka_unit_test(data_is_soon_sent_again),
+        cmocka_unit_test(tolerates_several_lost_probes),
+        cmocka_unit_test(retransmission_timeout_is_capped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

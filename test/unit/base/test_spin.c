@@ -11,7 +11,7 @@
 
 #define BEGIN_NS UINT64_C(5000000000)
 
-/** A wait of so long, in steps of a microsecond. Returns for how long the thread looked. */
+/** Simulates a wait of `ns` in steps of a microsecond. Returns how long the thread spun. */
 static uint64_t wait_for(struct spin *spin, uint64_t *now_ns, uint64_t ns)
 {
     uint64_t begin_ns = *now_ns, end_ns = begin_ns + ns, looked_ns = 0;
@@ -26,16 +26,16 @@ static uint64_t wait_for(struct spin *spin, uint64_t *now_ns, uint64_t ns)
     return looked_ns;
 }
 
-static void who_has_never_waited_sleeps(void **state)
+static void first_wait_does_not_spin(void **state)
 {
     (void)state;
     struct spin spin = {0};
     uint64_t now_ns = BEGIN_NS;
-    spin_end(&spin, now_ns); /* of nothing */
+    spin_end(&spin, now_ns); /* no wait is in progress */
     assert_false(spin_begin(&spin, now_ns));
 }
 
-static void looks_while_waits_are_short(void **state)
+static void spins_while_waits_are_short(void **state)
 {
     (void)state;
     struct spin spin = {0};
@@ -46,10 +46,10 @@ static void looks_while_waits_are_short(void **state)
     assert_int_equal(wait_for(&spin, &now_ns, SPIN_NS), SPIN_NS);
 }
 
-static void looking_in_vain_is_rare(void **state)
+static void wasted_spins_are_rare(void **state)
 {
     (void)state;
-    /* After so many short waits there is a long one. */
+    /* Every `shorts` short waits are followed by a long one. */
     for (int shorts = 1; shorts <= 3; shorts++) {
         struct spin spin = {0};
         uint64_t now_ns = BEGIN_NS, vain_ns = 0;
@@ -62,7 +62,7 @@ static void looking_in_vain_is_rare(void **state)
     }
 }
 
-static void rests_for_longer_where_the_core_has_other_work(void **state)
+static void backs_off_on_a_busy_core(void **state)
 {
     (void)state;
     struct spin spin = {0};
@@ -71,12 +71,12 @@ static void rests_for_longer_where_the_core_has_other_work(void **state)
         bool looking = spin_begin(&spin, now_ns);
         if (looking && spin_again(&spin, now_ns += 1000)) {
             looks++;
-            assert_false(spin_again(&spin, now_ns += 3000000)); /* others had it for so long */
+            assert_false(spin_again(&spin, now_ns += 3000000)); /* other threads held the core for 3 ms */
         }
         spin_end(&spin, now_ns += 5000);
     }
     assert_in_range(looks, 10, 20);
-    now_ns += SPIN_REST_LAST_NS; /* then they are gone */
+    now_ns += SPIN_REST_LAST_NS; /* the competing threads have left */
     for (int i = 0; i < 20; i++)
         (void)wait_for(&spin, &now_ns, 5000);
     assert_int_equal(spin.rest_ns, 0);
@@ -86,10 +86,10 @@ static void rests_for_longer_where_the_core_has_other_work(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(who_has_never_waited_sleeps),
-        cmocka_unit_test(looks_while_waits_are_short),
-        cmocka_unit_test(looking_in_vain_is_rare),
-        cmocka_unit_test(rests_for_longer_where_the_core_has_other_work),
+        cmocka_unit_test(first_wait_does_not_spin),
+        cmocka_unit_test(spins_while_waits_are_short),
+        cmocka_unit_test(wasted_spins_are_rare),
+        cmocka_unit_test(backs_off_on_a_busy_core),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: where nodes have two processes, a client finds the one that serves, and moves when the other one takes over, whether the first one says so, ends, or
- * says nothing any more. Method: a second fake server for each node, with bytes of its own, so that one sees who has answered. */
+/* Tests failover on nodes with two processes. The client must find the primary, and switch when it hands over, exits or stops responding.
+ * Each node has a second fake server with different data, which shows which process replied. */
 #include "fixture.h"
 
 #include <stdio.h>
@@ -27,9 +27,9 @@ static struct fake_server *second(uint32_t node)
     return others.servers[node];
 }
 
-static unsigned look_ups;
-static bool no_names; /* the name service is down */
-static uint32_t unknown_ms; /* so much later it says that it does not know the second process; 0: it knows both */
+static unsigned lookup_count;
+static bool dns_down; /* simulates a DNS outage */
+static uint32_t unknown_ms; /* delay before the lookup of the second process fails; 0 if both names resolve */
 
 enum mcomp_status __real_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
                                         size_t *count, struct err *err);
@@ -38,23 +38,23 @@ enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, 
 enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
                                         size_t *count, struct err *err)
 {
-    bool unknown = ++look_ups % 2 == 0 && unknown_ms > 0; /* the home process comes first */
+    bool unknown = ++lookup_count % 2 == 0 && unknown_ms > 0; /* the home process comes first */
     if (unknown)
         fixture_skip(unknown_ms);
-    if (no_names || unknown)
+    if (dns_down || unknown)
         return err_set(err, MCOMP_UNAVAILABLE, "no answer from the name service");
     return __real_config_resolve(endpoint, passive, out, out_len, max, count, err);
 }
 
-static void hello(struct fake_server *server, struct fake_hello how)
+static void set_hello_reply(struct fake_server *server, struct fake_hello how)
 {
     fake_server_hello(server, &how);
 }
 
-/** Reads nothing, and answers nobody. */
+/** Makes the server stop reading and replying. */
 static void freeze(struct fake_server *server)
 {
-    hello(server, (struct fake_hello){.silent = true});
+    set_hello_reply(server, (struct fake_hello){.silent = true});
     fake_server_pause(server, true);
 }
 
@@ -81,12 +81,12 @@ static int setup(void **state)
     for (uint32_t i = 0; i < NODES; i++) {
         fake_server_poke(home(i), AT, "home", 5);
         fake_server_poke(second(i), AT, "away", 5);
-        hello(second(i), (struct fake_hello)FOLLOWS);
+        set_hello_reply(second(i), (struct fake_hello)FOLLOWS);
     }
     grid = NULL;
-    no_names = false;
+    dns_down = false;
     unknown_ms = 0;
-    look_ups = 0;
+    lookup_count = 0;
     open_grid(&fixture_options);
     return 0;
 }
@@ -102,37 +102,37 @@ static int teardown(void **state)
     return fixture_teardown(state) == 0 && faults == 0 ? 0 : -1;
 }
 
-static void assert_served_by(const char *who, uint32_t node)
+static void assert_served_by(const char *expected, uint32_t node)
 {
     char there[5];
     ASSERT_OK(mcomp_read(grid, node * K + AT, there, sizeof there, 0, &fixture.error));
-    assert_string_equal(there, who);
+    assert_string_equal(there, expected);
 }
 
-/* ---- who serves ---- */
+/* ---- finding the primary ---- */
 
-static void the_one_that_serves_is_found(void **state)
+static void finds_the_primary(void **state)
 {
     (void)state;
     assert_served_by("home", 0);
-    hello(home(1), (struct fake_hello)FOLLOWS);
-    hello(second(1), (struct fake_hello){0});
+    set_hello_reply(home(1), (struct fake_hello)FOLLOWS);
+    set_hello_reply(second(1), (struct fake_hello){0});
     assert_served_by("away", 1);
     fake_server_drop_all(home(2), true);
-    hello(second(2), (struct fake_hello){0});
+    set_hello_reply(second(2), (struct fake_hello){0});
     assert_served_by("away", 2);
 }
 
-/** The others of a handle need not look for it again. */
-static void it_is_tried_first_the_next_time(void **state)
+/** The other connections of a handle need not search for the primary again. */
+static void tries_last_primary_first(void **state)
 {
     struct mcomp_queue *queue;
     struct record record = {0};
     char there[5];
     (void)state;
-    fixture_slow_down(20); /* one that takes long to answer is not the only one to be tried */
-    hello(home(0), (struct fake_hello)FOLLOWS);
-    hello(second(0), (struct fake_hello){0});
+    fixture_slow_down(20); /* if the first process is slow to reply, the other is tried too */
+    set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
+    set_hello_reply(second(0), (struct fake_hello){0});
     assert_served_by("away", 0);
     unsigned connections = fake_server_connections(home(0));
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
@@ -150,48 +150,48 @@ static void both_are_tried_until_one_serves(void **state)
     struct record record = {0};
     char there[5];
     (void)state;
-    hello(home(0), (struct fake_hello)FOLLOWS);
+    set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
     ASSERT_OK(mcomp_queue_read(queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
     while (fake_server_connections(home(0)) < 3 || fake_server_connections(second(0)) < 3)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     run_all(queue);
     mcomp_queue_close(queue);
     assert_int_equal(record.status, MCOMP_OK);
     assert_string_equal(there, "away");
 }
 
-static void nobody_serves(void **state)
+static void fails_without_a_primary(void **state)
 {
     char there[5];
     (void)state;
-    hello(home(0), (struct fake_hello)FOLLOWS);
+    set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
     GROWING_TIME_OUT(ms, strstr(fixture.error.text, "told to refuse"))
         assert_int_equal(mcomp_read(grid, AT, there, sizeof there, ms, &fixture.error), MCOMP_UNAVAILABLE);
     assert_int_equal(fixture.error.node, 0);
 }
 
-/* ---- their names ---- */
+/* ---- name resolution ---- */
 
-/** Nobody needs it any more once both were looked up; not even if for a while nobody answers. */
-static void dead_name_service_is_not_in_the_way(void **state)
+/** DNS is not needed once both names are resolved, even if neither process responds for a while. */
+static void survives_dns_outage(void **state)
 {
     struct mcomp_queue *queue;
     struct record record = {0};
     char there[5];
     (void)state;
     assert_served_by("home", 0);
-    assert_int_equal(look_ups, 2);
-    no_names = true;
+    assert_int_equal(lookup_count, 2);
+    dns_down = true;
     fake_server_drop_all(home(0), true);
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     assert_served_by("away", 0);
-    assert_int_equal(look_ups, 2);
+    assert_int_equal(lookup_count, 2);
     fake_server_drop_all(second(0), true);
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
     ASSERT_OK(mcomp_queue_read(queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
-    while (look_ups < 6)
+    while (lookup_count < 6)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
     fake_server_listen(home(0));
     run_all(queue);
@@ -199,8 +199,8 @@ static void dead_name_service_is_not_in_the_way(void **state)
     mcomp_queue_close(queue);
 }
 
-/** As for the name of a container that is down. An attempt to connect begins when the names are there. */
-static void slow_name_service_takes_no_time_from_an_attempt(void **state)
+/** Lookups are slow for a container that is down. The connect timeout starts only after name resolution. */
+static void slow_dns_does_not_consume_connect_timeout(void **state)
 {
     struct mcomp_options options = fixture_options;
     (void)state;
@@ -210,58 +210,58 @@ static void slow_name_service_takes_no_time_from_an_attempt(void **state)
     assert_served_by("home", 0);
 }
 
-/** An address that was kept may have come to somebody else: that is no reason to fail before the names were looked up anew. */
-static void stranger_at_a_kept_address(void **state)
+/** A cached address may now belong to another server. The client must resolve the names again before it fails. */
+static void stale_cached_address_is_resolved_again(void **state)
 {
     char there[5];
     (void)state;
     assert_served_by("home", 0);
-    hello(home(0), (struct fake_hello){.other_node = true});
+    set_hello_reply(home(0), (struct fake_hello){.other_node = true});
     fake_server_drop_all(home(0), false);
     assert_int_equal(mcomp_read(grid, AT, there, sizeof there, 0, &fixture.error), MCOMP_FAILED_PRECONDITION);
-    assert_int_equal(look_ups, 4);
+    assert_int_equal(lookup_count, 4);
     assert_contains(fixture.error.text, "this address belongs to node 1");
 }
 
-/* ---- taking over ---- */
+/* ---- failover ---- */
 
-/** What has ended says so, and a client is at the other one at once. */
-static void one_that_ends(void **state)
+/** When the primary exits, the client notices and switches at once. */
+static void fails_over_when_primary_exits(void **state)
 {
     (void)state;
     assert_served_by("home", 0);
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     fake_server_drop_all(home(0), true);
     assert_served_by("away", 0);
 }
 
-/** An orderly change: "try again" is said to requests on the connection that there is. No write fails. */
-static void one_that_gives_the_node_away(void **state)
+/** In a planned switchover, requests on the existing connection get "try again". No write fails. */
+static void follows_planned_switchover(void **state)
 {
     char there[5];
     (void)state;
     assert_served_by("home", 0);
-    hello(home(0), (struct fake_hello)FOLLOWS);
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
+    set_hello_reply(second(0), (struct fake_hello){0});
     SCRIPT(0, {FAKE_STATUS, 1000000, MCOMP_UNAVAILABLE});
     ASSERT_OK(mcomp_write(grid, AT, "new!", 5, 0, &fixture.error));
     fake_server_peek(second(0), AT, there, sizeof there);
     assert_string_equal(there, "new!");
 }
 
-static void one_that_falls_silent(void **state)
+static void fails_over_when_primary_hangs(void **state)
 {
     (void)state;
     assert_served_by("home", 0);
     freeze(home(0));
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     assert_served_by("away", 0);
     assert_served_by("away", 0);
     assert_served_by("home", 1);
 }
 
-/** With a queue of the user's, which sleeps in epoll; the other process takes over only after a while. */
-static void one_that_falls_silent_under_a_queue(void **state)
+/** Uses an application's queue, which sleeps in epoll. The other process takes over after a delay. */
+static void queue_fails_over_when_primary_hangs(void **state)
 {
     struct mcomp_queue *queue;
     struct record reads[64] = {{0}}, write = {0};
@@ -277,7 +277,7 @@ static void one_that_falls_silent_under_a_queue(void **state)
     ASSERT_OK(mcomp_queue_write(queue, 2 * AT, "new", 4, 0, record_completion, &write, &fixture.error));
     while (fake_server_connections(second(0)) < asked + 3)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     run_all(queue);
     for (unsigned i = 0; i < 64; i++) {
         assert_int_equal(reads[i].status, MCOMP_OK);
@@ -288,7 +288,7 @@ static void one_that_falls_silent_under_a_queue(void **state)
     mcomp_queue_close(queue);
 }
 
-static void writes_are_repeated_if_wanted(void **state)
+static void writes_are_retried_on_request(void **state)
 {
     struct mcomp_options options = fixture_options;
     char there[4];
@@ -297,14 +297,14 @@ static void writes_are_repeated_if_wanted(void **state)
     open_grid(&options);
     assert_served_by("home", 0);
     freeze(home(0));
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     ASSERT_OK(mcomp_write(grid, AT, "new", 4, 0, &fixture.error));
     fake_server_peek(second(0), AT, there, sizeof there);
     assert_string_equal(there, "new");
 }
 
-/** Then nothing has happened: the connection is the same. */
-static void one_that_speaks_again(void **state)
+/** If the primary responds again, the client keeps the same connection. */
+static void keeps_connection_when_primary_recovers(void **state)
 {
     struct mcomp_queue *queue;
     struct record record = {0};
@@ -325,17 +325,17 @@ static void one_that_speaks_again(void **state)
     mcomp_queue_close(queue);
 }
 
-/** A request may take long: the node is asked whether it is there, and the other process is left in peace. */
-static void one_that_is_only_slow(void **state)
+/** During a slow request the client checks that the primary is alive, and does not contact the other process. */
+static void slow_primary_causes_no_failover(void **state)
 {
     struct mcomp_queue *queue;
     struct record record = {0};
     char there[5];
     (void)state;
-    fixture_slow_down(4); /* but it says soon enough that it is there */
+    fixture_slow_down(4); /* liveness checks are still answered in time */
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
     SCRIPT(0, {.action = FAKE_HOLD});
-    fixture_stop_clock(0, 1); /* it is connected at once */
+    fixture_stop_clock(0, 1); /* connecting takes no time */
     ASSERT_OK(mcomp_queue_read(queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
     while (fake_server_requests(home(0)) < 4)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
@@ -348,18 +348,18 @@ static void one_that_is_only_slow(void **state)
     mcomp_queue_close(queue);
 }
 
-/** Nobody answers there, not even with a refusal: the other one is tried meanwhile. */
-static void one_that_is_silent_from_the_beginning(void **state)
+/** If one process neither accepts nor refuses, the client tries the other in the meantime. */
+static void skips_unresponsive_process_on_connect(void **state)
 {
     (void)state;
     freeze(home(0));
-    hello(second(0), (struct fake_hello){0});
+    set_hello_reply(second(0), (struct fake_hello){0});
     assert_served_by("away", 0);
 }
 
-/* ---- from one address ---- */
+/* ---- discovery from one address ---- */
 
-/** Whoever is there names both processes, also if he does not serve the node. */
+/** Either process reports both addresses, even if it is not the primary. */
 static void one_address_leads_to_both(void **state)
 {
     struct mcomp *second_ones, *made;
@@ -368,24 +368,24 @@ static void one_address_leads_to_both(void **state)
     struct fake_hello serves = {.nodes = 1, .address = mcomp_node_address(fixture.grid, 0), .second_address = mcomp_node_address(second_ones, 0)};
     struct fake_hello follows = serves;
     follows.status = MCOMP_UNAVAILABLE;
-    hello(home(0), follows);
-    hello(second(0), serves);
+    set_hello_reply(home(0), follows);
+    set_hello_reply(second(0), serves);
     ASSERT_OK(mcomp_connect(&made, serves.address, &fixture_options, &fixture.error));
     assert_string_equal(mcomp_node_address(made, 0), serves.address);
     mcomp_close(grid);
     grid = made;
     assert_served_by("away", 0);
-    hello(home(0), serves);
-    hello(second(0), follows);
+    set_hello_reply(home(0), serves);
+    set_hello_reply(second(0), follows);
     fake_server_drop_all(second(0), false);
     assert_served_by("home", 0);
     mcomp_close(second_ones);
 }
 
-/* ---- looking at each ---- */
+/* ---- querying each process ---- */
 
-/** Both answer, though one of them takes no Hello. */
-static void each_can_be_asked(void **state)
+/** Both processes answer queries, although one of them rejects Hello. */
+static void each_process_can_be_queried(void **state)
 {
     struct mcomp *processes;
     struct mcomp_node_status status;
@@ -404,8 +404,8 @@ static void each_can_be_asked(void **state)
     assert_int_equal(mcomp_open_processes(&processes, fixture.fake.config_path, 1, &fixture_options, &fixture.error), MCOMP_NOT_FOUND);
 }
 
-/** Somebody has mixed up the addresses. */
-static void another_node_is_told_apart(void **state)
+/** The addresses of two nodes are swapped. */
+static void detects_wrong_node(void **state)
 {
     struct mcomp *processes;
     struct mcomp_node_status status;
@@ -428,24 +428,24 @@ static void another_node_is_told_apart(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(the_one_that_serves_is_found),
-        TEST(it_is_tried_first_the_next_time),
+        TEST(finds_the_primary),
+        TEST(tries_last_primary_first),
         TEST(both_are_tried_until_one_serves),
-        TEST(nobody_serves),
-        TEST(dead_name_service_is_not_in_the_way),
-        TEST(slow_name_service_takes_no_time_from_an_attempt),
-        TEST(stranger_at_a_kept_address),
-        TEST(one_that_ends),
-        TEST(one_that_gives_the_node_away),
-        TEST(one_that_falls_silent),
-        TEST(one_that_falls_silent_under_a_queue),
-        TEST(writes_are_repeated_if_wanted),
-        TEST(one_that_speaks_again),
-        TEST(one_that_is_only_slow),
-        TEST(one_that_is_silent_from_the_beginning),
+        TEST(fails_without_a_primary),
+        TEST(survives_dns_outage),
+        TEST(slow_dns_does_not_consume_connect_timeout),
+        TEST(stale_cached_address_is_resolved_again),
+        TEST(fails_over_when_primary_exits),
+        TEST(follows_planned_switchover),
+        TEST(fails_over_when_primary_hangs),
+        TEST(queue_fails_over_when_primary_hangs),
+        TEST(writes_are_retried_on_request),
+        TEST(keeps_connection_when_primary_recovers),
+        TEST(slow_primary_causes_no_failover),
+        TEST(skips_unresponsive_process_on_connect),
         TEST(one_address_leads_to_both),
-        TEST(each_can_be_asked),
-        TEST(another_node_is_told_apart),
+        TEST(each_process_can_be_queried),
+        TEST(detects_wrong_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: the engine's states follow each other as engine.h draws them. Method: the queue's trace of small stories, line by line. */
+/* Tests the engine's state transitions against the diagram in engine.h, by comparing the queue's trace of short scenarios line by line. */
 #include "fixture.h"
 
 #include <poll.h>
@@ -14,7 +14,7 @@ static struct record record;
 static char trace[4096];
 static uint8_t bytes[3 << 20];
 
-static void note(void *arg, const char *line)
+static void append_trace(void *arg, const char *line)
 {
     (void)arg;
     size_t used = strlen(trace);
@@ -26,7 +26,7 @@ static int setup(void **state)
     if (fixture_setup(state) != 0)
         return -1;
     ASSERT_OK(mcomp_queue_open(fixture.grid, &queue, &fixture.error));
-    queue->trace = note;
+    queue->trace = append_trace;
     trace[0] = 0;
     record = (struct record){0};
     return 0;
@@ -39,7 +39,7 @@ static int teardown(void **state)
     return fixture_teardown(state);
 }
 
-/** What has happened since the last time. */
+/** Asserts the trace recorded since the previous call. */
 static void assert_trace(const char *expected)
 {
     assert_string_equal(trace, expected);
@@ -78,7 +78,7 @@ static void a_read_is_answered(void **state)
                  "read ends: OK\n");
 }
 
-static void what_ends_first_leaves_a_ghost(void **state)
+static void early_completion_leaves_an_abandoned_request(void **state)
 {
     (void)state;
     read_byte(0);
@@ -93,7 +93,7 @@ static void what_ends_first_leaves_a_ghost(void **state)
                  "read 1 to node 0: a ghost\n"
                  "read ends: CANCELLED\n");
     assert_true(fake_server_wait_requests(fixture.fake.servers[0], 2));
-    read_byte(0); /* the ghost keeps its place */
+    read_byte(0); /* the abandoned request keeps its slot */
     fake_server_release(fixture.fake.servers[0], false);
     run_all(queue);
     run_until("read 1 to node 0: answered\n");
@@ -124,7 +124,7 @@ static void on_a_lost_connection_reads_are_repeated_and_writes_are_not(void **st
                  "write ends: UNAVAILABLE\n");
 }
 
-static void a_node_that_is_busy_is_asked_again(void **state)
+static void busy_node_is_retried(void **state)
 {
     (void)state;
     SCRIPT(0, {FAKE_STATUS, 1, MCOMP_RESOURCE_EXHAUSTED});
@@ -152,7 +152,7 @@ static void a_read_is_planned_by_node_and_cut_when_it_is_sent(void **state)
     run_all(queue);
     assert_trace("read 2 to node 1: waits\n"
                  "node 1: connecting\n"
-                 "read 1 to node 1: sent\n" /* its front */
+                 "read 1 to node 1: sent\n" /* the first part of the read */
                  "read 2 to node 1: sent\n"
                  "read 1 to node 1: answered\n"
                  "read 2 to node 1: answered\n"
@@ -175,14 +175,14 @@ static void a_transaction_on_one_node_is_one_request(void **state)
                  "fetch_add ends: OK\n");
 }
 
-/** Take out the pieces' numbers, which depend on the order in which earlier answers came. */
+/** Removes piece numbers from the trace: they depend on the order of earlier replies. */
 static void drop_numbers(void)
 {
     for (char *at = trace; (at = strstr(at, " to node ")); at++)
         memmove(at - 2, at, strlen(at) + 1);
 }
 
-/* The user is told before the nodes are; the transaction goes on without him. */
+/* The caller gets the result before the nodes get the decision; the transaction finishes in the background. */
 static void a_transaction_on_two_nodes_is_voted_on_and_decided(void **state)
 {
     struct mcomp_txn *txn;
@@ -193,7 +193,7 @@ static void a_transaction_on_two_nodes_is_voted_on_and_decided(void **state)
     ASSERT_OK(mcomp_queue_txn(queue, txn, 0, record_completion, &record, &fixture.error));
     run_all(queue);
     settle_all(queue);
-    trace[0] = 0; /* there are sessions now */
+    trace[0] = 0; /* discard the session setup */
     SCRIPT(1, {.action = FAKE_HOLD});
     unsigned before = fake_server_requests(fixture.fake.servers[1]);
     ASSERT_OK(mcomp_queue_txn(queue, txn, 0, record_completion, &record, &fixture.error));
@@ -214,16 +214,16 @@ static void a_transaction_on_two_nodes_is_voted_on_and_decided(void **state)
                  "decide to node 1: sent\n"
                  "decide to node 0: sent\n");
     mcomp_txn_end(txn);
-    fixture_stop_clock(1, 0); /* it goes on */
+    fixture_stop_clock(1, 0); /* restart the clock */
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_is_answered, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_ends_first_leaves_a_ghost, setup, teardown),
+        cmocka_unit_test_setup_teardown(early_completion_leaves_an_abandoned_request, setup, teardown),
         cmocka_unit_test_setup_teardown(on_a_lost_connection_reads_are_repeated_and_writes_are_not, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_node_that_is_busy_is_asked_again, setup, teardown),
+        cmocka_unit_test_setup_teardown(busy_node_is_retried, setup, teardown),
         cmocka_unit_test_setup_teardown(a_read_is_planned_by_node_and_cut_when_it_is_sent, setup, teardown),
         cmocka_unit_test_setup_teardown(a_transaction_on_one_node_is_one_request, setup, teardown),
         cmocka_unit_test_setup_teardown(a_transaction_on_two_nodes_is_voted_on_and_decided, setup, teardown),

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Files made by chance, from a seed: the same settings in any layout mean the same, and no bytes do harm. test/fuzz looks for longer. */
+/* Tests with seeded random files: layout does not affect meaning, and corrupt input is handled safely. See test/fuzz for longer runs. */
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -18,8 +18,8 @@
 
 static uint64_t state;
 
-/** 0 … below - 1; xorshift64*. */
-static size_t pick(size_t below)
+/** Returns a random number in [0, below), using xorshift64*. */
+static size_t random_below(size_t below)
 {
     state ^= state >> 12;
     state ^= state << 25;
@@ -44,24 +44,24 @@ static void add_words(struct text *text, const char *words)
     add(text, words, strlen(words));
 }
 
-/** What may stand between two tokens; one of them, where that is needed to tell two words apart. */
+/** Appends random whitespace and comments; at least one separator if `needed`. */
 static void add_blank(struct text *text, bool needed)
 {
     static const char *const blanks[] = {" ", "\t", "\n", "\r\n", "\xc2\xa0", "# \xe9 \" '\n", " // { \xe2\x80\xa8 }\n", "/* } = \n\xff */", "/**/", "  \r "};
-    for (size_t i = pick(3) + needed; i > 0; i--)
-        add_words(text, blanks[pick(sizeof blanks / sizeof *blanks)]);
+    for (size_t i = random_below(3) + needed; i > 0; i--)
+        add_words(text, blanks[random_below(sizeof blanks / sizeof *blanks)]);
 }
 
 static void add_value(struct text *text, const char *value)
 {
     static const char *const quotes[] = {"\"", "'", ""};
-    const char *quote = quotes[pick(strchr(value, ' ') ? 2 : 3)];
+    const char *quote = quotes[random_below(strchr(value, ' ') ? 2 : 3)];
     add_words(text, quote);
     add_words(text, value);
     add_words(text, quote);
 }
 
-/** One of the texts, which mean the same. */
+/** A setting with equivalent spellings of its value. */
 struct same {
     const char *name, *values[3];
 };
@@ -70,7 +70,7 @@ static void add_settings(struct text *text, const struct same *settings, size_t 
 {
     bool done[8] = {false};
     for (size_t left = count; left > 0; left--) {
-        size_t i = pick(count);
+        size_t i = random_below(count);
         while (done[i])
             i = (i + 1) % count;
         done[i] = true;
@@ -78,7 +78,7 @@ static void add_settings(struct text *text, const struct same *settings, size_t 
         add_blank(text, false);
         add_words(text, "=");
         add_blank(text, false);
-        add_value(text, settings[i].values[pick(3)]);
+        add_value(text, settings[i].values[random_below(3)]);
         add_blank(text, true);
     }
 }
@@ -97,7 +97,7 @@ static void add_section(struct text *text, const char *name, const char *title, 
     add_blank(text, false);
 }
 
-static void make_file(struct text *text)
+static void generate_file(struct text *text)
 {
     static const struct same top[] = {{"grid", {"g", "g", "g"}},
                                       {"segment_size", {"64KiB", "65536", "0.0625 mib"}},
@@ -110,9 +110,9 @@ static void make_file(struct text *text)
                                          {"idle_timeout", {"90s", "1.5min", "90 S"}}, {"max_message", {"8KiB", "8192", "8k"}}};
     static const struct same oplog[] = {{"reads", {"yes", "true", "ON"}}, {"file", {"a", "a", "a"}}};
     *text = (struct text){0};
-    add_words(text, pick(4) ? "" : "\xef\xbb\xbf");
+    add_words(text, random_below(4) ? "" : "\xef\xbb\xbf");
     add_blank(text, false);
-    for (size_t i = 0, first = pick(5); i < 5; i++) {
+    for (size_t i = 0, first = random_below(5); i < 5; i++) {
         switch ((first + i) % 5) {
         case 0:
             add_settings(text, top, 4);
@@ -132,14 +132,14 @@ static void make_file(struct text *text)
     }
 }
 
-static void any_layout_means_the_same(void **unused)
+static void layout_does_not_affect_meaning(void **unused)
 {
     (void)unused;
     uint32_t hash = 0;
     state = SEED;
     for (unsigned i = 0; i < ROUNDS; i++) {
         struct text text;
-        make_file(&text);
+        generate_file(&text);
         struct parsed parsed = parse_bytes(text.bytes, text.count);
         if (parsed.status != MCOMP_OK || (i > 0 && parsed.config.hash != hash))
             fail_msg("round %u: %s\n%.*s", i, parsed.said, (int)text.count, text.bytes);
@@ -149,39 +149,39 @@ static void any_layout_means_the_same(void **unused)
     }
 }
 
-/** A byte or word put in, changed or taken out. */
-static void spoil(struct text *text)
+/** Inserts, changes or deletes a random byte or token. */
+static void mutate_text(struct text *text)
 {
     static const char *const words[] = {"{", "}", "=", "\"", "'", "\\", "/*", "*/", "#", "\n", "\r", "\xff", "\xc2", "$", "${A}",
                                          "~", ",", "0", "-1", "node", "grid = x "};
-    size_t at = pick(text->count), cut = pick(3) ? 0 : pick(20);
+    size_t at = random_below(text->count), cut = random_below(3) ? 0 : random_below(20);
     if (cut > text->count - at)
         cut = text->count - at;
     memmove(text->bytes + at, text->bytes + at + cut, text->count - at - cut);
     text->count -= cut;
-    const char *word = words[pick(sizeof words / sizeof *words)];
+    const char *word = words[random_below(sizeof words / sizeof *words)];
     size_t count = strlen(word);
     memmove(text->bytes + at + count, text->bytes + at, text->count - at);
     memcpy(text->bytes + at, word, count);
     text->count += count;
 }
 
-static void spoiled_files_do_no_harm(void **unused)
+static void corrupt_files_are_handled_safely(void **unused)
 {
     (void)unused;
     state = SEED;
     unsigned accepted = 0;
     for (unsigned i = 0; i < ROUNDS; i++) {
         struct text text;
-        make_file(&text);
-        for (size_t changes = 1 + pick(4); changes > 0; changes--)
-            spoil(&text);
+        generate_file(&text);
+        for (size_t changes = 1 + random_below(4); changes > 0; changes--)
+            mutate_text(&text);
         accepted += check_any_config((const uint8_t *)text.bytes, text.count);
     }
     assert_in_range(accepted, 1, ROUNDS - 1);
 }
 
-/** Each file that is accepted can be written for version 0.1, and means the same then. */
+/** Every accepted file can be rewritten for version 0.1 with the same meaning. */
 static void written_for_an_earlier_version(void **unused)
 {
     (void)unused;
@@ -191,7 +191,7 @@ static void written_for_an_earlier_version(void **unused)
     state = SEED;
     for (unsigned i = 0; i < ROUNDS / 10; i++) {
         struct text text;
-        make_file(&text);
+        generate_file(&text);
         assert_int_equal(ftruncate(fd, 0), 0);
         assert_int_equal(pwrite(fd, text.bytes, text.count, 0), (ssize_t)text.count);
         struct parsed before = parse_bytes(text.bytes, text.count);
@@ -213,7 +213,7 @@ static void written_for_an_earlier_version(void **unused)
     unlink(path);
 }
 
-/* Goal: a key that is added says so, or programs of version 0.1 are given it. */
+/* A new key must be marked as new, or it would be passed to version 0.1 programs. */
 static void keys_of_the_first_version(void **unused)
 {
     (void)unused;
@@ -233,8 +233,8 @@ static void keys_of_the_first_version(void **unused)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(any_layout_means_the_same),
-        cmocka_unit_test(spoiled_files_do_no_harm),
+        cmocka_unit_test(layout_does_not_affect_meaning),
+        cmocka_unit_test(corrupt_files_are_handled_safely),
         cmocka_unit_test(written_for_an_earlier_version),
         cmocka_unit_test(keys_of_the_first_version),
     };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sections security and user. */
+/* Tests the `security` and `user` sections. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,14 +21,14 @@ static struct parsed parse_good(const char *text)
     return parsed;
 }
 
-static void assert_ranges(const struct config_ranges *ranges, uint64_t grid_bytes, const char *wanted)
+static void assert_ranges(const struct config_ranges *ranges, uint64_t grid_bytes, const char *expected)
 {
     char text[256] = {0};
     FILE *out = fmemopen(text, sizeof text, "w");
     assert_non_null(out);
     config_ranges_print(ranges, grid_bytes, out);
     fclose(out);
-    assert_string_equal(text, wanted);
+    assert_string_equal(text, expected);
 }
 
 static void ranges_are_in_order(void **state)
@@ -82,18 +82,18 @@ static void users_are_found_by_name(void **state)
 static void paths_of_certificates(void **state)
 {
     (void)state;
-    char folder[CONFIG_PATH_BYTES], wanted[CONFIG_PATH_BYTES + 32], path[CONFIG_PATH_BYTES];
+    char folder[CONFIG_PATH_BYTES], expected[CONFIG_PATH_BYTES + 32], path[CONFIG_PATH_BYTES];
     assert_non_null(getcwd(folder, sizeof folder));
     struct parsed parsed = parse_good(SOUND);
     assert_false(parsed.config.security.on);
     parsed_free(&parsed);
     parsed = parse_good(SOUND "security { key = \"/k/%n/%n%%n.key\" }");
     assert_true(parsed.config.security.on);
-    snprintf(wanted, sizeof wanted, "%s/tls/ca.crt", folder);
-    assert_string_equal(parsed.config.security.ca, wanted);
-    snprintf(wanted, sizeof wanted, "%s/tls/node-12.crt", folder);
+    snprintf(expected, sizeof expected, "%s/tls/ca.crt", folder);
+    assert_string_equal(parsed.config.security.ca, expected);
+    snprintf(expected, sizeof expected, "%s/tls/node-12.crt", folder);
     assert_true(config_security_file(parsed.config.security.cert, 12, path));
-    assert_string_equal(path, wanted);
+    assert_string_equal(path, expected);
     assert_true(config_security_file(parsed.config.security.key, 255, path));
     assert_string_equal(path, "/k/255/255%255.key");
     parsed_free(&parsed);
@@ -106,7 +106,7 @@ static void paths_of_certificates(void **state)
     assert_false(config_security_file(longest, 100, path));
 }
 
-/* Goal: a stolen certificate is refused, however its number is written. */
+/* A revoked certificate is rejected however its serial number is written. */
 static void revoked_certificates(void **state)
 {
     (void)state;
@@ -127,7 +127,7 @@ static uint32_t hash_of(const char *text, bool start)
     return hash;
 }
 
-/* Goal: nodes with other rights than the rest of the grid are found, whatever way the same rights are written. */
+/* The hash detects nodes whose permissions differ, and ignores how equal permissions are written. */
 static void hash_covers_rights(void **state)
 {
     (void)state;
@@ -169,7 +169,7 @@ static void programs_without_tls_are_given_no_file(void **state)
     unlink(path);
 }
 
-static void print_says_who_may_do_what(void **state)
+static void print_lists_permissions(void **state)
 {
     (void)state;
     struct parsed parsed = parse_good(SECURE "user backup { read = all snapshots = true }\nuser ana { write = \"0..64MiB\" serial = AB }");
@@ -195,7 +195,7 @@ int main(void)
         cmocka_unit_test(revoked_certificates),
         cmocka_unit_test(hash_covers_rights),
         cmocka_unit_test(programs_without_tls_are_given_no_file),
-        cmocka_unit_test(print_says_who_may_do_what),
+        cmocka_unit_test(print_lists_permissions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** `mcomp clients` adds up the connections of a program, and shows first what moves most. */
+/** Tests that `mcomp clients` sums the connections of each program and lists the busiest first. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -26,7 +26,7 @@ static void connections_of_a_program_are_added_up(void **state)
         rows[i] = client_row_of(&clients[i], (uint32_t)i);
     assert_int_equal(client_rows_merge(rows, COUNT), 4);
     client_rows_sort(rows, 4);
-    assert_int_equal(rows[0].client->process_id, 7); /* it writes now, if only a byte */
+    assert_int_equal(rows[0].client->process_id, 7); /* first because it is writing now, if only one byte */
     assert_int_equal(rows[0].connections, 2);
     assert_int_equal(rows[0].connected_ms, 9);
     assert_int_equal(rows[0].requests, 3);
@@ -38,7 +38,7 @@ static void connections_of_a_program_are_added_up(void **state)
     assert_ptr_equal(rows[3].client, &clients[4]);
 }
 
-static void each_connection_stays(void **state)
+static void connections_can_be_listed_separately(void **state)
 {
     (void)state;
     struct client_row rows[COUNT];
@@ -52,6 +52,6 @@ static void each_connection_stays(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(connections_of_a_program_are_added_up), cmocka_unit_test(each_connection_stays)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(connections_of_a_program_are_added_up), cmocka_unit_test(connections_can_be_listed_separately)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ranges of all shapes, each compared with what is allowed byte by byte. test/integration/security/test_rights.py has the operations. */
+/* Compares range checks with a byte-by-byte model. Operations are tested in test/integration/security/test_rights.py. */
 #include <inttypes.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -15,11 +15,11 @@
 
 #define SEED UINT64_C(20261221)
 #define ROUNDS 300u
-#define WORLD 64u /* bytes in which ranges lie; the grid is larger */
+#define WORLD 64u /* size of the area that holds the ranges; the grid is larger */
 
 static uint64_t state = SEED;
 
-/** 0 … below - 1; xorshift64*. */
+/** Returns a random number in [0, below), using xorshift64*. */
 static uint64_t pick(uint64_t below)
 {
     state ^= state >> 12;
@@ -50,7 +50,7 @@ static struct rights *make(enum identity_role role, const char *name)
     return rights;
 }
 
-static void every_range_is_judged_by_each_of_its_bytes(void **unused)
+static void range_checks_match_bytewise_model(void **unused)
 {
     (void)unused;
     for (unsigned round = 0; round < ROUNDS; round++) {
@@ -112,8 +112,8 @@ static void roles(void **unused)
     config_free(&config);
 }
 
-/* Goal: the text of a refusal names the line that would allow it, whatever the section has already. */
-static void refusals_help(void **unused)
+/* A refusal names the configuration line that would allow the request, whatever the section already contains. */
+static void refusals_suggest_a_fix(void **unused)
 {
     (void)unused;
     char users[4096] = "user a { read = \"";
@@ -137,9 +137,9 @@ static void refusals_help(void **unused)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_range_is_judged_by_each_of_its_bytes),
+        cmocka_unit_test(range_checks_match_bytewise_model),
         cmocka_unit_test(roles),
-        cmocka_unit_test(refusals_help),
+        cmocka_unit_test(refusals_suggest_a_fix),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

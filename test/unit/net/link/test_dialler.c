@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Names that lead elsewhere, and addresses of which not all are good. */
+/** Tests the dialler with names whose addresses change, and with names that have some bad addresses. */
 /* clang-format off: cmocka.h needs these before it */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -23,7 +23,7 @@
 #define PLACES 3u
 #define SECOND_PORT 2u
 
-/** What listens at an address: it greets by its number, and says it again for each frame that comes. */
+/** A fake peer. It sends its number in the handshake and in reply to every frame. */
 struct place {
     struct ev_loop *loop;
     int fd;
@@ -31,7 +31,7 @@ struct place {
     uint8_t number;
     bool silent;
     ev_io accepting;
-    struct stream stream; /* the last that came */
+    struct stream stream; /* the most recent one received */
     uint32_t frames;
 };
 
@@ -46,9 +46,9 @@ struct fixture {
     struct err err;
 };
 
-/** What the name stands for: places, in this order. Read by the thread that looks up. */
-static _Atomic uint32_t name_places; /* a byte for each, from the lowest: number of the place plus one */
-static _Atomic uint32_t second_places; /* the same for the node's second process */
+/** The peers that the name resolves to, in order. Read by the resolver thread. */
+static _Atomic uint32_t name_places; /* one byte per peer, lowest first: peer number plus one */
+static _Atomic uint32_t second_places; /* the peers that the name of the node's second process resolves to */
 static _Atomic uint32_t look_ups;
 static uint16_t ports[PLACES];
 
@@ -69,7 +69,7 @@ enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, 
     return *count ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "no address");
 }
 
-/* ---- the places ---- */
+/* ---- fake peers ---- */
 
 static struct outgoing *byte_frame(uint8_t byte)
 {
@@ -136,7 +136,7 @@ static void place_close(struct place *place)
     stream_close(&place->stream);
 }
 
-/* ---- the side under test: it means place 1 ---- */
+/* ---- the dialler under test, which expects peer 1 ---- */
 
 static struct outgoing *greet(void *arg, uint32_t node)
 {
@@ -204,12 +204,12 @@ static void run_until(struct fixture *fixture, const uint32_t *count, uint32_t r
 static void name_is_looked_up_for_each_connection(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 2; /* place 1 */
+    name_places = 2; /* peer 1 */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->answers, 2);
     assert_int_equal(look_ups, 1);
-    /* Two places exchange their addresses, as containers do when they are started again. The old address has another node now, and answers. */
+    /* Two peers swap addresses, as restarted containers do. A different node now answers at the old address. */
     stream_close(&fixture->place[1].stream);
     fixture->place[1].number = 2;
     fixture->place[2].number = 1;
@@ -222,10 +222,10 @@ static void name_is_looked_up_for_each_connection(void **state)
     assert_int_equal(fixture->losses, 1);
 }
 
-static void other_node_at_the_address_gets_nothing_but_the_greeting(void **state)
+static void wrong_node_receives_only_the_handshake(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 3; /* the name has not followed yet */
+    name_places = 3; /* DNS has not been updated yet */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->losses, 1);
     assert_string_equal(fixture->err.text, "place 2 answers");
@@ -237,11 +237,11 @@ static void other_node_at_the_address_gets_nothing_but_the_greeting(void **state
     assert_int_equal(look_ups, 2);
 }
 
-static void each_address_of_a_name_has_its_turn(void **state)
+static void every_address_of_a_name_is_tried(void **state)
 {
     struct fixture *fixture = *state;
     place_close(&fixture->place[0]); /* refuses connections */
-    name_places = 1 | 3 << 8 | 2 << 16; /* place 0, then 2, which is another node, then 1 */
+    name_places = 1 | 3 << 8 | 2 << 16; /* peer 0, then 2, which is another node, then 1 */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->answers, 1);
     assert_int_equal(fixture->heard, 1);
@@ -249,7 +249,7 @@ static void each_address_of_a_name_has_its_turn(void **state)
     assert_int_equal(look_ups, 1);
 }
 
-static void silent_address_does_not_keep_the_next_one_waiting(void **state)
+static void unresponsive_address_does_not_delay_the_next(void **state)
 {
     struct fixture *fixture = *state;
     fixture->place[0].silent = true;
@@ -260,7 +260,7 @@ static void silent_address_does_not_keep_the_next_one_waiting(void **state)
     assert_int_equal(fixture->losses, 0);
 }
 
-static void what_is_forgotten_is_not_sent(void **state)
+static void discarded_frames_are_not_sent(void **state)
 {
     struct fixture *fixture = *state;
     name_places = 2;
@@ -270,10 +270,10 @@ static void what_is_forgotten_is_not_sent(void **state)
         ev_run(fixture->loop, EVRUN_ONCE);
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(fixture->place[1].frames, 2); /* the greeting, and the last */
+    assert_int_equal(fixture->place[1].frames, 2); /* the handshake and the last frame */
 }
 
-static void name_without_address_is_told_of(void **state)
+static void unresolvable_name_is_reported(void **state)
 {
     struct fixture *fixture = *state;
     name_places = 0;
@@ -282,7 +282,7 @@ static void name_without_address_is_told_of(void **state)
     assert_string_equal(fixture->err.text, "no address");
 }
 
-/** Place 0 says that it does not serve the node. Once both are known, nobody needs the name service. */
+/** Peer 0 reports that it does not serve the node. Once both addresses are known, DNS is not needed. */
 static void either_of_two_processes_may_serve(void **state)
 {
     struct fixture *fixture = *state;
@@ -295,7 +295,7 @@ static void either_of_two_processes_may_serve(void **state)
     name_places = second_places = 0;
     stream_close(&fixture->place[1].stream);
     run_until(fixture, &fixture->losses, 1);
-    fixture->place[1].number = 0; /* they change places */
+    fixture->place[1].number = 0; /* the peers swap roles */
     fixture->place[0].number = 1;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->answers, 2);
@@ -303,7 +303,7 @@ static void either_of_two_processes_may_serve(void **state)
     assert_int_equal(look_ups, 2);
 }
 
-/** Names may lead elsewhere by now; if they lead nowhere, the old addresses are better than none. */
+/** Names are resolved again in case they changed. If that fails, the old addresses are used. */
 static void two_processes_that_are_gone_are_looked_up_again(void **state)
 {
     struct fixture *fixture = *state;
@@ -330,7 +330,7 @@ static void two_processes_that_are_gone_are_looked_up_again(void **state)
     assert_int_equal(look_ups, 6);
 }
 
-static void each_kind_of_failure_is_news_once(void **state)
+static void each_kind_of_failure_is_reported_once(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
@@ -340,7 +340,7 @@ static void each_kind_of_failure_is_news_once(void **state)
         run_until(fixture, &fixture->losses, i);
         assert_int_equal(fixture->news, 1);
     }
-    name_places = 2; /* from here on: what is dropped leaves a look-up behind, and the next attempt may get its answer */
+    name_places = 2; /* from here on, a dropped attempt leaves a lookup in flight, whose result the next attempt may get */
     for (uint32_t i = 0; i < 2; i++) {
         dialler_send(&fixture->dialler, 0, byte_frame(7));
         err_set(&err, MCOMP_UNAUTHENTICATED, "the certificate of another node answers there");
@@ -359,12 +359,12 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(name_is_looked_up_for_each_connection),
-        TEST(other_node_at_the_address_gets_nothing_but_the_greeting),
-        TEST(each_address_of_a_name_has_its_turn),
-        TEST(silent_address_does_not_keep_the_next_one_waiting),
-        TEST(what_is_forgotten_is_not_sent),
-        TEST(name_without_address_is_told_of),
-        TEST(each_kind_of_failure_is_news_once),
+        TEST(wrong_node_receives_only_the_handshake),
+        TEST(every_address_of_a_name_is_tried),
+        TEST(unresponsive_address_does_not_delay_the_next),
+        TEST(discarded_frames_are_not_sent),
+        TEST(unresolvable_name_is_reported),
+        TEST(each_kind_of_failure_is_reported_once),
         TEST(either_of_two_processes_may_serve),
         TEST(two_processes_that_are_gone_are_looked_up_again),
     };

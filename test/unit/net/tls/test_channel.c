@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Both ends of a connection in one thread, over sockets with small buffers. */
+/* Tests TLS channels by running both ends in one thread, over sockets with small buffers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,7 @@
 
 #define BYTES (3u << 20)
 
-/* Our own records know the first two; with the last, OpenSSL goes on. */
+/* Our record layer supports the first two; the last falls back to OpenSSL. */
 static const char *const suites[] = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"};
 #define SUITES (sizeof suites / sizeof *suites)
 
@@ -47,7 +47,7 @@ static struct context *context_of(const char *name, const char *uri, const struc
     return context_in("main", name, uri, odd);
 }
 
-/** How much may be on the way. */
+/** Sets how many bytes may be in flight. */
 static void set_buffers(struct pair *pair, int bytes)
 {
     assert_int_equal(setsockopt(pair->server.fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes), 0);
@@ -87,9 +87,9 @@ static void close_pair(struct pair *pair)
     channel_close(&pair->client);
 }
 
-/* ---- bytes ---- */
+/* ---- data transfer ---- */
 
-/** Send and receive in pieces of any size until all has arrived. What was not accepted comes again from another place in memory. */
+/** Sends and receives in random chunks until all data has arrived. Unaccepted bytes are resent from a different address. */
 static void carry(struct channel *from, struct channel *to, const uint8_t *data, uint8_t *arrived, unsigned seed)
 {
     size_t sent = 0, got = 0;
@@ -133,7 +133,7 @@ static void carry_both_ways(struct pair *pair)
     free(arrived);
 }
 
-/** An idle connection may have the rest of a record that nobody has asked for yet. */
+/** An idle connection may hold the unread remainder of a record. */
 static void trim_keeps_what_is_there(struct pair *pair)
 {
     char said[] = "half of this is read later", heard[sizeof said];
@@ -145,7 +145,7 @@ static void trim_keeps_what_is_there(struct pair *pair)
     assert_string_equal(heard, said);
 }
 
-/** Who was told that a byte was not accepted relies on it: no node obeys half a frame. So receiving must not send it. */
+/** Receiving must not flush a byte that was reported as not accepted: callers rely on nodes never executing a partial frame. */
 static void last_byte_waits_for_its_sender(struct pair *pair)
 {
     char said[16000] = {1}, heard[sizeof said];
@@ -170,12 +170,12 @@ static void end_both_ways(struct pair *pair)
     const struct iovec last = {&x, 1};
     assert_int_equal(channel_finish(&pair->client), 0);
     assert_int_equal(channel_recv(&pair->server, &byte, 1), 0);
-    assert_int_equal(channel_send(&pair->server, &last, 1), 1); /* half a connection still carries */
+    assert_int_equal(channel_send(&pair->server, &last, 1), 1); /* a half-closed connection still carries data */
     assert_int_equal(channel_recv(&pair->client, &byte, 1), 1);
     assert_int_equal(byte, 'x');
     assert_int_equal(channel_recv(&pair->client, &byte, 1), -1);
     assert_int_equal(errno, EAGAIN);
-    channel_close(&pair->server); /* without a farewell */
+    channel_close(&pair->server); /* without close_notify */
     assert_int_equal(channel_recv(&pair->client, &byte, 1), 0);
     assert_int_equal(channel_recv(&pair->client, &byte, 1), 0);
 }
@@ -201,7 +201,7 @@ static void bytes_arrive_with(const char *suite)
     assert_string_equal(peer->name, "ana");
     assert_string_equal(peer->serial, "a1b");
     assert_int_equal(channel_peer(&pair.client)->node, 1);
-    context_close(server); /* connections live on without */
+    context_close(server); /* connections outlive their context */
     context_close(client);
     carry_both_ways(&pair);
     trim_keeps_what_is_there(&pair);
@@ -225,7 +225,7 @@ static void bytes_arrive(void **state)
 
 static int received_with; /* the flags of the last recv() */
 
-ssize_t __real_recv(int fd, void *to, size_t room, int flags); /* NOLINT: names of the linker's */
+ssize_t __real_recv(int fd, void *to, size_t room, int flags); /* NOLINT: names required by the linker */
 ssize_t __wrap_recv(int fd, void *to, size_t room, int flags); /* NOLINT */
 
 ssize_t __wrap_recv(int fd, void *to, size_t room, int flags) /* NOLINT */
@@ -234,8 +234,8 @@ ssize_t __wrap_recv(int fd, void *to, size_t room, int flags) /* NOLINT */
     return __real_recv(fd, to, room, flags);
 }
 
-/** Where our own records are, the next bytes can be waited for in the call that receives them. */
-static void bytes_are_waited_for(void **state)
+/** With our record layer, the receive call itself can block for the next bytes. */
+static void receive_can_block(void **state)
 {
     (void)state;
     char heard[8];
@@ -257,7 +257,7 @@ static void bytes_are_waited_for(void **state)
     }
 }
 
-/** Somebody with a good certificate, whose library does what he says. */
+/** A peer with a valid certificate that drives OpenSSL directly. */
 static SSL *connect_by_hand(struct pair *pair, struct context *server, const char *suite)
 {
     struct context_files files;
@@ -279,7 +279,7 @@ static SSL *connect_by_hand(struct pair *pair, struct context *server, const cha
     return eve;
 }
 
-/** Ask for new keys so many times. Returns false once the server has had enough. */
+/** Requests key updates repeatedly. Returns false once the server rejects them. */
 static bool ask_for_keys(struct pair *pair, SSL *eve, unsigned times)
 {
     char byte;
@@ -294,7 +294,7 @@ static bool ask_for_keys(struct pair *pair, SSL *eve, unsigned times)
     return true;
 }
 
-/** TLS answers each of these by itself, and whoever does not read the answers must not fill our memory with them. */
+/** TLS replies to each key update automatically. A peer that never reads the replies must not exhaust our memory. */
 static void new_keys_have_bounds_with(const char *suite)
 {
     struct pair pair;
@@ -306,7 +306,7 @@ static void new_keys_have_bounds_with(const char *suite)
     assert_int_equal(SSL_write(eve, said, sizeof said), sizeof said);
     assert_int_equal(channel_recv(&pair.server, heard, sizeof heard), sizeof heard);
     assert_string_equal(heard, said);
-    assert_int_equal(SSL_read(eve, heard, sizeof heard), -1); /* takes the answers, which came without anything else */
+    assert_int_equal(SSL_read(eve, heard, sizeof heard), -1); /* consumes the replies, which arrived without data */
     assert_int_equal(channel_send(&pair.server, &part, 1), sizeof said);
     assert_int_equal(SSL_read(eve, heard, sizeof heard), sizeof heard);
     assert_false(ask_for_keys(&pair, eve, 20000));
@@ -316,14 +316,14 @@ static void new_keys_have_bounds_with(const char *suite)
     context_close(server);
 }
 
-static void new_keys_have_bounds(void **state)
+static void key_updates_are_limited(void **state)
 {
     (void)state;
     for (size_t i = 0; i < SUITES; i++)
         new_keys_have_bounds_with(suites[i]);
 }
 
-/** Memory is given back while of a record only the header, or some of its bytes, have come. */
+/** Releases buffers while only the header or a part of a record has arrived. */
 static void records_may_come_in_parts_with(const char *suite)
 {
     struct pair pair;
@@ -359,8 +359,8 @@ static void records_may_come_in_parts(void **state)
         records_may_come_in_parts_with(suites[i]);
 }
 
-/** A client receives into several places. What is wrong behind the data must come with the next call, though the socket stays silent. */
-static void errors_behind_data_are_kept(void **state)
+/** A client receives into several buffers. An error that follows the data must be returned by the next call, even if the socket stays idle. */
+static void errors_after_data_are_reported(void **state)
 {
     (void)state;
     struct pair pair;
@@ -381,8 +381,8 @@ static void errors_behind_data_are_kept(void **state)
     context_close(client);
 }
 
-/** Nor may an alert, or the end, take it along. */
-static void ends_leave_the_last_byte(void **state)
+/** An alert or a close must not flush the unaccepted last byte either. */
+static void closing_does_not_flush_last_byte(void **state)
 {
     (void)state;
     const uint8_t nonsense[5 + 32] = {0x17, 3, 3, 0, 32};
@@ -408,7 +408,7 @@ static void ends_leave_the_last_byte(void **state)
     context_close(client);
 }
 
-static int sends_left = -1; /* how many calls of send(2) succeed from now on; -1: all */
+static int sends_left = -1; /* number of send(2) calls that will still succeed, or -1 for all */
 
 ssize_t __real_send(int fd, const void *bytes, size_t count, int flags);
 ssize_t __wrap_send(int fd, const void *bytes, size_t count, int flags);
@@ -431,8 +431,8 @@ static size_t hear_all(struct pair *pair, char *heard, size_t room)
     return got;
 }
 
-/** A client repeats what was not accepted. So all that the other side can have read counts as accepted, also when the connection breaks in the same call. */
-static void what_has_left_was_accepted(void **state)
+/** Clients resend unaccepted bytes, so all that the peer may have read must count as accepted, even if the connection breaks in the same call. */
+static void sent_bytes_count_as_accepted(void **state)
 {
     (void)state;
     const size_t most = 600000, first = 16000;
@@ -443,7 +443,7 @@ static void what_has_left_was_accepted(void **state)
         const struct iovec before = {said, first}, all = {said, most};
         allow_only(server, suites[round % 2 ? 0 : SUITES - 1]);
         shake_hands(&pair, server, client, 1);
-        ssize_t accepted = round < 4 ? 0 : channel_send(&pair.client, &before, 1); /* its last byte comes again */
+        ssize_t accepted = round < 4 ? 0 : channel_send(&pair.client, &before, 1); /* the last byte is sent again */
         size_t got = hear_all(&pair, heard, most);
         assert_int_equal(accepted, round < 4 ? 0 : first - 1);
         set_buffers(&pair, 400000);
@@ -464,7 +464,7 @@ static void what_has_left_was_accepted(void **state)
     free(heard);
 }
 
-/* ---- who is refused, and what both sides are told ---- */
+/* ---- rejected peers, and the errors on both sides ---- */
 
 static void expect_words(const struct err *err, const char *words)
 {
@@ -519,7 +519,7 @@ static struct context *context_with(const char *uri, const char *revoked, enum c
     return context;
 }
 
-/* Each side refuses the other's certificate by its number, which all of them have here. */
+/* Each side rejects the other's certificate by serial number. All certificates here share one number. */
 static void revoked_certificates_are_refused(void **state)
 {
     (void)state;
@@ -543,8 +543,8 @@ static void revoked_certificates_are_refused(void **state)
     context_close(client);
 }
 
-/* With records = "openssl" on one side only, both understand each other. */
-static void records_of_openssl(void **state)
+/* The two sides interoperate when only one has records = "openssl". */
+static void interoperates_with_openssl_records(void **state)
 {
     (void)state;
     for (int i = 0; i < 3; i++) {
@@ -605,7 +605,7 @@ static void another_grid_is_named(void **state)
     context_close(server);
 }
 
-static void plain_ends_are_told_apart(void **state)
+static void plaintext_peers_are_detected(void **state)
 {
     (void)state;
     struct pair pair;
@@ -624,7 +624,7 @@ static void plain_ends_are_told_apart(void **state)
 
 /* ---- files ---- */
 
-static void wrong_files(void **state)
+static void invalid_files_are_rejected(void **state)
 {
     (void)state;
     struct context_files fine, other, files;
@@ -657,8 +657,8 @@ static void wrong_files(void **state)
     expect_words(&err, "odd.crt|mcomp://main/boss/a|must be");
 }
 
-/** New files count from the next connection on, and wrong ones leave everything as it was. */
-static void files_are_read_again(void **state)
+/** Reloaded files apply from the next connection on. Invalid files change nothing. */
+static void files_are_reloaded(void **state)
 {
     (void)state;
     struct context_files files;
@@ -709,11 +709,13 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bytes_arrive),       cmocka_unit_test(clients_are_refused), cmocka_unit_test(nodes_are_refused),
         cmocka_unit_test(another_grid_is_named),
-        cmocka_unit_test(plain_ends_are_told_apart), cmocka_unit_test(wrong_files),  cmocka_unit_test(files_are_read_again),
-        cmocka_unit_test(new_keys_have_bounds), cmocka_unit_test(records_may_come_in_parts),
-        cmocka_unit_test(revoked_certificates_are_refused), cmocka_unit_test(records_of_openssl), cmocka_unit_test(errors_behind_data_are_kept),
-        cmocka_unit_test(ends_leave_the_last_byte), cmocka_unit_test(what_has_left_was_accepted),
-        cmocka_unit_test(bytes_are_waited_for),
+        cmocka_unit_test(plaintext_peers_are_detected), cmocka_unit_test(invalid_files_are_rejected),  cmocka_unit_test(files_are_reloaded),
+        cmocka_unit_test(key_updates_are_limited), cmocka_unit_test(records_may_come_in_parts),
+        cmocka_unit_test(revoked_certificates_are_refused),
+        cmocka_unit_test(interoperates_with_openssl_records),
+        cmocka_unit_test(errors_after_data_are_reported),
+        cmocka_unit_test(closing_does_not_flush_last_byte), cmocka_unit_test(sent_bytes_count_as_accepted),
+        cmocka_unit_test(receive_can_block),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }

@@ -12,7 +12,7 @@
 #define NAME64 "abcdefghijklmnopqrstuvwxyz.ABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789"
 #define NAME65 "x" NAME64
 
-static void accepted(void **state)
+static void valid_identities_are_accepted(void **state)
 {
     (void)state;
     static const struct {
@@ -42,7 +42,7 @@ static void accepted(void **state)
     }
 }
 
-static void refused(void **state)
+static void invalid_identities_are_rejected(void **state)
 {
     (void)state;
     static const char *const table[] = {
@@ -67,7 +67,7 @@ static void refused(void **state)
 }
 
 /** Certificates may hold any bytes, NUL included, which no C string would show. */
-static void lengths_count(void **state)
+static void explicit_length_is_respected(void **state)
 {
     (void)state;
     struct identity identity;
@@ -75,12 +75,16 @@ static void lengths_count(void **state)
     static const char hidden[] = "mcomp://main/user/ana\0.evil";
     assert_int_equal(identity_parse(&identity, hidden, sizeof hidden - 1, &err), MCOMP_INVALID_ARGUMENT);
     assert_non_null(strstr(err.text, "ana\\x00.evil"));
-    assert_int_equal(identity_parse(&identity, hidden, 20, &err), MCOMP_OK); /* nothing behind the given end is read */
+    assert_int_equal(identity_parse(&identity, hidden, 20, &err), MCOMP_OK); /* nothing past the given length is read */
     assert_string_equal(identity.name, "an");
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(accepted), cmocka_unit_test(refused), cmocka_unit_test(lengths_count)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(valid_identities_are_accepted),
+        cmocka_unit_test(invalid_identities_are_rejected),
+        cmocka_unit_test(explicit_length_is_respected),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What 'mcomp cert' cannot be made to do from outside: an authority that has ended. test/cli/test_cert.py has the rest. */
+/* Tests an expired CA, which 'mcomp cert' cannot create. Other cases are in test/cli/test_cert.py. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +24,7 @@ static void put(const char *path, const struct issue_pem *pem)
     assert_int_equal(fclose(file), 0);
 }
 
-/** An authority that is valid for so many days. */
+/** Creates a CA that is valid for the given number of days. */
 static void make_authority(struct folder *folder, uint32_t days)
 {
     struct issue_pem cert, key;
@@ -39,7 +39,7 @@ static void make_authority(struct folder *folder, uint32_t days)
     issue_pem_free(&key);
 }
 
-static void an_authority_that_ended_can_only_renew_itself(void **state)
+static void expired_ca_can_only_renew_itself(void **state)
 {
     (void)state;
     struct folder folder;
@@ -67,7 +67,7 @@ static void an_authority_that_ended_can_only_renew_itself(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_authority_that_ended_can_only_renew_itself),
+        cmocka_unit_test(expired_ca_can_only_renew_itself),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records beside OpenSSL's, beside an example of RFC 8448, and as strangers may send them. */
+/* Tests the TLS record layer against OpenSSL, an example from RFC 8448, and malformed input. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,12 +19,12 @@ enum { ALERT = 21, HANDSHAKE = 22, DATA = 23 };
 static char folder[] = "/tmp/mcomp-records-XXXXXX";
 static struct context_files files;
 
-/* ---- keys that both sides have, without a handshake ---- */
+/* ---- shared keys without a handshake ---- */
 
 /* RFC 8448, section 3: client_application_traffic_secret_0 */
 static const char line[] = "CLIENT_TRAFFIC_SECRET_0 00 9E40646ce79a7f9dc05af8889bce6552875afa0b06df0087f792ebb7c17504a5";
 
-/** Records whose output is their own input, so that a test can say anything as the other side. */
+/** Sets up a record layer that reads its own output, so that a test can act as the peer. */
 static struct records *open_echo(bool connected)
 {
     struct records *records = calloc(1, sizeof *records);
@@ -42,7 +42,7 @@ static struct records *open_echo(bool connected)
     return records;
 }
 
-/** Any content as a record of any kind. */
+/** Encrypts arbitrary content as a record of any type. */
 static size_t say(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
@@ -52,7 +52,7 @@ static size_t say(struct records *records, uint8_t kind, const uint8_t *from, si
     return sizeof head + sealed;
 }
 
-static void published_example(void **state)
+static void matches_rfc_8448_example(void **state)
 {
     (void)state;
     static const uint8_t record[] = {0x17, 0x03, 0x03, 0x00, 0x43, 0xa2, 0x3f, 0x70, 0x54, 0xb6, 0x2c, 0x94, 0xd0, 0xaf, 0xfa, 0xfe, 0x82, 0x28,
@@ -77,9 +77,9 @@ static void published_example(void **state)
     records_close(records);
 }
 
-/* ---- strangers ---- */
+/* ---- malformed input ---- */
 
-static void wrong_contents(void **state)
+static void invalid_contents_are_rejected(void **state)
 {
     (void)state;
     const struct {
@@ -117,7 +117,7 @@ static void wrong_contents(void **state)
     }
 }
 
-/** Tickets come to a client in any pieces. Nothing else may come in between, and there may not be ever more of them. */
+/** A client accepts session tickets in any fragmentation. Other records must not be interleaved, and the amount is limited. */
 static void tickets_are_skipped(void **state)
 {
     (void)state;
@@ -148,8 +148,8 @@ static void tickets_are_skipped(void **state)
     records_close(records);
 }
 
-/** Whatever was changed, repeated, left out or cut is refused, and nothing of it is left where data belongs. */
-static void damage_is_found(void **state)
+/** Modified, replayed, dropped or truncated records are rejected, and leave nothing in the data buffer. */
+static void corruption_is_detected(void **state)
 {
     (void)state;
     static const uint8_t none[64] = {0};
@@ -180,7 +180,7 @@ static void damage_is_found(void **state)
     }
 }
 
-static void lengths_have_bounds(void **state)
+static void record_length_is_limited(void **state)
 {
     (void)state;
     uint8_t *said = calloc(1, ROOM), *record = malloc(ROOM), *heard = malloc(ROOM);
@@ -189,7 +189,7 @@ static void lengths_have_bounds(void **state)
     struct records *records = open_echo(false);
     assert_int_equal(records_measure(most, 4), 0);
     assert_int_equal(records_measure(most, 5), 0);
-    assert_int_equal(records_measure(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* so nobody waits for it */
+    assert_int_equal(records_measure(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
     assert_int_equal(records_unseal(records, none, 5 + RECORD_SEALED_BYTES + 1, heard, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_RECORD_OVERFLOW);
     said[RECORD_BYTES] = 1;
@@ -205,10 +205,10 @@ static void lengths_have_bounds(void **state)
     free(heard);
 }
 
-/* ---- OpenSSL as the other side ---- */
+/* ---- OpenSSL as the peer ---- */
 
 static struct keys_secrets seen;
-static uint8_t fragment; /* TLSEXT_max_fragment_length_…, that the other side asks for as a client */
+static uint8_t fragment; /* the TLSEXT_max_fragment_length_* value that the peer requests as a client */
 
 static void see_keys(const SSL *session, const char *text)
 {
@@ -232,7 +232,7 @@ static SSL *make_side(bool accepting, const char *suite)
     return session;
 }
 
-/** Returns the other side's session. What it says is in its output, which it does not read itself. */
+/** Returns the peer's session. The peer writes to an output buffer that it does not read itself. */
 static SSL *meet(struct records **records, bool accepting, const char *suite)
 {
     SSL *own = make_side(accepting, suite), *other = make_side(!accepting, suite);
@@ -250,7 +250,7 @@ static SSL *meet(struct records **records, bool accepting, const char *suite)
     return other;
 }
 
-/** Whatever the other side has said. Returns bytes of data. */
+/** Receives all that the peer has sent. Returns the number of data bytes. */
 static size_t hear(struct records *records, SSL *other, uint8_t *heard)
 {
     char *at;
@@ -295,7 +295,7 @@ static void talk(bool accepting, const char *suite)
         assert_int_equal(SSL_write(other, said, (int)bytes), bytes);
         assert_int_equal(hear(records, other, heard), bytes);
         assert_memory_equal(heard, said, bytes);
-        assert_in_range(records->in.records, 0, 6); /* it was told that new keys are due */
+        assert_in_range(records->in.records, 0, 6); /* a key update was requested */
         assert_in_range(records->out.records, 1, 3);
     }
     size_t sealed = records_seal_alert(records, SSL_AD_CLOSE_NOTIFY, record);
@@ -309,7 +309,7 @@ static void talk(bool accepting, const char *suite)
     free(heard);
 }
 
-static void openssl_understands(void **state)
+static void interoperates_with_openssl(void **state)
 {
     (void)state;
     struct records *records;
@@ -321,7 +321,7 @@ static void openssl_understands(void **state)
     }
 }
 
-/** Small devices may ask for short records, which only OpenSSL makes. */
+/** Small devices may request short records, which only OpenSSL produces. */
 static void short_records_are_left_to_openssl(void **state)
 {
     (void)state;
@@ -354,8 +354,8 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(published_example), cmocka_unit_test(wrong_contents),      cmocka_unit_test(tickets_are_skipped),
-        cmocka_unit_test(damage_is_found),   cmocka_unit_test(lengths_have_bounds), cmocka_unit_test(openssl_understands),
+        cmocka_unit_test(matches_rfc_8448_example), cmocka_unit_test(invalid_contents_are_rejected),      cmocka_unit_test(tickets_are_skipped),
+        cmocka_unit_test(corruption_is_detected),   cmocka_unit_test(record_length_is_limited), cmocka_unit_test(interoperates_with_openssl),
         cmocka_unit_test(short_records_are_left_to_openssl),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The codec of messages about dictionaries, held against generated code. */
+/** Compares the codec for dictionary messages with the generated protobuf code. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,10 +15,10 @@ static const size_t sizes[] = {1, 100, 127, 128, 1024, 4000};
 #define SIZES (sizeof sizes / sizeof *sizes)
 
 static uint8_t data[4000];
-static bool was_short; /* wire_key_take() knew the form of the last request */
+static bool was_short; /* true if wire_key_take() recognized the layout of the last request */
 static const struct lane_id lane = {.session = 300, .lane = 2, .generation = 5, .sequence = 1u << 20};
 
-/** The request in a frame. */
+/** Encodes the request in a frame. */
 static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
 {
     size_t header;
@@ -33,7 +33,7 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
     was_short = wire_key_take(frame + header, end, &key);
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, body, frame + header);
     assert_non_null(request);
-    assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body); /* so it is in the usual shape, and nothing in it is unknown */
+    assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body); /* the request has the usual layout and no unknown fields */
     return request;
 }
 
@@ -93,7 +93,7 @@ static void puts_of_each_size(void **state)
     }
 }
 
-/** The wait stands behind the step, and may make the lengths in front of it longer. */
+/** The wait field follows the step, and may lengthen the preceding length prefixes. */
 static void steps_that_wait(void **state)
 {
     (void)state;
@@ -168,7 +168,7 @@ static void appends_of_each_size(void **state)
     mcomp__v1__request__free_unpacked(request, NULL);
 }
 
-static void answers_to_appends(void **state)
+static void append_responses_match(void **state)
 {
     (void)state;
     static const uint64_t numbers[] = {1, 127, 128, UINT64_MAX};
@@ -209,7 +209,7 @@ static void pass(Mcomp__V1__Response *full, struct wire_response *response, stru
     full->id = 7;
     full->status = MCOMP__V1__STATUS__STATUS_OK;
     size_t bytes = protobuf_c_message_pack(&full->base, body), header = varint_size(bytes);
-    if (full->result_case == MCOMP__V1__RESPONSE__RESULT_DICT_GET) { /* nodes write it without generated code */
+    if (full->result_case == MCOMP__V1__RESPONSE__RESULT_DICT_GET) { /* nodes encode this response without generated code */
         assert_int_equal(wire_put_dict_get_result(frame, full->id, full->dict_get->entry) - frame, header + bytes);
         assert_memory_equal(frame + header, body, bytes);
         const Mcomp__V1__DictEntry *entry = full->dict_get->entry;
@@ -227,8 +227,8 @@ static void pass(Mcomp__V1__Response *full, struct wire_response *response, stru
     assert_true(wire_response_decode(response, body, bytes, arena));
 }
 
-/** Nodes write it without generated code. */
-static void answers_to_steps(void **state)
+/** Nodes encode this response without generated code. */
+static void step_responses_match(void **state)
 {
     (void)state;
     static const uint64_t versions[] = {0, 1, 127, 128, UINT64_MAX};
@@ -339,9 +339,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(puts_of_each_size),
         cmocka_unit_test(steps_that_wait), cmocka_unit_test(other_steps),
-        cmocka_unit_test(appends_of_each_size), cmocka_unit_test(answers_to_appends),
+        cmocka_unit_test(appends_of_each_size), cmocka_unit_test(append_responses_match),
         cmocka_unit_test(gets_of_each_size),
-        cmocka_unit_test(answers_to_steps),
+        cmocka_unit_test(step_responses_match),
         cmocka_unit_test(results),
     };
     return cmocka_run_group_tests_name("wire dict", tests, setup, NULL);

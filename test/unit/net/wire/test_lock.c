@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Take and Release: read as generated code reads them, answered as it would answer. */
+/** Checks that Take and Release are decoded, and their responses encoded, as the generated protobuf code does it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,7 +19,7 @@ static const uint64_t edges[] = {0, 1, 127, 128, 16383, 16384, UINT32_MAX, (uint
 static struct arena arena;
 static uint8_t owner[16] = "0123456789abcde";
 
-/** Whole, cut anywhere, and with a byte changed. Returns the decoded request. */
+/** Decodes the request intact, truncated at every length, and with a byte changed. Returns the decoded request. */
 static struct wire_request read_alike(const Mcomp__V1__Request *message, uint8_t *frame)
 {
     size_t header;
@@ -40,7 +40,7 @@ static struct wire_request read_alike(const Mcomp__V1__Request *message, uint8_t
     return request;
 }
 
-static void takes_are_read(void **state)
+static void take_requests_are_decoded(void **state)
 {
     uint8_t frame[FRAME_BYTES];
     (void)state;
@@ -60,12 +60,12 @@ static void takes_are_read(void **state)
         assert_int_equal(request.op, WIRE_OP_TAKE);
         assert_int_equal(request.address, edges[i]);
         assert_string_equal(request.full->take->name, take.name);
-        assert_in_range(request.full->take->owner.data, frame, frame + FRAME_BYTES); /* not copied: by our own decoder */
+        assert_in_range(request.full->take->owner.data, frame, frame + FRAME_BYTES); /* our own decoder does not copy the bytes */
         arena_reset(&arena);
     }
 }
 
-static void releases_are_read(void **state)
+static void release_requests_are_decoded(void **state)
 {
     uint8_t frame[FRAME_BYTES];
     (void)state;
@@ -117,7 +117,11 @@ static void results_are_canonical(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(takes_are_read), cmocka_unit_test(releases_are_read), cmocka_unit_test(results_are_canonical)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(take_requests_are_decoded),
+        cmocka_unit_test(release_requests_are_decoded),
+        cmocka_unit_test(results_are_canonical),
+    };
     arena_init(&arena);
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
     arena_close(&arena);

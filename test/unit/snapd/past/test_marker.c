@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** When marks are made, and when they are not. The nodes are the test's. */
+/** Tests when the marker creates marks, using fake nodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,9 +18,9 @@
 
 static struct {
     bool connected[NODES];
-    uint32_t pings, sent[4]; /* of each step */
+    uint32_t pings, sent[4]; /* `sent` counts the requests of each step */
     struct peer_call last;
-    uint64_t last_time_ns[NODES], last_shift_ns[NODES]; /* what the nodes report of their newest marks */
+    uint64_t last_time_ns[NODES], last_shift_ns[NODES]; /* the newest marks that the nodes report */
 } fake;
 
 bool peers_are_connected(const struct peers *peers, uint32_t node)
@@ -84,11 +84,11 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
 #define NOTES fake.sent[MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_NOTE]
 #define RELEASES fake.sent[MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_RELEASE]
 
-static void moment_is_noted_when_all_nodes_are_held(void **state)
+static void timestamp_is_recorded_when_all_nodes_are_held(void **state)
 {
     (void)state;
     marker_on_time(&marker, false, S);
-    assert_int_equal(HOLDS, 0); /* it does not lead, or a snapshot begins */
+    assert_int_equal(HOLDS, 0); /* this daemon is not the leader, or a snapshot is starting */
     marker_on_time(&marker, true, S);
     assert_int_equal(HOLDS, NODES);
     answer(0, true, 0, S + 1);
@@ -112,7 +112,7 @@ static void answer_all(uint64_t now_ns)
 }
 
 /** The servers respond to probes, but node 1 never gets its writers to stop. */
-static void attempts_become_rare_if_others_wait_in_vain(void **state)
+static void backs_off_after_wasted_holds(void **state)
 {
     uint64_t now_ns = S, pause_ns = 0;
     (void)state;
@@ -127,7 +127,7 @@ static void attempts_become_rare_if_others_wait_in_vain(void **state)
         pause_ns = marker_next_ns(&marker, now_ns) - now_ns;
         now_ns += pause_ns;
     }
-    assert_int_equal(pause_ns, 10 * S); /* of which a hold of 100 ms is one percent */
+    assert_int_equal(pause_ns, 10 * S); /* a hold of 100 ms is one percent of this */
     assert_int_equal(NOTES, 0);
 }
 
@@ -151,7 +151,7 @@ static void marks_resume_as_soon_as_a_stalled_node_responds(void **state)
 }
 
 /** The previous leader's clock was an hour ahead of this one. */
-static void mark_is_later_than_all_that_the_nodes_have(void **state)
+static void mark_is_later_than_all_existing_marks(void **state)
 {
     (void)state;
     uint64_t last_ns = fake.last_time_ns[1] = clock_utc_ns() + 3600 * S;
@@ -172,13 +172,13 @@ static void refusal_costs_nothing(void **state)
     (void)state;
     for (uint64_t now_ns = S; now_ns <= 10 * S; now_ns += S) {
         marker_on_time(&marker, true, now_ns);
-        answer(1, false, 0, now_ns); /* it is coming back from a power cut, and then the next mark must not be late */
+        answer(1, false, 0, now_ns); /* the node is recovering from a power failure; the next mark must not be delayed */
         assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
     }
     assert_int_equal(HOLDS, NODES);
 }
 
-static void nobody_is_held_while_a_node_is_missing(void **state)
+static void no_hold_while_a_node_is_missing(void **state)
 {
     (void)state;
     fake.connected[1] = false;
@@ -190,12 +190,12 @@ static void nobody_is_held_while_a_node_is_missing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(moment_is_noted_when_all_nodes_are_held, set_up),
-        cmocka_unit_test_setup(attempts_become_rare_if_others_wait_in_vain, set_up),
+        cmocka_unit_test_setup(timestamp_is_recorded_when_all_nodes_are_held, set_up),
+        cmocka_unit_test_setup(backs_off_after_wasted_holds, set_up),
         cmocka_unit_test_setup(marks_resume_as_soon_as_a_stalled_node_responds, set_up),
-        cmocka_unit_test_setup(mark_is_later_than_all_that_the_nodes_have, set_up),
+        cmocka_unit_test_setup(mark_is_later_than_all_existing_marks, set_up),
         cmocka_unit_test_setup(refusal_costs_nothing, set_up),
-        cmocka_unit_test_setup(nobody_is_held_while_a_node_is_missing, set_up),
+        cmocka_unit_test_setup(no_hold_while_a_node_is_missing, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

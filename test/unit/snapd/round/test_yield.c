@@ -12,14 +12,14 @@
 #define MS UINT64_C(1000000)
 #define SIZE (UINT64_C(1) << 30)
 
-/** Two looks, a tenth of a second apart, between which the server worked for so long, and so many of 20 ticks were idle. */
+/** Feeds two samples 100 ms apart, with the given server CPU time and number of idle ticks out of 20. */
 static struct yield looked(uint64_t server_ns, uint64_t idle)
 {
     struct yield yield = {0};
     yield_begin(&yield, 0);
     struct yield_use use = {.now_ns = 1000 * MS, .server_ns = 500 * MS, .idle = 70, .all = 1000};
     yield_note(&yield, &use);
-    assert_false(yield.busy); /* one look says nothing */
+    assert_false(yield.busy); /* a single sample gives no rate */
     use = (struct yield_use){.now_ns = 1100 * MS, .server_ns = 500 * MS + server_ns, .idle = 70 + idle, .all = 1020};
     yield_note(&yield, &use);
     return yield;
@@ -31,7 +31,7 @@ static uint64_t rest(struct yield *yield, uint64_t elapsed_ns)
     return yield_rest_ns(yield, &progress);
 }
 
-static void it_rests_while_the_server_needs_the_processors(void **state)
+static void backs_off_while_server_needs_cpu(void **state)
 {
     (void)state;
     struct yield busy = looked(60 * MS, 1), quiet = looked(2 * MS, 0), roomy = looked(60 * MS, 10);
@@ -49,7 +49,7 @@ static void another_server_is_not_compared(void **state)
     assert_false(yield.busy);
 }
 
-/** Work for so long in steps of a millisecond, with the rests that come between; how long it took in all. */
+/** Simulates work in steps of a millisecond, with back-off pauses. Returns the total elapsed time. */
 static uint64_t capture_ns(struct yield *yield, uint64_t work_ns)
 {
     uint64_t elapsed_ns = 0;
@@ -62,7 +62,7 @@ static uint64_t capture_ns(struct yield *yield, uint64_t work_ns)
     return elapsed_ns;
 }
 
-static void there_are_bounds_to_it(void **state)
+static void back_off_is_bounded(void **state)
 {
     (void)state;
     struct yield yield = looked(60 * MS, 0);
@@ -76,7 +76,7 @@ static void there_are_bounds_to_it(void **state)
     assert_in_range(capture_ns(&yield, 1000 * MS), 1500 * MS - YIELD_REST_NS_MIN, 1500 * MS);
 }
 
-static void it_does_not_rest_when_preserve_limit_may_run_out(void **state)
+static void no_back_off_near_preserve_limit(void **state)
 {
     (void)state;
     struct yield yield = looked(60 * MS, 0);
@@ -86,15 +86,15 @@ static void it_does_not_rest_when_preserve_limit_may_run_out(void **state)
     assert_true(yield_rest_ns(&yield, &progress) > 0);
     yield_begin(&yield, 0);
     progress.preserved = SIZE;
-    progress.limit = SIZE; /* room for all pages */
+    progress.limit = SIZE; /* space for all pages */
     assert_true(yield_rest_ns(&yield, &progress) > 0);
 }
 
-/** Does a capture hurry in time while random pages are written, `writes` for each page that is captured? limit: a part of SIZE. */
+/** Returns true if a capture speeds up in time when `writes` random pages are written per captured page. `limit` is a fraction of SIZE. */
 static bool hurries(double writes, double limit)
 {
     uint64_t pages = SIZE / 4096, preserved = 0;
-    double whole = 1, untouched = 1; /* of the pages that are not captured yet, the part that is not preserved either */
+    double whole = 1, untouched = 1; /* fraction of the uncaptured pages that are not preserved either */
     for (uint64_t captured = 64; captured < pages; captured += 64) {
         untouched *= 1 - 64 * writes / (double)pages;
         whole -= 64 / (double)pages;
@@ -108,7 +108,7 @@ static bool hurries(double writes, double limit)
     return false;
 }
 
-static void it_hurries_before_preserve_limit_runs_out(void **state)
+static void speeds_up_before_preserve_limit_runs_out(void **state)
 {
     (void)state;
     assert_false(hurries(0.01, 0.5));
@@ -121,8 +121,8 @@ static void it_hurries_before_preserve_limit_runs_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_rests_while_the_server_needs_the_processors), cmocka_unit_test(another_server_is_not_compared),
-        cmocka_unit_test(there_are_bounds_to_it), cmocka_unit_test(it_does_not_rest_when_preserve_limit_may_run_out),
-        cmocka_unit_test(it_hurries_before_preserve_limit_runs_out)};
+        cmocka_unit_test(backs_off_while_server_needs_cpu), cmocka_unit_test(another_server_is_not_compared),
+        cmocka_unit_test(back_off_is_bounded), cmocka_unit_test(no_back_off_near_preserve_limit),
+        cmocka_unit_test(speeds_up_before_preserve_limit_runs_out)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
