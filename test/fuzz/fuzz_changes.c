@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whatever a node's primary may send: a copy applies records with any content, or refuses them, and a server that takes the copy over finds it sound, or says
- * what is wrong. The input is a list of ranges: kind (enum where), place in two bytes, length in one, then the bytes. All up to an END are one record. */
+/* Fuzzes the change records that a primary sends. A copy must apply or reject each record, and a takeover must find the copy valid or report the error.
+ * Input: a list of ranges, each with a kind (enum where), a 2-byte offset, a 1-byte length and the data. An END range closes a record. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,7 +27,7 @@ struct records {
     size_t count;
 };
 
-/* A record that is being made. */
+/* The record under construction. */
 struct parts {
     struct change_range range[RANGES_MAX];
     uint32_t ranges;
@@ -61,7 +61,7 @@ static uint64_t place_of(const struct segment *segment, enum where where, uint64
     case ANNEX: return CHANGE_IN_ANNEX | place;
     case ANNEX_GIVEN: return CHANGE_IN_ANNEX | CHANGE_ZEROS | place * PAGE_BYTES;
     case COMPARED: return CHANGE_COMPARE | place;
-    default: return place << 48 | place; /* with any of the bits that mean something */
+    default: return place << 48 | place; /* any combination of the defined bits */
     }
 }
 
@@ -106,7 +106,7 @@ static void make_records(struct records *records, const struct segment *segment,
     end_record(records, &parts);
 }
 
-/* What it says about transactions can be acted on. */
+/* The transaction state in the copy must be usable. */
 static void decide_all(struct segment *segment)
 {
     uint32_t session = 0, lane = 0;

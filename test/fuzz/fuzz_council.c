@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What another member of the council may say, and what its table and its entries may look like: no crash, and what is taken can be written and read again. The
- * first byte says what the input is: entries, a table, or messages to a member, each with its sender in a byte and its length in two. */
+/* Fuzzes council messages, tables and log entries. Nothing may crash, and accepted input must survive a round trip. The first byte selects the kind of
+ * input: entries, a table, or messages to a member, each prefixed by a 1-byte sender and a 2-byte length. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -97,7 +97,7 @@ static void send_cb(void *arg, uint32_t node, struct outgoing *out)
     free(out);
 }
 
-/** With the same identity each time, for what the others say names it. */
+/** The member always gets the same identity, because incoming messages refer to it. */
 static void hear_all(const uint8_t *bytes, size_t count)
 {
     static struct config config = {.grid = "fuzz", .nodes = NODES};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A dictionary whose bytes programs write over between its steps. Whatever is there then, nothing outside the blocks is read or stored, and all ends. The input
- * is a list of commands of six bytes: what, key, two numbers of 16 bits. */
+/* Fuzzes a dictionary whose memory is overwritten between steps. Every step must terminate and stay inside the blocks.
+ * Input: a list of 6-byte commands, each with an operation, a key and two 16-bit numbers. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,7 +9,7 @@
 
 #define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the table, and three blocks */
 #define COMMAND_BYTES 6u
-#define OVERWRITE 0 /* two bytes of a block */
+#define OVERWRITE 0 /* overwrites two bytes of a block */
 #define OVERWRITE_TABLE 1
 #define NOW_US UINT64_C(1700000000000000)
 
@@ -41,7 +41,7 @@ static void look_for_value(const uint8_t *block, const struct dict_step *step, u
         MC_ASSERT(change->store_count > 0);
 }
 
-/** With the block alone in its memory, so that AddressSanitizer sees who leaves it. */
+/** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */
 static void look(const struct region *region, const struct dict_step *step, uint64_t now_us)
 {
     static struct dict_change change;
@@ -84,7 +84,7 @@ static void run_step(struct region *region, const uint8_t *command, uint64_t now
         step.value.bytes = sizeof(struct dict_long);
     }
     step.hash = region_hash(region, &step);
-    if (a % 8 == 0) /* it takes most of the time */
+    if (a % 8 == 0) /* this dominates the run time */
         look(region, &step, now_us);
     (void)!region_do(region, &step, now_us);
 }

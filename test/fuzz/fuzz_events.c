@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A log of events whose bytes programs write over between its steps. Whatever is there then, nothing outside the blocks is read or stored, and all ends. The
- * input is a list of commands of six bytes: what, block, two numbers of 16 bits. */
+/* Fuzzes an event log whose memory is overwritten between steps. Every step must terminate and stay inside the blocks.
+ * Input: a list of 6-byte commands, each with an operation, a block and two 16-bit numbers. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,11 +10,11 @@
 #define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the head, and three blocks */
 #define COMMAND_BYTES 6u
 #define NOW_MS UINT64_C(1700000000000)
-enum { OVERWRITE, OVERWRITE_HEAD, READ }; /* all else appends */
+enum { OVERWRITE, OVERWRITE_HEAD, READ }; /* any other command appends */
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
-/** With the block alone in its memory, so that AddressSanitizer sees who leaves it. */
+/** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */
 static void read_some(struct event_log *log, uint64_t number, uint32_t entries)
 {
     struct events_run run;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Any bytes as the URI of a certificate. What is accepted says the same when it is written again. */
+/* Fuzzes the URI of a certificate. An accepted identity must survive a round trip. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whatever stands in a journal's file: it is read to an end, or refused with a reason, and can then be written. The input is the header's base (page, checksum
- * before it), then blocks of 7 bytes: page, length in pages, bytes of records (2), flags, position in units of 8 bytes, how it names the one before it. All
- * have the right checksum, or nothing but that would be tried. */
+/* Fuzzes a journal file. It must be read to its end or rejected with a reason, and must then be writable. Input: the header's base (page, previous
+ * checksum), then 7 bytes per block: page, length in pages, record bytes (2), flags, position in units of 8 bytes, and link to the previous block.
+ * All blocks get a valid checksum; otherwise only the checksum test would be exercised. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,7 +26,7 @@ static uint32_t checksum(const void *from, size_t bytes)
     return crc32c(0, (const uint8_t *)from + JOURNAL_CHECKED_FROM, bytes - JOURNAL_CHECKED_FROM);
 }
 
-/* Returns its checksum. */
+/* Returns the checksum of the block. */
 static uint32_t put_block(const uint8_t *at, uint32_t before)
 {
     uint32_t page = 2 + at[0] % (PAGES - 2), length = at[1] % 8 * JOURNAL_PAGE;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What somebody may send who has the keys of a connection: records of any kind with any content, and bytes that are no record. The first byte of the input says
- * which side it is. Then come records: kind, length of the content, content; kind 255: not encrypted; with KIND_LONG: the content many times over. */
+/* Fuzzes TLS records from a peer that has the connection's keys. The first byte selects client or server. Each record then has a kind, a length and
+ * content. Kind 255 is sent unencrypted; KIND_LONG repeats the content many times. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,7 +9,7 @@
 #define ROOM (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)
 #define KIND_RAW 255
 #define KIND_LONG 128
-#define LONG_TIMES 65u /* too long at 255 bytes each, and still a record */
+#define LONG_TIMES 65u /* at 255 bytes each, exceeds the limit but still fits a record's length field */
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
@@ -23,7 +23,7 @@ static bool open_keys(struct records *records)
     return keys_open(&records->in, cipher, &secret, false) && keys_open(&records->out, cipher, &secret, true);
 }
 
-/** Returns bytes at `to`; 0: there are no more. */
+/** Returns the number of bytes written to `to`, or 0 at the end of the input. */
 static size_t next_record(struct records *records, const uint8_t **at, const uint8_t *end, uint8_t *to)
 {
     if (end - *at < 2)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A fuzz target without libFuzzer: `replay_NAME FOLDER` gives it each file of the folder once. */
+/** Runs a fuzz target without libFuzzer: `replay_NAME DIRECTORY` passes it each file in the directory once. */
 #include <dirent.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
 #define BYTES_MAX ((size_t)1 << 20)
 
-/* The input in a block of its own size, so that AddressSanitizer sees who reads on after it. */
+/* Copies the input to an allocation of the exact size, so that AddressSanitizer catches overreads. */
 static int replay(const char *folder, const char *file)
 {
     static uint8_t bytes[BYTES_MAX];
@@ -32,7 +32,7 @@ static int replay(const char *folder, const char *file)
     }
     memcpy(exact, bytes, count);
     printf("%s\n", path);
-    fflush(stdout); /* the last one is that which fails */
+    fflush(stdout); /* after a crash, the last name printed is the failing input */
     LLVMFuzzerTestOneInput(exact, count);
     free(exact);
     return 0;

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Voters of the council as processes: whatever happens to them, all come to read the same list, and nothing that was adopted is lost."""
+"""Runs council voters as processes. Under any fault, all must converge on the same log and no committed entry may be lost."""
 import contextlib
 import os
 import random
@@ -57,7 +57,7 @@ class Voter:
         return self.ask("list").split()[1:]
 
     def end(self) -> int:
-        """Close it in order."""
+        """Shut the voter down cleanly."""
         with contextlib.suppress(OSError):
             self.process.stdin.close()
         code = wait_for_end(self.process)
@@ -75,7 +75,7 @@ class Voter:
 
 
 class Council:
-    """Voters on this machine, which reach each other through cables."""
+    """Local voters, connected through proxies ("cables") that can be cut."""
 
     def __init__(self, voters: int, nodes: int | None = None, tls: bool = False, start: bool = True) -> None:
         self.nodes = nodes or voters
@@ -95,7 +95,7 @@ class Council:
             self.start(*range(voters))
 
     def _write_config(self, node: int) -> None:
-        """Its own address is not used; those of the others are where its cables begin."""
+        """Write a voter's configuration. Its own address is unused; the other addresses point to its cables."""
         with open(self.config(node), "w", encoding="utf-8") as file:
             file.write(f'grid = "council"  segment_size = "1MiB"  nodes = {self.nodes}\n')
             if self.tls:
@@ -127,20 +127,20 @@ class Council:
         shutil.rmtree(self.folder(node))
 
     def hold(self, node: int, still: bool) -> None:
-        """Nothing passes between a voter and the others, and nobody is told; or all passes again."""
+        """Silently drop all traffic between a voter and the others, or restore it."""
         for ends, cable in self.cables.items():
             if node in ends:
                 (cable.passes.clear if still else cable.passes.set)()
 
     def leader(self, *among: int) -> int:
-        """Wait until all of these agree on who leads, and it is one of them."""
+        """Wait until the given voters agree on a leader among them."""
         def agreed() -> list[str]:
             said = {self.voters[node].leader for node in among or self.voters}
             return [name for name in said if len(said) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
         return int(wait_until(agreed, what="a leader")[0])
 
     def add(self, count: int, *among: int) -> list[str]:
-        """Request entries until they are in the list of whoever leads, one after the other."""
+        """Submit the entries one at a time, retrying each until it is in the leader's log."""
         made = []
         for _ in range(count):
             self.count += 1
@@ -160,7 +160,7 @@ class Council:
         return made
 
     def check_same(self, *wanted: str) -> list[str]:
-        """All come to have the same list, with all of these in this order; requests that were repeated may be there twice."""
+        """Wait until all voters have the same log, with these entries in order. Retried requests may appear twice."""
         def same() -> list[list[str]]:
             lists = [voter.entries() for voter in self.voters.values()]
             return lists[:1] if all(entries == lists[0] for entries in lists) and set(wanted) <= set(lists[0]) else []
@@ -199,7 +199,7 @@ class Council:
 
 
 def make_trouble(council: Council, chance: random.Random) -> None:
-    """For up to about a second, from before the first start of its voters. In the end all of them run, and reach each other."""
+    """Inject faults for up to about a second, starting before the voters do. Afterwards all voters are running and connected."""
     end = time.monotonic() + chance.uniform(0.2, 1.2)
     frozen, cut = set(), set()
     may_forget = chance.random() < 0.5  # one of them
@@ -259,12 +259,12 @@ class Beginning(unittest.TestCase):
             self.assertEqual(council.voters[1].ask("waits"), "formed")
 
     def test_killed_while_it_begins(self) -> None:
-        """Node 0 has written who the voters are, and nobody else has heard of it: the next one that is there is enough."""
+        """Node 0 has written the initial membership but not replicated it. One more voter is enough to proceed."""
         with Council(3) as council:
             wait_until(lambda: "a new council begins" in council.log(), what="the beginning")
             council.kill(1)
             council.kill(2)
-            idle(1.5)  # whoever led by then leads no longer
+            idle(1.5)  # any leader elected so far has stepped down
             council.start(1)
             made = council.add(1)
             council.start(2)
@@ -279,7 +279,7 @@ class Beginning(unittest.TestCase):
             council.check_same(*council.add(1))
 
     def test_trouble_in_the_first_second(self) -> None:
-        """Whatever happens to the voters while they begin: in the end there is a council."""
+        """A council forms despite any faults during bootstrap."""
         first = int(os.environ.get("MCOMP_TEST_SEED") or "1")
         for seed in range(first, first + case.scale(40, 3)):
             with self.subTest(seed=seed), Council(3 if seed % 4 else 5, start=False) as council:
@@ -289,7 +289,7 @@ class Beginning(unittest.TestCase):
 
 class Failures(unittest.TestCase):
     def test_killed_stopped_and_cut(self) -> None:
-        """One after the other, while entries are made."""
+        """Kills, stops and disconnects voters, one at a time, while entries are being appended."""
         chance = random.Random(7)
         for voters in (3, 5):
             with Council(voters) as council:
@@ -336,7 +336,7 @@ class Failures(unittest.TestCase):
             council.check_same(*made)
 
     def test_long_list_is_cut_short(self) -> None:
-        """A voter that comes back late gets what the entries have made, in place of them."""
+        """A voter that returns late receives a snapshot instead of the entries."""
         with Council(3) as council:
             late = next(node for node in range(3) if node != council.leader())
             council.kill(late)
@@ -356,7 +356,7 @@ class Failures(unittest.TestCase):
 
 class Disks(unittest.TestCase):
     def test_lost_folder_heals(self) -> None:
-        """Whoever has lost its folder has lost its votes, and joins as somebody new."""
+        """A voter that lost its directory has lost its votes, and joins with a new identity."""
         for voters in (3, 5):
             with Council(voters) as council:
                 made = council.add(3)
@@ -376,7 +376,7 @@ class Disks(unittest.TestCase):
 
 
     def test_folder_lost_while_another_was_away(self) -> None:
-        """Who hears late, and among other things, that a voter was replaced, can lead later, and replace one itself."""
+        """A voter that learns of a replacement late, in a batch of entries, can later lead and replace a voter itself."""
         with Council(5) as council:
             made = council.add(3)
             if council.leader() == 0:
@@ -408,7 +408,7 @@ class Disks(unittest.TestCase):
             council.check_same(*made)
 
     def test_majority_of_folders_lost(self) -> None:
-        """Then nobody knows what was adopted, and nobody pretends to."""
+        """The committed entries are then unknown, and no voter may claim to know them."""
         with Council(3) as council:
             made = council.add(3)
             council.check_same(*made)
@@ -428,7 +428,7 @@ class Disks(unittest.TestCase):
             council.check_same(*made)
 
     def test_full_disk(self) -> None:
-        """It says so and is silent, the others go on, and it is back as soon as there is room."""
+        """The voter reports the error and stops responding. The others continue, and it rejoins once there is space."""
         if not MAY_MOUNT:
             self.skipTest("may not mount file systems")
         with Council(3, start=False) as council:
@@ -452,7 +452,7 @@ class Disks(unittest.TestCase):
             self.assertIn("can be used again", council.log())
 
     def test_what_a_crash_leaves(self) -> None:
-        """The end of a file that was being written is no loss; a damaged one is refused, and can be deleted."""
+        """A torn write at the end of a file is harmless. A corrupt file is rejected and can be deleted."""
         with Council(3) as council:
             made = council.add(5)
             council.check_same(*made)
@@ -520,7 +520,7 @@ class Strangers(unittest.TestCase):
             council.kill(1)
             for message in (b"\xff\xff", b"", os.urandom(300), b"\x10\x01\x2a\x02\x08\x01"):
                 def joined(message: bytes = message) -> bool:
-                    """Where a real voter would be taken for one; it is no matter what it says then."""
+                    """Return whether a new connection that sends `message` is accepted as a voter's. Later traffic does not matter."""
                     with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
                         stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
                         if stranger.receive()["status"] != "OK":
@@ -534,7 +534,7 @@ class Strangers(unittest.TestCase):
             council.check_same(*made)
 
     def test_certificates(self) -> None:
-        """Whoever says that he is a node's server shows a certificate of that node."""
+        """A peer that claims to be a node's server must present that node's certificate."""
         with Council(3, tls=True, start=False) as council:
             right, wrong = council.authority.certificate("node-2"), council.authority.certificate("node-1")
             kept = []

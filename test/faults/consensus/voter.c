@@ -28,10 +28,10 @@
 
 static struct {
     pthread_mutex_t lock; /* guards list */
-    char *list;           /* entries, each with a space in front */
+    char *list;           /* the entries, each preceded by a space */
     size_t bytes;
     int listener;
-    uint32_t callers;     /* connections whose first message has not come; also under the lock */
+    uint32_t callers;     /* connections still waiting for their first message; also guarded by the lock */
     pthread_cond_t gone;
     struct consensus *consensus;
 } voter = {.lock = PTHREAD_MUTEX_INITIALIZER, .gone = PTHREAD_COND_INITIALIZER};
@@ -45,7 +45,7 @@ static void say(const char *text)
     funlockfile(stdout);
 }
 
-/* ---- calls of the council ---- */
+/* ---- council callbacks ---- */
 
 static void add(const void *bytes, size_t count)
 {
@@ -108,7 +108,7 @@ static bool wait_for(int fd, short events)
 
 static bool shake_hands(struct channel *channel)
 {
-    static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer does not see how OpenSSL keeps threads apart */
+    static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
     struct err err;
     if (!context_own())
         return true;
@@ -127,7 +127,7 @@ static bool shake_hands(struct channel *channel)
     }
 }
 
-/** Hand a connection over once its first message is there. */
+/** Hands a connection to the council once its first message has arrived. */
 static void serve(int fd)
 {
     struct channel channel = channel_plain(fd);
@@ -164,7 +164,7 @@ static void *caller_main(void *arg)
     return NULL;
 }
 
-/** A thread for each: one whose first message does not come keeps nobody waiting. */
+/** Uses one thread per connection, so that a stalled connection does not block the others. */
 static void *listen_main(void *arg)
 {
     pthread_t thread;
@@ -230,7 +230,7 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
     return code;
 }
 
-/** Until its input ends. */
+/** Processes commands until the end of standard input. */
 static bool run(const struct config *config, uint32_t node, char **arguments, struct err *err)
 {
     const struct consensus_options options = {
@@ -241,7 +241,7 @@ static bool run(const struct config *config, uint32_t node, char **arguments, st
     err_set(err, MCOMP_UNAVAILABLE, "cannot listen");
     if (!open_listener(arguments[1]) || consensus_open(&voter.consensus, &options, err) != MCOMP_OK)
         return false;
-    memset(arguments[0], '-', strlen(arguments[0])); /* what it may need later it has copied */
+    memset(arguments[0], '-', strlen(arguments[0])); /* the council has copied what it needs later */
     int rc = pthread_create(&thread, NULL, listen_main, NULL);
     while (rc == 0 && getline(&line, &room, stdin) > 0)
         obey(line);

@@ -24,20 +24,20 @@ ACQUIRES, RELEASES = {ACQUIRE, ACQ_REL, SEQ_CST}, {RELEASE, ACQ_REL, SEQ_CST}
 
 
 class Operation(NamedTuple):
-    place: str | None           # None: a fence
+    place: str | None           # None for a fence
     order: int
     reads: bool = False
-    value: int | None = None    # of a store
-    change: Callable[[int], int | None] | None = None  # of a swap: what replaces the old value; None: nothing does
+    value: int | None = None    # the value that a store writes
+    change: Callable[[int], int | None] | None = None  # for a swap: maps the old value to the new one, or to None for no write
     failed: int = RELAXED
 
 
 class Event(NamedTuple):
-    thread: int                 # -1: the first value of a place
+    thread: int                 # -1 for the initial value of a location
     place: str | None
     order: int
-    got: int | None             # None: it reads nothing
-    put: int | None             # None: it writes nothing
+    got: int | None             # None if the event does not read
+    put: int | None             # None if the event does not write
 
 
 Thread = Callable[[], Generator[Operation, Any, Any]]
@@ -65,7 +65,7 @@ def fence(order: int) -> Operation:
 
 
 def traces(number: int, thread: Thread, values: dict[str, set[int]]) -> Iterator[tuple[list[Event], Any]]:
-    """What the thread does for each combination of values that it may read."""
+    """Enumerate the thread's executions for every combination of values that it may read."""
     begun: list[list[int]] = [[]]
     while begun:
         given = begun.pop()
@@ -87,7 +87,7 @@ def traces(number: int, thread: Thread, values: dict[str, set[int]]) -> Iterator
 
 
 def possible_values(threads: list[Thread], first: dict[str, int], most: int) -> dict[str, set[int]]:
-    """What can be written to each place, with numbers up to `most`."""
+    """Return the values, up to `most`, that can be written to each location."""
     values = {place: {value} for place, value in first.items()}
     while True:
         new = {place: set(known) for place, known in values.items()}
@@ -101,7 +101,7 @@ def possible_values(threads: list[Thread], first: dict[str, int], most: int) -> 
         values = new
 
 
-# A relation is a list: for each event, the set of those that it leads to, as bits of a number.
+# A relation is a list that holds, for each event, a bit mask of its successors.
 Relation = list[int]
 
 
@@ -140,7 +140,7 @@ def has_circle(relation: Relation) -> bool:
 
 
 def only(relation: Relation, begin: int, end: int) -> Relation:
-    """From events of one set to those of another."""
+    """Restrict the relation to edges from one set of events to another."""
     return [mask & end if begin >> event & 1 else 0 for event, mask in enumerate(relation)]
 
 
@@ -153,7 +153,7 @@ def synchronizes(events: list[Event], before: Relation, reads_from: list[int | N
         takers = 1 << reader if events[reader].order in ACQUIRES else 0
         takers |= sum(1 << at for at in bits(before[reader]) if events[at].place is None and events[at].order in ACQUIRES)
         writer: int | None = source
-        while writer is not None and takers:  # a release sequence goes on through read-modify-writes
+        while writer is not None and takers:  # a release sequence continues through read-modify-writes
             for giver, event in enumerate(events):
                 if event.order in RELEASES and (giver == writer or (event.place is None and before[giver] >> writer & 1)):
                     found[giver] |= takers
@@ -162,7 +162,7 @@ def synchronizes(events: list[Event], before: Relation, reads_from: list[int | N
 
 
 def is_allowed(events: list[Event], before: Relation, reads_from: list[int | None], written: Relation) -> bool:
-    """before: order of the program; written: of the writes to each place."""
+    """`before` is the program order; `written` is the modification order of each location."""
     size = len(events)
     everything, identity = (1 << size) - 1, [1 << at for at in range(size)]
     from_write, overtaken = [0] * size, [0] * size
@@ -191,7 +191,7 @@ def is_allowed(events: list[Event], before: Relation, reads_from: list[int | Non
 
 
 def orders(events: list[Event], before: Relation) -> Iterator[Relation]:
-    """Every order of the writes to each place that keeps that of the program."""
+    """Enumerate the modification orders that are consistent with program order."""
     places: dict[str, list[int]] = {}
     for at, event in enumerate(events):
         if event.place is not None and event.put is not None:
@@ -207,7 +207,7 @@ def orders(events: list[Event], before: Relation) -> Iterator[Relation]:
 
 
 def results(threads: list[Thread], first: dict[str, int], most: int = 99) -> set[tuple[Any, ...]]:
-    """What the threads can return together. first: the values of all places at the beginning; most: no greater number is written."""
+    """Return all possible outcomes of the threads. `first` holds the initial values; `most` is the largest value written."""
     values = possible_values(threads, first, most)
     found: set[tuple[Any, ...]] = set()
     initial = [Event(-1, place, RELAXED, None, value) for place, value in first.items()]

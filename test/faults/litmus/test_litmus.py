@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The orders of loads and stores of src/storage/segment and src/client/direct, against all that the memory model of C11 allows (c11.py).
+"""Checks the memory ordering in src/storage/segment and src/client/direct against every execution that C11 allows (c11.py).
 
-Each test has a few lines of the C code as threads. Then it leaves out one order or fence at a time, and has to find a wrong result. This shows that it would
-find a mistake in the code."""
+Each test models a few lines of the C code as threads. It then weakens one ordering or fence at a time and must find a wrong result, which shows that it
+would detect such a bug in the code."""
 from __future__ import annotations
 
 import unittest
@@ -16,7 +16,7 @@ from c11 import ACQ_REL, ACQUIRE, RELAXED, RELEASE, SEQ_CST, Thread, add, fence,
 class Litmus(unittest.TestCase):
     def check(self, threads: Callable[[Callable[[str, int], int]], list[Thread]], first: dict[str, int], is_wrong: Callable[..., Any], weak: list[str],
               most: int = 99) -> None:
-        """threads: makes them, with a function that gives an order its name. weak: those that the code needs."""
+        """`threads` builds the threads, given a function that names each ordering. `weak` lists the orderings that the code needs."""
         known: set[str] = set()
 
         def orders(weakened: str | None) -> Callable[[str, int], int]:
@@ -32,7 +32,7 @@ class Litmus(unittest.TestCase):
                 self.assertIn(name, known)
 
     def test_sequence_lock(self) -> None:
-        """A write (ranges.h, redo.h) beside read_short() and reader_read()."""
+        """A write (ranges.h, redo.h) races with read_short() and reader_read()."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
                 yield store("sequence", 1)                                     # sequence_begin()
@@ -53,7 +53,7 @@ class Litmus(unittest.TestCase):
                    ["copy_fence_before_stores", "sequence_end", "first look", "copy_fence_after_loads"])
 
     def test_two_stripes(self) -> None:
-        """A write to two stripes beside read_optimistic(): both sequences are looked at before the copy, and again after it."""
+        """A write to two stripes races with read_optimistic(), which checks both sequences before and after the copy."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
                 for place in "first", "last":
@@ -76,7 +76,7 @@ class Litmus(unittest.TestCase):
                    ["copy_fence_before_stores", "copy_fence_after_loads"])
 
     def test_many_places(self) -> None:
-        """A write to two stripes beside gather(): places are copied one by one, and again until no sequence has changed."""
+        """A write to two stripes races with gather(), which copies the ranges one by one and retries until no sequence has changed."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
                 for place in "first", "last":
@@ -108,7 +108,7 @@ class Litmus(unittest.TestCase):
                    ["copy_fence_before_stores", "copy_fence_after_loads", "sequence_end", "reader_renew"])
 
     def test_reader_of_another_process(self) -> None:
-        """layout_stop_reading(), then bytes that a restore stores without sequences, beside reader_read()."""
+        """layout_stop_reading(), followed by a restore that writes without sequences, races with reader_read()."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def server() -> Any:
                 yield add("allowed", 1, order("stop reading", SEQ_CST))
@@ -123,7 +123,7 @@ class Litmus(unittest.TestCase):
         self.check(threads, {"allowed": 1, "bytes": 0}, lambda _, read: read == 1, ["fence of layout_stop_reading", "copy_fence_after_loads"], most=2)
 
     def test_captured_page(self) -> None:
-        """preserve_page() beside capture_page(): the image has the page as it was at the cut, 0."""
+        """preserve_page() races with capture_page(). The image must hold the page's value at the cut, 0."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
                 if (yield load("epoch", ACQUIRE)) != 1:
@@ -145,7 +145,7 @@ class Litmus(unittest.TestCase):
                    ["writer's swap", "writer's failed swap", "capture's swap", "look at the epoch"], most=11)
 
     def test_slot_that_is_used_again(self) -> None:
-        """The capture of round 1 reads a slot while it ends, and a writer of round 2 takes the slot. is_live_after_reading() has to tell."""
+        """The capture of round 1 reads a slot as the round ends, and a writer of round 2 reuses the slot. is_live_after_reading() must detect this."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def agent() -> Any:
                 yield store("cap_word", 2, SEQ_CST)                            # preserve_cut()
@@ -165,7 +165,7 @@ class Litmus(unittest.TestCase):
                    ["fence before the slot", "copy_fence_after_loads"], most=2)
 
     def test_gate(self) -> None:
-        """gate_enter_unless() beside gate_close() and gate_is_drained(): a writer turns back, or is waited for. The kernel's membarrier is a fence in both."""
+        """gate_enter_unless() races with gate_close() and gate_is_drained(). A writer backs out or is waited for. membarrier acts as a fence in both."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
                 yield store("count", 1, RELEASE)
@@ -197,7 +197,7 @@ class Litmus(unittest.TestCase):
                    ["enter", "look at the gate", "close", "look at the count"])
 
     def test_ring(self) -> None:
-        """put_begin() and put_end() of a record at the place of one that segment_changes_drop() clears."""
+        """put_begin() and put_end() write a record at an offset that segment_changes_drop() is clearing."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def receiver() -> Any:
                 yield store("data", 0)                                         # memset()
@@ -216,7 +216,7 @@ class Litmus(unittest.TestCase):
                    ["begin", "look at the length", "look at begin", "put_end"], most=2)
 
     def test_waiting_for_room(self) -> None:
-        """wait_for_room() beside segment_changes_drop() and wake(): a thread sees the room, or is woken."""
+        """wait_for_room() races with segment_changes_drop() and wake(). The waiter must see the free space or be woken."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def operation() -> Any:
                 yield add("waiting", 1, order("note that it waits", SEQ_CST))
@@ -230,7 +230,7 @@ class Litmus(unittest.TestCase):
                    ["note that it waits", "look for room", "begin", "look who waits"], most=1)
 
     def test_semaphore_wakes_a_writer(self) -> None:
-        """semaphore_write_wait() beside a release and semaphore_call_writer(): a writer that goes to sleep has seen the number from before the call."""
+        """semaphore_write_wait() races with a release and semaphore_call_writer(). A writer may sleep only on the value from before the call."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def waits() -> Any:
                 yield add("state", 2, RELAXED)                                 # a writer waits
@@ -244,7 +244,7 @@ class Litmus(unittest.TestCase):
         self.check(threads, {"state": 1, "calls": 0}, lambda asleep, _: asleep == 1, ["look at the calls", "call"], most=3)
 
     def test_mailbox(self) -> None:
-        """post() of a second command beside take_command(): the fields belong to one command."""
+        """post() of a second command races with take_command(). All fields read must belong to one command."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def snapshot_process() -> Any:
                 yield store("sequence", 0, RELEASE)

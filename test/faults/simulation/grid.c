@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** sim_rounds and sim_txn: a grid for each seed, and what happened in all of them. */
+/** Shared driver of sim_rounds and sim_txn. Simulates one grid per seed and prints totals. */
 #include <inttypes.h>
 
 #include "faults/simulation/world.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One seed from its beginning to its end, its messages, and what must be true all the time. */
+/** Runs one seed: delivers its messages and checks the invariants. */
 #include "faults/simulation/pairs.h"
 
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 
 #include "base/err.h"
 
-#define PROGRESS TICKS(60000) /* after the last failure everybody has an answer, and each node two copies again, by then */
+#define PROGRESS TICKS(60000) /* deadline after the last failure for answering all requests and restoring two copies of each node */
 
 void pairs_find(struct pairs *world, enum verdict verdict, const char *format, ...)
 {
@@ -62,7 +62,7 @@ void pairs_send(struct pairs *world, const struct message *message)
         deliver_later(world, message, (uint32_t)rng_spread(rng, 1, world->slow_ticks));
 }
 
-/** When its receiver reads it: who is frozen does so afterwards. */
+/** Returns when the receiver reads the message. A frozen receiver reads it after it resumes. */
 static uint32_t read_at(const struct pairs *world, const struct message *message)
 {
     const struct leader *leader = world->council.leader;
@@ -137,7 +137,7 @@ static void step(struct pairs *world)
     check(world);
 }
 
-/** Nothing waits any more, and both copies are there again and equal. */
+/** Returns true if no request is pending and both copies are present and equal. */
 static bool is_at_rest(struct pairs *world, uint32_t number)
 {
     const struct pair *pair = &world->pair[number];

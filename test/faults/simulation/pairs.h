@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Nodes with two processes each, in one thread and in virtual time: sim_copies.
+/** sim_copies: simulates nodes with two processes each, in one thread and in virtual time.
  *
- *  The council's table and its leader's judgement are those of src/council. The list of entries is taken to be right, and everything else is a model: what
- *  primaries and backups do (docs/replication.md), clients that write and read, messages that are late, lost or repeated, and what breaks. */
+ *  The council's table and the leader's decisions are the real code from src/council. The log is assumed to be correct. Everything else is a model:
+ *  primaries and backups (docs/replication.md), clients that write and read, delayed, lost or duplicated messages, and failures. */
 #ifndef SIMULATION_PAIRS_H
 #define SIMULATION_PAIRS_H
 
@@ -16,13 +16,13 @@
 #include "faults/simulation/seeds.h"
 
 #define PAIRS_MAX 3u
-#define WRITES_MAX 48u    /* to a pair, in all */
-#define OPERATIONS 4u     /* of a pair's clients at a time */
+#define WRITES_MAX 48u    /* total per pair */
+#define OPERATIONS 4u     /* concurrent client requests per pair */
 #define ENTRIES_MAX 4096u
 #define QUEUE_MAX 64u
 #define TICKS(ms) ((ms) / 10u) /* time is counted in steps of 10 ms */
 
-/* ---- mistakes that the simulation must find; X(NAME, verdict, text) ---- */
+/* ---- injected bugs that the simulation must detect; X(NAME, verdict, text) ---- */
 
 #define PAIR_MISTAKES(X)                                                                                                               \
     X(START_UNCOUNTED, WRONG, "T1: START counts as an entry only if the row changes")                                                  \
@@ -53,42 +53,42 @@ enum pair_mistake {
 
 /* ---- processes ---- */
 
-/** What a copy has: writes, in the order in which they were done. */
+/** The contents of a copy: its writes, in the order applied. */
 struct history {
     uint64_t set; /* bits */
     uint32_t count;
     uint8_t write[WRITES_MAX];
 };
 
-/** An answer that is not said yet. */
+/** A reply that is being held back. */
 struct held {
     bool waits;
     uint32_t operation;
-    uint32_t length;   /* of the history, … */
-    uint64_t question; /* … which the partner must have, and it must have answered this */
+    uint32_t length;   /* history length that the partner must have */
+    uint64_t question; /* message that the partner must have acknowledged */
     uint64_t seen;     /* writes */
 };
 
 struct server {
     /* its machine */
-    bool up, dead;             /* dead: for good */
-    uint32_t life;             /* counts starts */
-    uint32_t back, awake, heard; /* when it starts again; when it is not frozen, and not cut off from the council any more */
+    bool up, dead;             /* `dead` is permanent */
+    uint32_t life;             /* incremented at each start */
+    uint32_t back, awake, heard; /* when the process restarts, unfreezes, and reconnects to the council */
     /* memory */
     bool has_copy;
     struct history copy;
     uint64_t generation;
-    /* of the process that runs */
+    /* state of the running process */
     uint64_t start, word;
     uint32_t next_ask;
-    struct council_row row;    /* newest that it has read */
-    bool knows;                /* its START counts in it */
+    struct council_row row;    /* the newest version that the process has read */
+    bool knows;                /* true once the process's START entry has taken effect */
     enum council_kind wish;
-    uint64_t follows;          /* reign; 0: none */
+    uint64_t follows;          /* primary epoch, or 0 */
     bool lost, filling, holding, shut;
-    uint32_t needed;           /* holding: length that the partner must have before BACKUP */
+    uint32_t needed;           /* `holding` is the history length that the partner needs before BACKUP */
     uint64_t question, answered, fill_question;
-    uint32_t confirmed, silence; /* silence: of the partner, while this one was awake */
+    uint32_t confirmed, silence; /* `silence` is how long the partner has been unresponsive while this process was running */
     struct held held[OPERATIONS];
 };
 
@@ -100,12 +100,12 @@ struct operation {
 
 struct pair {
     struct server server[2];
-    uint32_t cut[2];     /* when messages from this side to the other one arrive again */
+    uint32_t cut[2];     /* when messages from this side reach the other side again */
     struct operation operation[OPERATIONS];
     uint32_t writes, operations, reigns;
-    uint64_t known;      /* acknowledged to anybody, or seen by anybody */
-    uint64_t seen[WRITES_MAX + 1]; /* by number of writes: what reads returned */
-    bool has_last_read;  /* one that began after all failures */
+    uint64_t known;      /* writes that any client has had acknowledged or has read */
+    uint64_t seen[WRITES_MAX + 1]; /* read results, indexed by number of writes */
+    bool has_last_read;  /* refers to a request that started after the last failure */
 };
 
 /* ---- messages ---- */
@@ -116,8 +116,8 @@ struct message {
     enum message_kind kind;
     uint32_t due, sent;
     uint32_t pair;
-    enum council_side side; /* ASK: who asks; REPLY: nobody; else who gets it */
-    uint32_t life;          /* of the receiver: another one has other connections. ASK: number of the leader */
+    enum council_side side; /* the sender for ASK, unused for REPLY, otherwise the receiver */
+    uint32_t life;          /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
     union {
         struct council_ask ask;
         struct {
@@ -128,7 +128,7 @@ struct message {
             uint64_t reign, row, question;
             bool anew;
             uint64_t generation;
-            struct history history; /* all of it; the receiver takes what it does not have */
+            struct history history; /* the full history; the receiver applies what it lacks */
         } records;
         struct {
             uint64_t reign, question;
@@ -144,7 +144,7 @@ struct message {
 /* ---- the council ---- */
 
 struct leader {
-    uint32_t number; /* 0: there is none */
+    uint32_t number; /* 0 if there is none */
     struct council_leader *council_leader;
     struct council_table table;
     uint32_t applied, awake, end, next_turn;
@@ -152,7 +152,7 @@ struct leader {
         bool waits, at_once;
         uint32_t since;
         struct council_ask ask;
-        uint32_t wanted; /* since when the judge has been waiting for the process; 0: it is not */
+        uint32_t wanted; /* when the leader started waiting for the process, or 0 */
     } poll[PAIRS_MAX][2];
 };
 
@@ -163,14 +163,14 @@ struct council {
     struct queued {
         uint8_t bytes[COUNCIL_ENTRY_BYTES];
         uint32_t node, due;
-    } queue[QUEUE_MAX]; /* requested, not in the list yet */
+    } queue[QUEUE_MAX]; /* proposed but not yet in the log */
     uint32_t queued, stalled;
     uint32_t leaders;
-    struct leader leader[2]; /* the leader, and the one before, who does not know yet */
+    struct leader leader[2]; /* the leader, and a deposed leader that does not know it yet */
 };
 
-/** What may happen. ONE: machines lose their memory one at a time. SICK: one process of each pair fails as often as it likes, the other one never.
- *  MANY: anything, and then bytes may be lost, but no answer may be wrong. */
+/** The fault model. ONE: machines lose their memory one at a time. SICK: one process of each pair fails repeatedly, the other never.
+ *  MANY: any faults; data may be lost, but no reply may be wrong. */
 enum failures { FAILURES_ONE, FAILURES_SICK, FAILURES_MANY };
 
 struct pairs {
@@ -182,12 +182,12 @@ struct pairs {
     struct council council;
     struct message *messages; /* owned, in no order */
     uint32_t message_count, message_room;
-    /* the seed's temper */
+    /* fault parameters chosen by the seed */
     enum failures failures;
     enum council_side sick;
     uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches; /* permille, but for the bits and ticks */
     bool steady; /* no message is late or lost */
-    bool calm;   /* nothing breaks any more */
+    bool calm;   /* no more faults are injected */
     enum verdict verdict;
     char finding[300];
     FILE *trace;
@@ -195,11 +195,11 @@ struct pairs {
 
 /* pairs.c */
 int pairs_main(int argc, char **argv);
-/** The first finding counts. */
+/** Records a violation. Only the first one is kept. */
 void pairs_find(struct pairs *world, enum verdict verdict, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void pairs_note(struct pairs *world, uint32_t pair, const char *format, ...) __attribute__((format(printf, 3, 4)));
 #define PAIRS_NOTE(world, ...) ((world)->trace ? pairs_note(world, __VA_ARGS__) : (void)0)
-/** Late, twice or never, as the seed wants it. */
+/** Sends the message, which may be delayed, duplicated or dropped depending on the seed. */
 void pairs_send(struct pairs *world, const struct message *message);
 
 static inline enum council_side pairs_other(enum council_side side)
@@ -213,7 +213,7 @@ void pair_stop(struct pairs *world, uint32_t pair, enum council_side side);
 void pair_message(struct pairs *world, const struct message *message);
 void pair_step(struct pairs *world, uint32_t pair, enum council_side side);
 bool pair_serves(const struct pairs *world, uint32_t pair, enum council_side side);
-/** It serves, and asks nobody before it answers. */
+/** Returns true if the process is serving and replies without consulting its partner. */
 bool pair_is_alone(const struct pairs *world, uint32_t pair, enum council_side side);
 
 /* pairs_client.c */
@@ -228,16 +228,16 @@ void council_message(struct pairs *world, const struct message *message);
 void council_step(struct pairs *world);
 void council_elect(struct pairs *world);
 bool council_has_queued(const struct pairs *world, uint32_t pair);
-/** The process's machine dies. What it has said to the leader since that wants to hear it is lost: a machine that dies between its answer and the entry that
- *  relies on it is a known limit. */
+/** Called when the process's machine dies. Discards its replies to the leader's current query: a machine that dies between its reply and the entry that
+ *  relies on it is a known limitation. */
 void council_lose_voice(struct pairs *world, uint32_t pair, enum council_side side);
 
-/** All voters have lost their folders: all processes of theirs have ended, and a new council begins. */
+/** Simulates the loss of all voters' directories: their processes have exited, and a new council starts. */
 void council_forget(struct pairs *world);
 
 /* pairs_faults.c */
 void pairs_break(struct pairs *world);
-/** All that can come back does, and nothing else breaks. */
+/** Recovers everything that can recover, and stops injecting faults. */
 void pairs_mend(struct pairs *world);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Clients: each of their requests may reach both processes of a node, at any time until it is answered. And what answers may say. */
+/** Simulated clients and the checks on their replies. Until it is answered, a request may reach either process of a node at any time. */
 #include "faults/simulation/pairs.h"
 
 static void begin(struct pairs *world, struct pair *pair, struct operation *operation)
@@ -40,7 +40,7 @@ void pair_clients(struct pairs *world, uint32_t number)
     }
 }
 
-/** What any two reads saw is ordered, and nothing is missing that was known before. */
+/** Checks that any two reads are ordered, and that a read includes every write known before it started. */
 static void judge_read(struct pairs *world, uint32_t number, const struct operation *operation, uint64_t seen)
 {
     struct pair *pair = &world->pair[number];

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The council: one list of entries, a leader that may freeze or be replaced, and one that was replaced and does not know it yet. */
+/** The simulated council: one log, a leader that may freeze or be replaced, and a deposed leader that does not know it yet. */
 #include <string.h>
 
 #include "base/err.h"
@@ -8,13 +8,13 @@
 #define TURN TICKS(100)
 #define ANSWER_AFTER TICKS(100)
 #define NS_OF_MS UINT64_C(1000000)
-#define WELL TICKS(2500) /* who has had no trouble for so long must not be taken out */
+#define WELL TICKS(2500) /* a process that has been healthy for this long must not be removed */
 
 static const char *const kinds[] = {"NOTHING", "OUT", "START", "BACKUP", "SWITCH", "FOUND"};
 
 /* ---- entries ---- */
 
-/** What the mistakes make of an entry that counted. */
+/** Applies the injected bugs to an entry that took effect. */
 static void distort(const struct pairs *world, const struct council_entry *entry, const struct council_row *old, struct council_row *row)
 {
     if (entry->kind != COUNCIL_START)
@@ -80,7 +80,7 @@ static void end_leader(struct leader *leader)
     *leader = (struct leader){0};
 }
 
-/** The new one begins with all entries of its predecessors. Those that are not in the list yet are the first ones, or are lost. */
+/** A new leader starts with all entries of its predecessors. Uncommitted proposals are either appended first or lost. */
 void council_elect(struct pairs *world)
 {
     struct council *council = &world->council;
@@ -161,7 +161,7 @@ void council_message(struct pairs *world, const struct message *message)
     poll->ask = ask;
 }
 
-/** Only what happened to a process is a reason to take it out. */
+/** Checks that a process is removed only after it has suffered a fault. */
 static void check_reason(struct pairs *world, const struct council_entry *entry)
 {
     const struct pair *pair = &world->pair[entry->node];
@@ -188,7 +188,7 @@ static void request(struct pairs *world, struct leader *leader, const struct cou
     council_entry_put(queued->bytes, entry);
 }
 
-/** A backup that misses its primary has it taken out. */
+/** A backup that loses contact with its primary asks for the primary's removal. */
 static void believe_partner(struct pairs *world, struct leader *leader)
 {
     for (uint32_t node = 0; node < world->pairs; node++) {

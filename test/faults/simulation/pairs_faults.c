@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What breaks. */
+/** Fault injection for the simulated pairs. */
 #include "faults/simulation/pairs.h"
 
 enum fault { KILL, KILL_BOTH, LOSE_MEMORY, DIE, FREEZE, CUT_OFF, CUT_LINK, ELECT, FREEZE_LEADER, STALL, FORGET, FAULTS };
@@ -11,7 +11,7 @@ static const char *const texts[FAULTS] = {
     [STALL] = "and all others have no majority",
 };
 
-/** One copy at a time: the other one is whole, and nobody is about to give it up. */
+/** Only one copy may fail at a time: the other must be in sync and not about to be dropped. */
 static bool may_lose(const struct pairs *world, uint32_t number, enum council_side side)
 {
     const struct council_row *row = &world->council.table.row[number];
@@ -20,7 +20,7 @@ static bool may_lose(const struct pairs *world, uint32_t number, enum council_si
         return true;
     if (world->failures == FAILURES_SICK)
         return row->had_backup;
-    if (row->reign == 0) /* a new council, which takes a home process without memory for that of a new grid */
+    if (row->reign == 0) /* a new council would treat a home process without memory as part of a new grid */
         return side == COUNCIL_SECOND && !other->dead && !council_has_queued(world, number) && (world->pair[number].known & ~other->copy.set) == 0;
     if (!row->has_backup)
         return row->side != side && !other->dead;
@@ -40,7 +40,7 @@ static void kill(struct pairs *world, uint32_t number, enum council_side side)
 static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool for_good)
 {
     struct server *server = &world->pair[number].server[side];
-    bool is_awaited = world->council.table.row[number].reign == 0; /* by a new council: until a person starts another process in its place */
+    bool is_awaited = world->council.table.row[number].reign == 0; /* with a new council, this lasts until an operator starts a replacement process */
     if (server->dead || !may_lose(world, number, side) || (for_good && is_awaited && world->failures == FAILURES_ONE))
         return;
     kill(world, number, side);
@@ -54,7 +54,7 @@ static void lose_memory(struct pairs *world, uint32_t number, enum council_side 
 static void cut_link(struct pairs *world, uint32_t number)
 {
     struct pair *pair = &world->pair[number];
-    bool is_sick = world->failures == FAILURES_SICK; /* longer, and a sick primary may have its partner taken out: the one exception to T3 */
+    bool is_sick = world->failures == FAILURES_SICK; /* any longer, and a failing primary could have its partner removed: the one exception to T3 */
     uint32_t until = world->now + (uint32_t)rng_spread(&world->rng, 1, is_sick ? TICKS(1300) : TICKS(5000));
     if (is_sick && (world->now < pair->cut[0] + TICKS(400) || world->now < pair->cut[1] + TICKS(400)))
         return;
@@ -65,7 +65,7 @@ static void cut_link(struct pairs *world, uint32_t number)
     PAIRS_NOTE(world, number, "the processes cannot reach each other (%u) until %u", ways, until);
 }
 
-/** Home processes have memory, whatever is in it: without any, they are taken for those of a new grid if the others are late. */
+/** Home processes must have a segment, whatever its contents. Without one they are treated as a new grid if the others start late. */
 static void forget(struct pairs *world)
 {
     for (uint32_t number = 0; number < world->pairs; number++) {

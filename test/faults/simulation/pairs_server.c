@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** One of the two processes of a node: the rules of primaries and backups (docs/replication.md), as small as they can be. */
+/** A minimal model of one of a node's two processes, following the rules for primaries and backups in docs/replication.md. */
 #include <string.h>
 
 #include "faults/simulation/pairs.h"
 
 #define ASK_AGAIN TICKS(300)
-#define GIVE_UP TICKS(300)      /* filling a partner that does not confirm */
-#define UNREACHABLE TICKS(2000) /* a backup that does not confirm */
-#define MISSED TICKS(500)       /* a backup misses the primary */
+#define GIVE_UP TICKS(300)      /* timeout for resyncing a partner that does not acknowledge */
+#define UNREACHABLE TICKS(2000) /* timeout for a backup that does not acknowledge */
+#define MISSED TICKS(500)       /* time after which a backup considers the primary lost */
 
 static struct server *server_of(struct pairs *world, uint32_t pair, enum council_side side)
 {
@@ -100,7 +100,7 @@ static void learn(struct pairs *world, uint32_t pair, enum council_side side, co
         server->follows = 0;
 }
 
-/** council_ask.generation. Home begins with the only copy. */
+/** Models council_ask.generation. The home process starts with the only copy. */
 static uint64_t generation_of(const struct pairs *world, const struct server *server)
 {
     if (world->mistake == PAIR_OLD_COPY)
@@ -171,7 +171,7 @@ static void send_records(struct pairs *world, uint32_t pair, enum council_side s
                       });
 }
 
-/** An orderly change: no new work, then all answers, then the wish. Back home by itself, and now and then for no reason. */
+/** Planned switchover: stop accepting work, send all replies, then propose the change. Happens for failback, and occasionally at random. */
 static void change_sides(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
@@ -291,7 +291,7 @@ void pair_step(struct pairs *world, uint32_t pair, enum council_side side)
         lead(world, pair, side);
         answer_clients(world, pair, side);
     } else if (server->knows && server->row.has_backup && ++server->silence > MISSED) {
-        server->wish = COUNCIL_OUT; /* the leader must not listen to that */
+        server->wish = COUNCIL_OUT; /* the leader must ignore this */
     }
     ask(world, pair, side);
 }

@@ -1,26 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Programs that run many seeds, one after the other, and know mistakes that can be built in. */
+/** Driver for simulations that run many seeds in sequence and support injected bugs. */
 #ifndef SIMULATION_SEEDS_H
 #define SIMULATION_SEEDS_H
 
 #include <stdint.h>
 #include <stdio.h>
 
-/** Also the exit status. */
+/** The result of a run, also used as the exit status. */
 enum verdict { VERDICT_SOUND = 0, VERDICT_WRONG = 3, VERDICT_STUCK = 4 };
 
 struct mistake {
     const char *name, *text;
-    enum verdict verdict; /* how it shows */
+    enum verdict verdict; /* the verdict that the bug must produce */
 };
 
 struct simulation {
-    const char *name, *about; /* about: lines for the usage */
+    const char *name, *about; /* `about` holds the lines of the usage text */
     uint64_t seeds;           /* by default */
-    const struct mistake *mistakes; /* by number from 1 on; the last one has no name */
-    /** mistake: 0 none. finding: static text. */
+    const struct mistake *mistakes; /* numbered from 1; terminated by an entry without a name */
+    /** Runs one seed. `mistake` is the bug to inject, or 0. `finding` receives a static string. */
     enum verdict (*run)(uint64_t seed, uint32_t mistake, FILE *trace, const char **finding);
-    /** Print what happened in all of these seeds, and free everything. */
+    /** Prints the totals for all seeds and frees everything. */
     void (*end)(uint64_t seeds);
 };
 
