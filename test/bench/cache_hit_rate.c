@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: cache_hit_rate BYTES EXPONENT SCANS [PORT]
  *
- * Uses a cache of so many bytes as programs do: gets a key, and puts it if it is missing. The cache is a new one in the grid of $MCOMP_CONFIG, or the Redis at
- * this port. Of 200,000 keys of 16 bytes with values of 100 bytes, the k-th most popular one is wanted with a probability in proportion to 1 / k^EXPONENT.
- * SCANS: part of the gets, from 0 to 1, that want a key which never comes again. 64 gets are under way at a time. The keys are always the same. Prints which
- * part of the last million of two million gets has found something. */
+ * Measures the hit rate of a cache of BYTES bytes: gets a key, and puts it on a miss. Uses a new cache in the grid of $MCOMP_CONFIG, or Redis on PORT.
+ * There are 200,000 keys of 16 bytes with values of 100 bytes; the k-th most popular is requested with a probability proportional to 1 / k^EXPONENT.
+ * SCANS is the fraction of gets, from 0 to 1, for keys that never recur. 64 gets are in flight at a time. The key sequence is deterministic.
+ * Prints the hit rate of the second million of two million gets. */
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -23,11 +23,11 @@
 #define KEY_BYTES 16u
 #define VALUE_BYTES 100u
 #define GETS 2000000u
-#define WARM 1000000u /* of these, which do not count */
+#define WARM 1000000u /* warm-up gets, which are not counted */
 #define DEPTH 64u
 #define T 60000u /* ms */
 
-static double popularity[KEYS]; /* sums */
+static double popularity[KEYS]; /* cumulative weights */
 static double scans;
 static uint64_t random_state = 1, scanned = KEYS;
 
@@ -149,7 +149,7 @@ static void say(const char *commands, size_t bytes)
         fail("Redis does not take the commands");
 }
 
-/** The next line of an answer must begin so. Returns whether it is $-1. */
+/** Reads a reply line and checks its prefix. Returns true if the line is $-1. */
 static bool is_missing(char begin)
 {
     char line[256];

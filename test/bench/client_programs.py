@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The programs of the folder clients/, which measure mcomp's client of a language or its best one for Redis. Each function installs what its language needs,
-and returns the command and its environment."""
+"""Builds the programs in clients/, which measure a language's mcomp client or its best Redis client. Each function installs the dependencies of its
+language, and returns the command and its environment."""
 from __future__ import annotations
 
 import json
@@ -21,7 +21,7 @@ def run(command: list[str], folder: str | None = None, **environment: str) -> st
 
 
 def one_client(program: list[str], store: str, kind: str, calls: int, seconds: float, **environment: str) -> dict[str, float]:
-    """What it has measured. store: mcomp or redis. calls: under way at a time."""
+    """Run the program and return its measurements. `store` is mcomp or redis; `calls` is the number in flight."""
     found: dict[str, float] = json.loads(run([*program, store, kind, str(calls), str(seconds)], **environment))
     return found
 
@@ -31,7 +31,7 @@ def build_folder() -> str:
 
 
 def c_client() -> tuple[list[str], dict[str, str]]:
-    """Compiled as a user would, with libmcomp and hiredis."""
+    """Compile the C program as a user would, with libmcomp and hiredis."""
     library = os.path.join(build_folder(), "src", "client")
     run(["cc", "-O2", "-I", os.path.join(TOP, "include"), "-I/usr/include/hiredis", "-o", tool("one"), os.path.join(FOLDER, "one.c"), "-L", library, "-lmcomp",
          f"-Wl,-rpath,{library}", "-lhiredis"])

@@ -2,11 +2,11 @@
 /* usage: dict_bench get|put|add|append CONNECTIONS DEPTH SECONDS
  *        dict_bench fill ENTRIES
  *
- * Gets, puts or adds in the grid of $MCOMP_CONFIG, with so many requests under way on each of so many connections, in one thread; 1 and 1: with calls that
- * return when done. There are 100,000 keys of 16 bytes with values of 100 bytes, as redis-benchmark makes them. append: adds such values to a log. Prints one
- * JSON object: operations a second, and the median latency in ns.
- * fill: puts so many entries into a new dictionary that begins with 1 MiB, and prints the average and the least number of bytes of its region for an entry,
- * looking after each 1000 from a fourth of them on. */
+ * Runs gets, puts or adds on the grid of $MCOMP_CONFIG from one thread, with DEPTH requests in flight on each connection; 1 and 1 uses blocking calls.
+ * There are 100,000 keys of 16 bytes with values of 100 bytes, as in redis-benchmark. append adds such values to a log. Prints one JSON object:
+ * operations per second and the median latency in ns.
+ * fill puts ENTRIES entries into a new dictionary of initially 1 MiB, and prints the average and minimum region bytes per entry, sampled every 1000
+ * entries after the first quarter. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdbool.h>
@@ -68,7 +68,7 @@ static uint64_t any_key(void)
     return (random_state >> 33) % KEYS;
 }
 
-/* ---- many at once ---- */
+/* ---- pipelined calls ---- */
 
 static void submit(struct caller *caller, uint64_t now_ns);
 
@@ -132,7 +132,7 @@ static void run_queues(unsigned connections, unsigned depth)
     free(callers);
 }
 
-/* ---- one at a time ---- */
+/* ---- blocking calls ---- */
 
 static void run_calls(void)
 {
@@ -191,7 +191,7 @@ static void prepare(void)
         size_t bytes = make_key(key, i);
         enum mcomp_status status = mcomp_dict_get(dict, key, bytes, NULL, T, &error);
         if (status == MCOMP_OK)
-            break; /* an earlier run has made all of them */
+            break; /* an earlier run has created all keys */
         struct mcomp_value value = kind == ADD ? mcomp_integer(0) : mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text);
         check(mcomp_dict_put(dict, key, bytes, value, 0, MCOMP_PUT_ALWAYS, NULL, T, &error), &error);
     }

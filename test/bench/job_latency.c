@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: job_latency SECONDS [PORT [together]]
  *
- * Takes jobs from a queue and notes that they are done, one after the other, as a worker does: with mcomp_jobs_next() in the grid of $MCOMP_CONFIG, or with
- * LMOVE and LREM in the Redis at this port, each waiting for its answer; together: LREM of one job and LMOVE of the next are sent at once. A new job is put
- * before each is taken, which does not count. Prints the median time of one in ns. */
+ * Fetches and acknowledges jobs one at a time, as a worker does: with mcomp_jobs_next() on the grid of $MCOMP_CONFIG, or with blocking LMOVE and LREM
+ * calls to Redis on PORT. "together" pipelines the LREM of one job with the LMOVE of the next. A new job is enqueued, untimed, before each fetch.
+ * Prints the median time per job in ns. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -20,7 +20,7 @@
 
 #define VALUE_BYTES 100u
 #define ANSWER_BYTES 512u
-#define WARM 1000u /* that do not count */
+#define WARM 1000u /* warm-up jobs, which are not counted */
 #define T 60000u   /* ms */
 
 static char text[VALUE_BYTES + 1];
@@ -66,7 +66,7 @@ static void connect_to(uint16_t port)
         fail(strerror(errno));
 }
 
-/** Send a command, and check how the answer begins, which comes in one piece. */
+/** Sends a command and checks the prefix of the reply, which arrives in one piece. */
 static void ask(const char *command, char kind)
 {
     char answer[ANSWER_BYTES];
@@ -90,7 +90,7 @@ static void move(void)
     ask(command, ':');
 }
 
-/** The job before is done, and the next one is taken. */
+/** Acknowledges the previous job and fetches the next. */
 static void move_together(void)
 {
     char command[ANSWER_BYTES], answer[ANSWER_BYTES];

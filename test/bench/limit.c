@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: limit read|write SIZE CONNECTIONS DEPTH THREADS NODES SECONDS
  *
- * How many requests and answers a second this machine's sockets carry: the frames of a read or a write of SIZE bytes go back and forth over TCP with DEPTH
- * under way on each connection, and nobody looks at them. Options are as those of `mcomp bench`: CONNECTIONS to each of NODES processes, THREADS in the
- * client and in each of these. A thread with one connection waits in recv, others use epoll, which is faster on two cores than more threads. Prints one
+ * Measures the request rate that this machine's sockets can carry. Frames the size of a read or write of SIZE bytes are exchanged over TCP without being
+ * parsed, DEPTH in flight per connection. The options match `mcomp bench`: CONNECTIONS to each of NODES processes, and THREADS in the client and in each
+ * node. A thread with one connection blocks in recv; others use epoll, which is faster on two cores than more threads. Prints one
  * JSON object. */
 #include <errno.h>
 #include <inttypes.h>
@@ -30,7 +30,7 @@
 #define EVENTS 64
 #define THREADS_MAX 64u
 
-/** One end of a connection: `out` bytes go out for each `in` bytes that came. */
+/** One end of a connection. It sends `out` bytes for every `in` bytes received. */
 struct line {
     int fd;
     size_t got;
@@ -59,7 +59,7 @@ static _Noreturn void fail(const char *what)
     _Exit(1);
 }
 
-/** false: the other end is gone. */
+/** Returns false if the peer has closed the connection. */
 static bool send_all(int fd, size_t bytes)
 {
     while (bytes > 0) {
@@ -71,7 +71,7 @@ static bool send_all(int fd, size_t bytes)
     return true;
 }
 
-/** Take what is there, and answer it. false: the other end is gone. */
+/** Receives the available bytes and replies. Returns false if the peer has closed the connection. */
 static bool serve(struct end *end, struct line *line)
 {
     static _Thread_local char room[BATCH_BYTES];
@@ -112,7 +112,7 @@ static void *run(void *arg)
     return NULL;
 }
 
-/** Give the connections to threads in turn, and start these. */
+/** Assigns the connections to threads round-robin, and starts the threads. */
 static void start(const struct load *load, struct end *ends, const int *fds, unsigned count, size_t in, size_t out)
 {
     for (unsigned t = 0; t < load->threads; t++) {
@@ -141,7 +141,7 @@ static void no_delay(int fd)
         fail("connection");
 }
 
-/** A node: a process of its own. Returns its port. */
+/** Starts a node in a child process. Returns its port. */
 static in_port_t start_node(const struct load *load)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -177,13 +177,13 @@ static uint64_t done(const struct load *load, const struct end *ends)
     return sum;
 }
 
-/** Let time pass while the threads work. */
+/** Sleeps while the threads work. */
 static void pass(double seconds)
 {
     (void)poll(NULL, 0, (int)(seconds * 1e3));
 }
 
-/** Operations a second. */
+/** Returns operations per second. */
 static double measure(const struct load *load)
 {
     static struct end ends[THREADS_MAX];

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: local_bench MCOMP.CFG OBJECT SECONDS
  *
- * Reads of 64 bytes from node 0, whose memory is on this machine: by mcomp_read(), by mcomp_multi(), GROUP at a time, and by memcpy from the same places. These
- * are at random in the whole segment, or always the same 64 bytes, which are in the cache. The calls take turns of a few hundredths of a second, so that
- * changes of the machine's speed meet all of them. OBJECT is the node's segment in /dev/shm. Prints one JSON object with the median of each, in reads per
- * second. */
+ * Measures 64-byte reads from node 0, whose memory is on this machine: with mcomp_read(), with mcomp_multi() in batches of GROUP, and with memcpy from the
+ * same addresses. The addresses are random across the segment, or always the same cached 64 bytes. The methods alternate every few hundredths of a second,
+ * so that changes in machine speed affect all of them. OBJECT is the node's segment in /dev/shm. Prints one JSON object with the median reads per second
+ * of each method. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -21,14 +21,14 @@
 
 #define READ_BYTES 64u
 #define TURN_NS UINT64_C(25000000)
-#define BATCH 4096u /* reads from one look at the clock to the next */
+#define BATCH 4096u /* reads between clock checks */
 #define GROUP 256u  /* ranges of one mcomp_multi() */
 #define TURNS_MAX 4096u
 #define TIMEOUT_MS 5000u
 
 struct places {
     struct mcomp *grid;
-    const uint8_t *bytes; /* those of node 0, in a mapping of our own */
+    const uint8_t *bytes; /* node 0's data, in a separate mapping */
     uint64_t count;       /* of READ_BYTES each */
 };
 
@@ -38,7 +38,7 @@ static _Noreturn void fail(const char *what)
     exit(1);
 }
 
-/** Time that this thread has had the processor: none of the calls waits for anything else. */
+/** Returns this thread's CPU time, which suffices because none of the calls blocks. */
 static uint64_t now_ns(void)
 {
     struct timespec now;
@@ -81,11 +81,11 @@ static __attribute__((noinline)) void copy_batch(const struct places *places, ui
     uint8_t buffer[READ_BYTES];
     for (unsigned i = 0; i < BATCH; i++) {
         memcpy(buffer, places->bytes + next_place(random, places->count), sizeof buffer);
-        __asm__("" : : "r"(buffer) : "memory"); /* somebody uses it */
+        __asm__("" : : "r"(buffer) : "memory"); /* keeps the result from being optimized away */
     }
 }
 
-/** Calls per second, for TURN_NS. */
+/** Runs for TURN_NS and returns calls per second. */
 static double take_turn(void (*batch)(const struct places *, uint64_t *), const struct places *places)
 {
     static uint64_t random = 1;
@@ -129,7 +129,7 @@ static void measure(const char *name, const struct places *places, double second
     printf("}");
 }
 
-/** The data of a segment, in a mapping of our own. */
+/** Maps a segment and returns its data. */
 static const uint8_t *map_bytes(const char *object)
 {
     struct stat st;

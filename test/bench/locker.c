@@ -3,9 +3,9 @@
  *        locker redis PORT SCRIPT CLIENTS SECONDS
  *        locker pass CONFIG SECONDS
  *
- * mcomp, redis: each of so many threads takes and releases a lock of its own, over and over. With Redis that is SET NX PX, and EVALSHA of SCRIPT, which deletes
- * the key if it has the given value. Prints one JSON object: pairs a second.
- * pass: two clients hand one lock to each other. Prints the median time from its release by the one until the other has it. */
+ * mcomp, redis: each of CLIENTS threads repeatedly acquires and releases its own lock. Redis uses SET NX PX, and EVALSHA of SCRIPT, which deletes the key
+ * if it has the given value. Prints one JSON object: pairs per second.
+ * pass: two clients hand one lock back and forth. Prints the median time from one client's release to the other's acquisition. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -83,7 +83,7 @@ static int connect_to(uint16_t port)
     return fd;
 }
 
-/** The answers are shorter than a packet, and nothing else is under way. */
+/** Assumes that each reply fits in one packet and that no other request is in flight. */
 static void ask(int fd, const char *words, int length, const char *answer)
 {
     char in[64];
@@ -110,13 +110,13 @@ static void *use_redis(void *arg)
     return NULL;
 }
 
-/* ---- passing on ---- */
+/* ---- lock handoff ---- */
 
 static _Atomic uint64_t released_ns;
 static uint64_t passes[PASSES_MAX];
 static _Atomic size_t passed;
 
-/** Take the lock that the other has, and release it when he waits for it. */
+/** Acquires the lock from the other client, and releases it once that client is waiting again. */
 static void *pass(void *arg)
 {
     struct client *client = arg;

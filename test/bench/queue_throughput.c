@@ -2,9 +2,9 @@
 /* usage: queue_throughput mcomp PROCESSES SECONDS
  *        queue_throughput redis PORT PROCESSES SECONDS
  *
- * Each of so many processes puts a job, takes one, and notes that it is done, over and over, and waits for each answer. mcomp: with the queue "jobs" in the
- * grid of $MCOMP_CONFIG. redis: with LPUSH, LMOVE to a list of the worker's, and LREM from there.
- * Prints one JSON object: jobs, jobs a second, and the processor time of the clients for one, in microseconds. */
+ * Each process repeatedly enqueues, fetches and acknowledges a job, waiting for each reply. mcomp uses the queue "jobs" in the grid of $MCOMP_CONFIG.
+ * redis uses LPUSH, LMOVE to a per-worker list, and LREM from that list.
+ * Prints one JSON object: jobs, jobs per second, and client CPU time per job in microseconds. */
 #include <errno.h>
 #include <mcomp_jobs.h>
 #include <netinet/in.h>
@@ -23,11 +23,11 @@
 #include <unistd.h>
 
 #define PROCESSES_MAX 256u
-#define LINE_BYTES 64u /* of an answer of Redis */
+#define LINE_BYTES 64u /* maximum size of a Redis reply */
 
 static struct {
     _Atomic bool over;
-    _Atomic uint64_t jobs; /* that are done */
+    _Atomic uint64_t jobs; /* completed jobs */
 } * shared;
 
 static _Noreturn void fail(const char *what, const char *why)
@@ -55,7 +55,7 @@ static void use_mcomp(void)
     check(mcomp_jobs_open(grid, "jobs", NULL, &jobs, MCOMP_TIMEOUT_DEFAULT, &error));
     while (!atomic_load(&shared->over)) {
         check(mcomp_jobs_put(jobs, mcomp_text("1"), 0, NULL, MCOMP_TIMEOUT_DEFAULT, &error));
-        check(mcomp_jobs_take(jobs, 0, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error)); /* there is one, since each process takes as many as it puts */
+        check(mcomp_jobs_take(jobs, 0, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error)); /* a job is available, since each process fetches as many as it enqueues */
         check(mcomp_jobs_done(jobs, &job, MCOMP_TIMEOUT_DEFAULT, &error));
         atomic_fetch_add(&shared->jobs, 1);
     }
@@ -76,7 +76,7 @@ static int connect_to(uint16_t port)
     return fd;
 }
 
-/** Send a command, and wait for the answer: so many lines. */
+/** Sends a command and waits for the given number of reply lines. */
 static void ask(int fd, FILE *in, const char *command, int lines)
 {
     char line[LINE_BYTES];

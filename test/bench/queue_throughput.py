@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 from measure import TOP, tool
 
-Turn = Callable[[], None]  # puts a job, takes one, and notes that it is done
+Turn = Callable[[], None]  # enqueues, fetches and acknowledges one job
 sys.path += [tool("redis-py"), os.path.join(TOP, "clients", "python")]
 
 
@@ -39,7 +39,7 @@ def use_redis(port: int) -> Turn:
 
 
 def work(turn: Turn, seconds: float) -> str:
-    """Returns the number of jobs, and the processor time that they took."""
+    """Returns the number of jobs and the CPU time that they took."""
     end, used, jobs = time.monotonic() + seconds, time.process_time(), 0
     while time.monotonic() < end:
         turn()
@@ -61,7 +61,7 @@ def main() -> None:
             os.write(writer, b"ready")
             os.read(gate, 1)  # ends when all are ready
             os.write(writer, work(turn, float(seconds)).encode())
-            os._exit(0)  # the nodes find out by themselves that it is gone
+            os._exit(0)  # the nodes detect the disconnect on their own
         os.close(writer)
         pipes.append(reader)
     for reader in pipes:

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Nanoseconds that a record of TLS takes. The best of several runs. */
+/** Measures nanoseconds per TLS record, as the best of several runs. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -7,10 +7,10 @@
 #include "net/tls/records.h"
 
 #define RUNS 20u
-#define RUN_BYTES (8u << 20) /* of all records of a run, with what each costs besides */
+#define RUN_BYTES (8u << 20) /* total size of a run's records, including per-record overhead */
 #define RECORD_COST_BYTES 400u
 
-/** What is sealed can be opened again: the keys of both directions are the same. */
+/** Uses the same keys in both directions, so that sealed records can be opened again. */
 static void open_keys(struct records *records)
 {
     static const struct keys_secret secret = {.bytes = {1}, .count = 32};
@@ -41,7 +41,7 @@ static void measure(size_t bytes)
         seal_ns = ns < seal_ns ? ns : seal_ns;
         begin_ns = clock_mono_ns();
         for (unsigned i = 0; i < count; i++) {
-            records->in.records = records->out.records - 1; /* the last one, again and again */
+            records->in.records = records->out.records - 1; /* repeats the last record */
             if (records_unseal(records, sealed, length, opened, &got) != RECORD_DATA)
                 abort();
         }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: replicated PORT CONNECTIONS DEPTH SECONDS
  *
- * Writes to a Redis server that has a replica, and waits until that has the writes, too: on each connection DEPTH times SET with 64 bytes, and WAIT 1, which
- * leave together; when all is answered, the next ones. After a warm-up of 0.2 s, counts the writes that were answered within SECONDS, and prints one JSON
+ * Measures replicated writes to Redis. Each connection pipelines DEPTH SETs of 64 bytes and one WAIT 1, and sends the next batch once all replies have
+ * arrived. After a warm-up of 0.2 s, counts the writes acknowledged within SECONDS, and prints one JSON
  * object. */
 #include <errno.h>
 #include <inttypes.h>
@@ -30,7 +30,7 @@
 
 struct connection {
     int fd;
-    size_t got; /* bytes of the present answers */
+    size_t got; /* reply bytes of the current batch */
 };
 
 static struct connection connections[CONNECTIONS_MAX];
@@ -43,7 +43,7 @@ static _Noreturn void fail(const char *what, const char *why)
     _Exit(1);
 }
 
-/** There is room. Returns the bytes that were added. */
+/** The buffer must have enough space. Returns the number of bytes added. */
 static size_t add(char *to, const char *text)
 {
     size_t length = strlen(text);
@@ -81,7 +81,7 @@ static void send_all(const struct connection *connection)
     }
 }
 
-/** Take what has come; go on when all is answered. Returns how many writes are done. */
+/** Receives replies, and sends the next batch once all have arrived. Returns the number of completed writes. */
 static uint64_t proceed(struct connection *connection, uint64_t depth)
 {
     char in[sizeof answers];
@@ -114,7 +114,7 @@ static uint64_t run(int epoll_fd, uint64_t depth, uint64_t until_ns)
     return done;
 }
 
-/** A number between 1 and max, or 0. */
+/** Parses a number between 1 and max. Returns 0 if it is invalid. */
 static uint64_t number(const char *text, uint64_t max)
 {
     char *end;

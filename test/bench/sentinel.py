@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Redis with a replica that takes over: a master, its replica and three sentinels, as if on three machines; and clients that notice how long nobody
-answers."""
+"""Redis failover: a master, a replica and three sentinels, as if on three machines, and clients that measure the outage."""
 from __future__ import annotations
 
 import contextlib
@@ -19,15 +18,15 @@ from measure import READY_S, Redis, redis_server  # noqa: E402
 from lib.grid import Port  # noqa: E402
 from lib.waiting import idle, wait_until  # noqa: E402
 
-SILENT_MS = 1000  # until a sentinel counts a server as down: as long as the leader of mcomp's council waits
+SILENT_MS = 1000  # time until a sentinel considers a server down; matches the timeout of mcomp's council leader
 NAME = "mcomp"
 SENTINELS = 3
-ANSWER_S = 0.4    # then a client asks who the master is, as mcomp's does
+ANSWER_S = 0.4    # time until a client asks for the current master, as in mcomp's client
 PAUSE_S = 0.001
 
 
 def ask(port: int, *words: str) -> str:
-    """One question on a connection of its own. OSError: nobody answers."""
+    """Send one query on a new connection. Raises OSError if there is no reply."""
     with socket.create_connection(("127.0.0.1", port), ANSWER_S) as connection:
         connection.settimeout(ANSWER_S)
         connection.sendall(encode(*words))
@@ -71,7 +70,7 @@ class Sentinels(Replicated):
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.master.process.kill()  # it may stand still
+        self.master.process.kill()  # the process may be stopped
         super().__exit__()
 
     def _start(self, port: int) -> subprocess.Popen[bytes]:
@@ -96,20 +95,20 @@ class Sentinels(Replicated):
             port.close()
 
     def find_master(self) -> int | None:
-        """The port that a client gets told; None: nobody answers."""
+        """Return the master's port as reported to clients, or None if no sentinel replies."""
         for port in self.ports:
             with contextlib.suppress(OSError):
                 return int(ask(port.number, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME).split("\r\n")[4])
         return None
 
     def silence_machine(self) -> None:
-        """From now on nothing comes from machine 0."""
+        """Make machine 0 stop responding."""
         for process in (self.master.process, self.sentinels[0]):
             process.send_signal(signal.SIGSTOP)
 
 
 class Writers:
-    """So many clients, each of which writes 64 bytes again and again, and is told by the sentinels where."""
+    """Clients that repeatedly write 64 bytes to the master that the sentinels report."""
 
     def __init__(self, sentinels: Sentinels, count: int) -> None:
         self.sentinels, self.over = sentinels, threading.Event()
@@ -128,11 +127,11 @@ class Writers:
 
     def _write(self, connection: socket.socket, number: int) -> None:
         connection.sendall(encode("SET", f"key:{number}", "x" * 64))
-        if connection.recv(64) != b"+OK\r\n":  # a replica says that it is one
+        if connection.recv(64) != b"+OK\r\n":  # a replica rejects the write
             raise OSError("no master")
 
     def _serve(self, number: int) -> None:
-        """Until the connection fails."""
+        """Write until the connection fails."""
         port = self.sentinels.find_master()
         if port is None:
             return
@@ -152,7 +151,7 @@ class Writers:
             idle(PAUSE_S)
 
     def wait_until_all_are_served(self) -> float:
-        """The longest time in seconds that one of them has waited for an answer since the last time, once each has had some."""
+        """Wait until every client has had replies, then return the longest wait in seconds since the previous call."""
         before = list(self.done)
         wait_until(lambda: all(now > then + 1 for now, then in zip(self.done, before)), what="all clients to be served")
         longest = max(self.longest_s)

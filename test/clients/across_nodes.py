@@ -30,7 +30,7 @@ FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # in each round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"transfer": 200, "put": 80}
 ENDLESS = 10 ** 9
-PLACES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}  # on which node
+PLACES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}  # the node of each
 
 
 class AcrossNodes(unittest.TestCase):
@@ -45,7 +45,7 @@ class AcrossNodes(unittest.TestCase):
         return {key: int(value) for key, value in (line.split("\t") for line in lines)}
 
     def run_all(self, grid: Grid, fail: Callable[[int], None]) -> None:
-        """fail: harm a node, and let it recover."""
+        """`fail` injects a fault into a node and lets it recover."""
         self.grid, chance, killed = grid, random.Random(SEED), 0
         self.commands = {**programs("across_nodes"), "c": [program("across_nodes")]}
         for region, node in PLACES.items():
@@ -75,7 +75,7 @@ class AcrossNodes(unittest.TestCase):
         self.check([f"{language}-{number}" for language in self.commands for number in range(ROUNDS)])
 
     def check(self, names: list[str]) -> None:
-        """What there is afterwards."""
+        """Check the final state."""
         banks = self.entries("north"), self.entries("south")
         accounts = [{key: value for key, value in bank.items() if key.isdecimal()} for bank in banks]
         self.assertEqual(sum(accounts[0].values()) + sum(accounts[1].values()), 0)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Programs for the same purpose in several languages, each with the client of its language."""
+"""Runs equivalent programs in several languages, each with its own client."""
 from __future__ import annotations
 
 import os
@@ -16,7 +16,7 @@ BUILD = os.path.abspath(os.path.join(os.path.dirname(program("mcomp")), "..", ".
 
 
 def programs(name: str) -> dict[str, list[str]]:
-    """How to call main.py, main.go and main.mjs of a folder here, as far as it has them."""
+    """Return the commands that run a directory's main.py, main.go and main.mjs, where present."""
     if not shutil.which("go") or not shutil.which("npm"):
         raise unittest.SkipTest("there is no Go, or no npm")
     here = os.path.join(TOP, "test", "clients", name)
@@ -32,6 +32,6 @@ def programs(name: str) -> dict[str, list[str]]:
 
 
 def environment(config: str) -> dict[str, str]:
-    """What these programs need to find the grid and the clients."""
+    """Return the environment that the programs need to find the grid and the clients."""
     client = os.path.join(BUILD, "clients", "node", "clients", "node", "dist", "src", "index.js")
     return {**os.environ, "MCOMP_CONFIG": config, "MCOMP_CLIENT": client, "PYTHONPATH": os.path.join(TOP, "clients", "python")}

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The packages for registries: what they say about themselves, and links that work outside the source tree."""
+"""Checks the registry packages: their metadata, and that their links work outside the source tree."""
 import email
 import json
 import pathlib
@@ -25,7 +25,7 @@ class Packages(unittest.TestCase):
         cls.version = re.search(r"mcomp VERSION (\S+)", (TOP / "CMakeLists.txt").read_text(encoding="utf-8"))[1]
 
     def check_page(self, text):
-        """Each link is whole, and those to the project lead to files that exist."""
+        """Every link must be absolute, and links into the project must point to existing files."""
         prose = re.sub(r"^```.*?^```$", "", text, flags=re.S | re.M)
         links = LINK.findall(prose)
         self.assertEqual([link for link in links if not link.startswith("https://")], [])

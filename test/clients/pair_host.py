@@ -2,20 +2,20 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: test/clients/pair_host.py
 
-A node with two server processes (copies = 2) that are played here, and the cases of a client that has to find whichever of them serves. The first line of
-standard output is JSON: "config", the path of an mcomp.cfg, and "cases". Then each line of standard input is a command, answered by one line: {"ok": RESULT}
-or {"error": TEXT}. Processes are 0, the home one, and 1.
+Simulates a node with two server processes (copies = 2), and provides failover test cases for clients. The first line of standard output is JSON:
+"config", the path of an mcomp.cfg, and "cases". Each line of standard input is then a command, answered by one line: {"ok": RESULT} or
+{"error": TEXT}. Process 0 is the home process, and 1 is the second.
 
     ["reset"]              home serves, the bytes are zero, and all connections are closed: before each case
-    ["serve", P]           P serves from now on, and the other does not. Connections to the other end as soon as that can say so
-    ["kill", P]            it is gone, and its connections are reset
-    ["start", P]           it is there again
-    ["freeze", P]          it says nothing more, and obeys nothing; its connections stay open
-    ["thaw", P]            it goes on
-    ["vanish", P]          as its machine: it says nothing more, and new connections come to nothing, without a word
-    ["hold", P]            it obeys, but says nothing more
-    ["refuse", P]          it answers UNAVAILABLE to whatever would touch the node's bytes
-    ["slow", P]            it answers that later, and all else at once
+    ["serve", P]           P becomes the primary. The other process closes its connections as soon as it can respond
+    ["kill", P]            P exits, and its connections are reset
+    ["start", P]           P restarts
+    ["freeze", P]          P stops executing requests and replying; its connections stay open
+    ["thaw", P]            P resumes
+    ["vanish", P]          P's machine disappears: no replies, and new connections hang
+    ["hold", P]            P executes requests but does not reply
+    ["refuse", P]          P replies UNAVAILABLE to requests that access the node's data
+    ["slow", P]            P delays its replies to those requests, and answers all others at once
     ["await", P, OP, N]    wait until P has received so many requests OP ("hello", "status", "execute" ...)
     ["count", P, OP]       RESULT is how many it has received
 
@@ -102,7 +102,7 @@ CASES = [
 
 
 class Node:
-    """What both processes have."""
+    """State shared by both processes."""
 
     def __init__(self):
         self.changed = threading.Condition()
@@ -110,7 +110,7 @@ class Node:
         self.clear()
 
     def clear(self):
-        """With it begins a case."""
+        """Reset the state for a new case."""
         self.serving = 0
         self.memory = bytearray(K)
         self.sessions = {}  # client: number and generation
@@ -161,13 +161,13 @@ class Node:
 
 
 class Process:
-    """One of two."""
+    """One of the node's two processes."""
 
     def __init__(self, node, number):
         self.node, self.number = node, number
         self.listener = None
         self.connections = set()
-        self.stoppers = []  # connections that fill the line of a listener, so that others wait in vain
+        self.stoppers = []  # connections that fill the listen backlog, so that further connects hang
         self.manner = ""  # "freeze", "hold", "refuse", "slow" or none of these
         self.received = {}
         with socket.socket() as unused:
@@ -252,11 +252,11 @@ class Process:
         """If there is an answer."""
         answer = self.find_answer(connection, op, request)
         if answer is not None:
-            with contextlib.suppress(OSError):  # the client has gone
+            with contextlib.suppress(OSError):  # the client has disconnected
                 connection.sendall(frame(encode("Response", {"id": request["id"], **answer})))
 
     def find_answer(self, connection, op, request):
-        """None: nothing."""
+        """Return the reply, or None to send nothing."""
         node = self.node
         with node.changed:
             self.received[op] = self.received.get(op, 0) + 1
@@ -279,7 +279,7 @@ class Process:
 
 
 class Pair:
-    """Obeys commands."""
+    """Executes the commands from standard input."""
 
     def __init__(self):
         self.node = Node()

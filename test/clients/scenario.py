@@ -32,8 +32,8 @@ class Step(NamedTuple):
     """One line of a scenario."""
 
     place: str  # file and line number
-    by_other: bool  # the second client runs it
-    repeats: bool  # it is repeated until the result is as expected
+    by_other: bool  # run by the second client
+    repeats: bool  # retried until the result is as expected
     call: dict[str, Any]
     expected: Any  # `...`: any result that is not a failure
 
@@ -42,7 +42,7 @@ class Scenario(NamedTuple):
     """Steps that start on an empty grid."""
 
     title: str
-    only: list[str]  # the clients that may be the first one; empty: all
+    only: list[str]  # the clients that may run as the first client; empty means all
     steps: list[Step]
 
 

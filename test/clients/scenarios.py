@@ -55,7 +55,7 @@ class Runner:
 
 
 class Scenarios(unittest.TestCase):
-    """It gets a test for each scenario."""
+    """One test method is added for each scenario."""
 
     grid: Grid
     admin: mcomp.Grid
@@ -108,7 +108,7 @@ class Scenarios(unittest.TestCase):
                 self.admin.drop_region(region.name)
 
     def play(self, played: Scenario) -> None:
-        """Run it with each client or, if it has steps for another client, with each ordered pair."""
+        """Run the scenario with each client or, if it has steps for another client, with each ordered pair."""
         firsts = [self.runners[name] for name in played.only or self.runners]
         has_other = any(step.by_other for step in played.steps)
         for first, other in itertools.product(firsts, self.runners.values()) if has_other else zip(firsts, firsts):

@@ -49,7 +49,7 @@ class UnderFaults(unittest.TestCase):
         return process
 
     def lines(self, begin: str) -> Counter[str]:
-        """What the programs have said."""
+        """Collects the output of the programs."""
         found: Counter[str] = Counter()
         for path in self.outputs:
             with open(path, encoding="utf-8") as file:
@@ -57,7 +57,7 @@ class UnderFaults(unittest.TestCase):
         return found
 
     def run_all(self, grid: Grid, fail: Callable[[int], None]) -> None:
-        """fail: harm a node, and let it recover."""
+        """`fail` injects a fault into a node and lets it recover."""
         self.grid = grid
         workers = {language: self.start(language, "work") for language in self.commands}
         for number in range(ROUNDS):
@@ -81,7 +81,7 @@ class UnderFaults(unittest.TestCase):
         self.check()
 
     def check(self) -> None:
-        """What there is afterwards."""
+        """Check the final state."""
         languages = len(self.commands)
         self.assertEqual(self.grid.mcomp("dict", "get", "sessions", "visits").stdout, b"%d\n" % (languages * ROUNDS * COUNTS["sessions"]))
         self.assertEqual(self.lines("allowed"), {"allowed": 100})
@@ -93,7 +93,7 @@ class UnderFaults(unittest.TestCase):
         self.assertEqual(set(sent), jobs)
         done = self.lines("done ")
         self.assertEqual([line for line, times in done.items() if times > 1 or line[5:] not in jobs], [])
-        self.assertGreaterEqual(len(done), len(jobs) - self.faults)  # a worker may be killed between the end of a job and its line
+        self.assertGreaterEqual(len(done), len(jobs) - self.faults)  # a worker may be killed after finishing a job but before printing its line
 
     def test_one_copy(self) -> None:
         def kill(node: int) -> None:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""docs/prometheus/alerts.yaml: each cause raises one alert, whatever follows from it. promtool evaluates the rules. It is that of this machine, or comes from
-the Debian package prometheus, without installing it."""
+"""Tests that each root cause raises exactly one alert of docs/prometheus/alerts.yaml. The rules are evaluated by the local promtool, or by one
+extracted from the Debian package prometheus."""
 import json
 import os
 import shutil
@@ -14,7 +14,7 @@ from lib import case
 HERE = os.path.dirname(os.path.abspath(__file__))
 RULES = os.path.join(HERE, "..", "..", "docs", "prometheus", "alerts.yaml")
 MINUTES = 120
-BEGIN = 20  # when something happens
+BEGIN = 20  # the minute at which the incident starts
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-promtool")
 
 
@@ -40,7 +40,7 @@ def then(before, after, until=MINUTES, end=None):
 
 
 class Server:
-    """What Prometheus has of a server, minute by minute."""
+    """A server's time series in Prometheus, one sample per minute."""
 
     def __init__(self, machine, node, port=9710, two=False, **figures):
         self.instance = f"{machine}:{port}"
@@ -62,7 +62,7 @@ class Server:
         self.series |= {name if name == "up" else f"mcomp_{name}": value for name, value in figures.items()}
 
     def end(self, until=MINUTES):
-        """It is down from BEGIN on: there is nothing but `up`."""
+        """Take the server down from BEGIN on, leaving only the `up` series."""
         for name, value in self.series.items():
             self.series[name] = then(value, "_", until) if isinstance(value, (int, float)) else " ".join(value.split()[:BEGIN])
         self.series["up"] = then(1, 0, until)
@@ -79,7 +79,7 @@ def grid():
 
 
 def grid_of_two():
-    """Each machine also has the second process of the node before it, in whose metrics the same folder of snapshots is."""
+    """Each machine also runs the previous node's second process, whose metrics report the same snapshot directory."""
     return [Server(f"10.0.0.{node + 1}", node, two=True) for node in range(3)] + [Server(f"10.0.0.{node + 1}", node, 9711, two=True) for node in range(3)]
 
 
@@ -126,7 +126,7 @@ class Alerts(unittest.TestCase):
         self.check(servers, {25: ("McompSnapshotPause",), 39: ("McompSnapshotPause",), 41: ()})
 
     def test_long_writes_wait(self):
-        """As it was seen with 96 writers: most of the time none waits for a worker."""
+        """Reproduces a pattern seen with 96 writers: most of the time no request waits for a worker."""
         servers = grid()
         servers[0].set(jobs_waiting=" ".join("0 7 0 0 13 0 1 0 3 0 0 5".split() * 10))
         self.check(servers, {60: ("McompJobsWait",), 119: ("McompJobsWait",)})

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Each command of mcomp, mcompd and mcomp-snapd that a page shows exists, and takes the options that it has there."""
+"""Checks that every mcomp, mcompd and mcomp-snapd command in the docs exists and accepts the options shown."""
 import functools
 import re
 import subprocess
@@ -10,9 +10,9 @@ import check_claims
 from lib import case
 from lib.grid import program
 
-COMMANDS_MIN = 200  # the pages have more; else this test no longer finds them
+COMMANDS_MIN = 200  # lower bound; fewer means that this test no longer finds the commands
 CALL = re.compile(r"(?:^|[\s;&|('=])(mcompd|mcomp-snapd|mcomp)((?: +(?!#|&|\||>|<|;|-- )[^\s;|&<>`]+)*)", re.M)
-BEFORE_COMMAND = {"-c", "--config", "--connect", "--timeout"}  # have a value of their own
+BEFORE_COMMAND = {"-c", "--config", "--connect", "--timeout"}  # options that take a value
 
 
 @functools.cache
@@ -22,7 +22,7 @@ def help_of(*words):
 
 
 def shown(text):
-    """What stands in blocks for a shell, without the remarks behind commands, and in code within sentences."""
+    """Extract the commands from shell blocks, without trailing comments, and from inline code."""
     for block in re.findall(r"^ *```console\n(.*?)^ *```$", text, re.S | re.M):
         for line in block.replace("\\\n", " ").splitlines():
             if re.match(r" *[$#] ", line):
@@ -38,7 +38,7 @@ def calls(text):
 
 
 def problems(name, *words):
-    """What is wrong with a call."""
+    """Return the error in an invocation, if any."""
     words, command = list(words), [name]
     if name == "mcomp":
         while words and (words[0].startswith("-") or words[0] == "help"):

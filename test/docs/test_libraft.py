@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Which versions of libraft mcomp is built with: the build itself, scripts/install-deps and the Debian package agree on that."""
+"""Checks that the build, scripts/install-deps and the Debian package agree on the supported libraft versions."""
 import os
 import re
 import subprocess
@@ -19,7 +19,7 @@ if(TARGET libraft)
   message(STATUS "with copies = 2")
 endif()
 """
-# As if all packages were installed, this one in the version $RAFT, and no more were to be had.
+# Pretends that all packages are installed, libraft in version $RAFT, and that no others are available.
 TOOLS = {"dpkg-query": '#!/bin/sh\ncase "$*" in *Version*) echo "$RAFT";; *) echo "install ok installed";; esac\n',
          "apt-get": '#!/bin/sh\necho "E: no network"\nexit 1\n', "apt-cache": "#!/bin/sh\n"}
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Recipes of the pages that can lose data if they go on after a failure: loops that restart one node after another stop there, or try again."""
+"""Tests documented recipes that could lose data by continuing after a failure. Rolling restarts must stop or retry."""
 import glob
 import os
 import re
@@ -12,7 +12,7 @@ from lib import case
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 DOCS = os.path.join(HERE, "..", "..", "docs")
-# Logs its call, and fails if it is the one that is to fail.
+# Logs each call, and fails on call number $FAILS.
 STUB = """#!/bin/sh
 echo "${0##*/} $*" >>"$CALLS"
 [ "$(wc -l <"$CALLS")" != "$FAILS" ]
@@ -20,7 +20,7 @@ echo "${0##*/} $*" >>"$CALLS"
 
 
 def commands():
-    """(page, command) of all blocks of the pages; a command goes on up to the next prompt."""
+    """Return (page, command) for all code blocks in the docs. A command extends to the next prompt."""
     for path in sorted(glob.glob(os.path.join(DOCS, "*.md"))):
         with open(path, encoding="utf-8") as file:
             for block in re.findall(r"^ *```console\n(.*?)^ *```", file.read(), re.S | re.M):
@@ -60,7 +60,7 @@ class Recipes(unittest.TestCase):
                 self.assertIn("--timeout", wait, page)
 
     def test_one_line_for_shared_memory_has_all_options(self):
-        """Of several lines for a folder only the first counts, and `defaults` would take away what protects it."""
+        """Only the first line for a directory applies, and `defaults` would remove its protection."""
         lines = [(page, line) for page, command in commands() for line in re.findall(r"tmpfs /dev/shm tmpfs [\w,=.]+ 0 0", command)]
         self.assertEqual(len(lines), 1, lines)
         self.assertIn("nosuid,nodev", lines[0][1])

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The programs of docs/tasks.md work: those of all languages together, while some of them are killed."""
+"""Runs the programs of docs/tasks.md in all languages together, while killing some of them."""
 import contextlib
 import functools
 import http.client
@@ -23,19 +23,19 @@ BUILD = os.path.abspath(os.environ.get("MCOMP_BUILD", "build/release"))
 
 
 def python(task):
-    """What runs the program of a task; None: it cannot be run here."""
+    """Return the command for a task's program, or None if it cannot run here."""
     needed = ("google", "numpy") if task == "share_array" else ("google",)
     return [sys.executable, os.path.join(TOP, "clients", "python", "examples", task + ".py")] if all(map(importlib.util.find_spec, needed)) else None
 
 
 def c(task):
-    """The same, in C."""
+    """Return the command for a task's C program."""
     return [os.path.join(BUILD, "test", "docs", "docs_" + task)]
 
 
 @functools.lru_cache(maxsize=None)
 def go_folder():
-    """With the programs, built in the way of most other tests, which share the results of the compiler."""
+    """Build the programs with the same options as most other tests, to share the compiler cache."""
     folder = tempfile.TemporaryDirectory(prefix="mcomp-tasks-")
     subprocess.run(["go", "build", "-o", folder.name + "/", *(f"./examples/{task}" for task in ("share_array", "job_queue", "leader", "sessions"))], check=True,
                    cwd=os.path.join(TOP, "clients", "go"), env=dict(os.environ, GOFLAGS="-ldflags=-w"))
@@ -48,7 +48,7 @@ def go(task):
 
 @functools.lru_cache(maxsize=None)
 def can_run_javascript():
-    """The client's tests build it, with the programs; this takes what they have built, or builds it for them."""
+    """Reuse the build of the client's tests, or create it for them."""
     done = subprocess.run([os.path.join(TOP, "clients", "node", "test", "run"), "--build"], env=dict(os.environ, MCOMP_BUILD=BUILD), check=False)
     if done.returncode != case.EXIT_SKIPPED:
         done.check_returncode()
@@ -68,7 +68,7 @@ class Tasks(unittest.TestCase):
         cls.environment = dict(os.environ, MCOMP_CONFIG=cls.grid.config, PYTHONPATH=os.path.join(TOP, "clients", "python"))
 
     def programs(self, task):
-        """As many as there are languages; where some cannot be run, more of the others."""
+        """Return one program per language, substituting other languages for those that cannot run here."""
         programs = [program for program in (language(task) for language in LANGUAGES) if program]
         if not programs:
             self.skipTest("no client can be run here")
@@ -87,7 +87,7 @@ class Tasks(unittest.TestCase):
         return printed
 
     def number(self, region):
-        """The first in a region; 0 if there is none."""
+        """Return the first number in a region, or 0 if there is none."""
         read = self.grid.mcomp("read", region, 8, check=False)
         return int.from_bytes(read.stdout, "little")
 
@@ -137,7 +137,7 @@ class Tasks(unittest.TestCase):
             candidates.remove(leader)
             leader.kill()
             counted += [int(line.split()[1]) for line in leader.communicate(timeout=PATIENCE_S)[0].splitlines()]
-            counted += [self.number("count")] if self.number("count") > counted[-1] else []  # killed behind the count and before its line
+            counted += [self.number("count")] if self.number("count") > counted[-1] else []  # killed after counting but before printing its line
         self.assertEqual(counted, list(range(1, len(counted) + 1)))
 
     def answers(self, port):
@@ -145,14 +145,14 @@ class Tasks(unittest.TestCase):
             return self.visit(port)
 
     def visit(self, port, cookie=""):
-        """The line that one gets, and the cookie."""
+        """Return the response line and the cookie."""
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port.number, timeout=PATIENCE_S)) as connection:
             connection.request("GET", "/", headers={"Cookie": cookie} if cookie else {})
             answer = connection.getresponse()
             return answer.read().decode(), answer.getheader("Set-Cookie").partition(";")[0]
 
     def check_end(self, port):
-        """Each visit gives a session half an hour; when it has ended, another begins."""
+        """Each visit extends a session by half an hour. After it expires, a new session starts."""
         _, cookie = self.visit(port)
         session = cookie.removeprefix("session=")
         for at_least in (0, 600_000):  # a new one, and one that had ten minutes left

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The service files: systemd understands each line, and gives up on none of them."""
+"""Checks that systemd understands every line of the service files and ignores none."""
 import configparser
 import os
 import shutil

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* usage: one mcomp|redis KIND CALLS SECONDS
  *
- * What calls of a client cost; test/bench/languages says what each KIND does, and compiles this program as a user would. CALLS: so many are under way all
- * the time, on one connection; 1: calls that return when done. Prints a JSON object: median latency in ns, calls a second, and the client's processor time
- * for one in ns. */
+ * Measures the cost of client calls. test/bench/languages describes each KIND, and compiles this program as a user would. CALLS is the number of calls
+ * kept in flight on one connection; 1 uses blocking calls. Prints a JSON object: median latency in ns, calls per second, and client CPU time per call
+ * in ns. */
 #define _GNU_SOURCE
 #include <hiredis.h>
 #include <inttypes.h>
@@ -16,7 +16,7 @@
 #include <string.h>
 #include <time.h>
 
-#define WARM 3000u /* calls that do not count */
+#define WARM 3000u /* warm-up calls, which are not counted */
 #define PLACES 1000u
 #define VALUE_BYTES 64u
 #define CALLS_MAX 1000u
@@ -54,13 +54,13 @@ static uint32_t other_than(uint32_t place)
     return (place + 1 + any_place() % (PLACES - 1)) % PLACES;
 }
 
-/* ---- what was measured ---- */
+/* ---- measurements ---- */
 
 static uint32_t *took; /* ns */
 static uint64_t number, begun_at, end_at, processor_at;
 static double seconds;
 
-/** A call that began then has ended. Is there to be another one? */
+/** Records a completed call, given its start time. Returns true if another call should be made. */
 static bool note(uint64_t begun)
 {
     uint64_t now = now_ns(CLOCK_MONOTONIC);
@@ -226,7 +226,7 @@ static void receive(void)
 
 static void run_redis(uint32_t calls)
 {
-    static uint64_t begun[CALLS_MAX]; /* in the order of the answers */
+    static uint64_t begun[CALLS_MAX]; /* in reply order */
     const char *port = getenv("REDIS_PORT");
     redis = redisConnect("127.0.0.1", port ? (int)strtol(port, NULL, 10) : 6379);
     if (!redis || redis->err)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: one.py mcomp|redis KIND CALLS SECONDS
 
-What calls of a client cost; test/bench/languages says what each KIND does. CALLS: so many are under way all the time; 1: the calls of the synchronous client.
-Prints a JSON object: median latency in ns, calls a second, and the client's processor time for one in ns."""
+Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight; 1 uses the synchronous client.
+Prints a JSON object: median latency in ns, calls per second, and client CPU time per call in ns."""
 import asyncio
 import itertools
 import json
@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-WARM = 3000  # calls that do not count
+WARM = 3000  # warm-up calls, which are not counted
 ENTRIES, PLACES = 100000, 1000
 ENTRY, VALUE = b"x" * 100, b"x" * 64
 
@@ -52,14 +52,14 @@ def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
 
 
 class Watch:
-    """Counts calls, and says when there were enough."""
+    """Counts calls and decides when to stop."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds, self.numbers, self.took = seconds, itertools.count(1), list[int]()
         self.begun = self.end = self.processor = 0
 
     def note(self, begun: int) -> bool:
-        """A call has ended. Is there to be another one?"""
+        """Record a completed call. Returns True if another call should be made."""
         now = time.perf_counter_ns()
         number = next(self.numbers)
         if number > WARM:

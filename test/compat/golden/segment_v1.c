@@ -41,7 +41,7 @@ static void commit_and_die(void *arg)
     txn_decide(fixture->segment, 2, &killed, true);
 }
 
-/** Let a child act and kill it at the first change of the segment's bytes at offset. */
+/** Runs the action in a child process, and kills the child when the segment first changes at `offset`. */
 static void kill_at(void (*act)(void *), uint64_t offset)
 {
     stepper_forget();

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The player's side of TLS: nodes of a secured grid, as docs/protocol.md describes them."""
+"""TLS for the vector player: simulates the nodes of a secured grid as docs/protocol.md describes them."""
 from __future__ import annotations
 
 import socket
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def server_context(shown: Certificate, trusted: str) -> ssl.SSLContext:
-    """Of a node that shows this certificate, and lets in clients of this authority."""
+    """Return the context of a node that presents this certificate and accepts clients of this CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0
@@ -23,7 +23,7 @@ def server_context(shown: Certificate, trusted: str) -> ssl.SSLContext:
 
 
 class Nodes:
-    """The nodes of one authority. Contexts are made when they are first needed, and serve any number of plays, side by side."""
+    """The nodes of one CA. Contexts are created on first use and can serve concurrent plays."""
 
     def __init__(self, authority: Authority) -> None:
         self.ca = authority.ca
@@ -32,22 +32,22 @@ class Nodes:
         self._lock = threading.Lock()
 
     def prepare(self, count: int) -> None:
-        """Make the certificates of so many."""
+        """Issue certificates for the given number of nodes."""
         with self._lock:
             for node in range(len(self._contexts), count):
                 self._contexts[node] = server_context(self._authority.node(node), self.ca)
 
     def accept(self, node: int, sock: socket.socket) -> ssl.SSLSocket:
-        """Shake hands. Raises OSError."""
+        """Perform the TLS handshake. Raises OSError on failure."""
         return self._contexts[node].wrap_socket(sock, server_side=True)
 
 
 def say_end(sock: socket.socket) -> None:
-    """Tell the other side that no more comes, and do not wait for what it says. Nothing to do without TLS."""
+    """Send close_notify without waiting for the peer's reply. Does nothing without TLS."""
     if isinstance(sock, ssl.SSLSocket):
         sock.setblocking(False)
         try:
             sock.unwrap()
         except OSError:
-            pass  # nothing has come from there, or it is gone
+            pass  # the peer has not replied, or has closed the connection
         sock.setblocking(True)

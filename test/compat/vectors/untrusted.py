@@ -31,13 +31,13 @@ from lib.certificates import Authority, Certificate  # noqa: E402
 from securing import server_context  # noqa: E402
 
 GRID = "vectors"
-NO_FRAME = bytes.fromhex("08" "1004" "1a04") + b"what"  # what a node without TLS answers to what it does not understand
+NO_FRAME = bytes.fromhex("08" "1004" "1a04") + b"what"  # the reply of a node without TLS to a malformed frame
 REFUSED = b"the grid lets in only who has a certificate"
 NO_NAME = bytes((4 + len(REFUSED), 0x10, 17, 0x1a, len(REFUSED))) + REFUSED  # UNAUTHENTICATED
 
 
 class Node:
-    """Node 0 of a grid. shake_hands: with each connection; raises OSError if it refuses the client. It answers nothing but `says`."""
+    """Node 0 of a grid. `shake_hands` runs for each connection and raises OSError to reject the client. The only reply is `says`."""
 
     def __init__(self, shake_hands: Callable[[socket.socket], socket.socket], says: bytes = b"") -> None:
         self._shake_hands, self._says = shake_hands, says
@@ -55,16 +55,16 @@ class Node:
             if self._says:
                 sock.recv(1)
                 sock.sendall(self._says)
-            sock.shutdown(socket.SHUT_WR)  # and not close(), before the client has read all
+            sock.shutdown(socket.SHUT_WR)  # close() must wait until the client has read everything
             while sock.recv(65536):
                 pass
         except OSError:
-            pass  # the client has had enough
+            pass  # the client has disconnected
         sock.close()
 
 
 def secured(shown: Certificate, trusted: str) -> Node:
-    """With this certificate, for clients of this authority."""
+    """Present this certificate and accept clients of this CA."""
     context = server_context(shown, trusted)
 
     def shake_hands(sock: socket.socket) -> socket.socket:
@@ -72,13 +72,13 @@ def secured(shown: Certificate, trusted: str) -> Node:
         try:
             wrapped.do_handshake()
         except ssl.SSLError:
-            pass  # the client is told
+            pass  # sends the alert to the client
         return wrapped
     return Node(shake_hands)
 
 
 class Cases:
-    """All of them, in a folder."""
+    """Create all cases in a directory."""
 
     def __init__(self, folder: pathlib.Path) -> None:
         self.folder = folder
@@ -88,7 +88,7 @@ class Cases:
 
     def case(self, name: str, *contains: str, node: Node | None = None, client: Certificate | None = None, security: str = "security { }",
              **environment: str) -> dict[str, object]:
-        """The rest is sound."""
+        """Add a case. Everything that is not specified is valid."""
         path = self.folder / f"{name}.cfg"
         path.write_text(f'grid = {GRID}\nsegment_size = 64KiB\nnodes = 1\nnode 0 {{ address = "127.0.0.1:{(node or self.node).port}" }}\n{security}\n',
                         encoding="utf-8")
@@ -102,7 +102,7 @@ class Cases:
         return str(path)
 
     def of_files(self) -> Iterator[dict[str, object]]:
-        """What the client itself has."""
+        """Cases with faulty client credentials."""
         missing = str(self.folder / "missing")
         locked, nonsense = str(self.folder / "locked.key"), self.file("nonsense", "no certificate\n")
         subprocess.run(["openssl", "pkey", "-in", self.sound.key, "-aes128", "-passout", "pass:secret", "-out", locked], check=True, timeout=60)
@@ -128,7 +128,7 @@ class Cases:
         yield self.case("certificate_without_name", "mcomp cert", client=self.ours.user("nobody", names=""))
 
     def of_nodes(self) -> Iterator[dict[str, object]]:
-        """What the node shows, or thinks of the client."""
+        """Cases in which the node's certificate is wrong or the node rejects the client."""
         def shows(authority: Authority, role: str = "node/0", **odd: str | int) -> Node:
             return secured(authority.issue("shown", role, **odd), self.ours.ca)
         yield self.case("node_ended", "node 0", "expired", "clock", "mcomp cert node 0", node=shows(self.ours, first_day=-9, last_day=-1))
@@ -138,7 +138,7 @@ class Cases:
         yield self.case("other_node", "answers there", "mcomp.cfg", node=shows(self.ours, "node/1"))
         yield self.case("user_as_node", "answers there", "mcomp cert node 0", node=shows(self.ours, names=f"URI:mcomp://{GRID}/user/ana"))
         yield self.case("user_who_says_node", "certificate", "serverAuth", node=shows(self.ours, "user/ana", names=f"URI:mcomp://{GRID}/node/0"))
-        hidden = f"@hidden\n[hidden]\nDNS.1 = a, URI:mcomp://{GRID}/node/0, b"  # one name, which some libraries write as OpenSSL writes three
+        hidden = f"@hidden\n[hidden]\nDNS.1 = a, URI:mcomp://{GRID}/node/0, b"  # a single name that some libraries format the way OpenSSL formats three
         yield self.case("node_in_another_name", "certificate", "mcomp cert", node=shows(self.ours, names=hidden))
         yield self.case("node_refuses_authority", "certificate", "authority", client=self.theirs.admin("me"))
         yield self.case("node_without_tls", "without TLS", "security", node=Node(lambda sock: sock, NO_FRAME))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Packages of the programs that the release build has made, for an image in which nothing needs to be installed for a compiler, nor compiled again."""
+"""Packages the programs of the release build, so that the image needs no compiler and no second build."""
 import glob
 import os
 import re
@@ -21,13 +21,13 @@ def output(*command, **options):
 
 
 def can_run_there():
-    """Does this machine have the libraries that the image will have?"""
+    """Return True if this machine has the same libraries as the image."""
     with open("/etc/os-release", encoding="utf-8") as file:
         return f"VERSION_CODENAME={RELEASE}\n" in file
 
 
 def needs(files):
-    """The packages with the libraries that these files load."""
+    """Return the packages that provide the libraries these files load."""
     loaded = set(re.findall(r"^ *NEEDED +(\S+)", output("objdump", "--private-headers", *files), flags=re.M))
     found = output("dpkg-query", "--search", *(f"*/{output('gcc', '-print-multiarch')}/{name}" for name in loaded))
     return ", ".join(sorted({line.split(":")[0] for line in found.splitlines()}))
@@ -50,7 +50,7 @@ def make_package(folder, name, place, files):
 
 
 def make_context(top, folder):
-    """Fill the folder with all that `docker build` needs: the packages, and docker/Dockerfile with a first stage that takes them. Returns its path."""
+    """Create the `docker build` context: the packages, and docker/Dockerfile with a first stage that uses them. Returns the Dockerfile's path."""
     output(os.path.join(top, "scripts", "build"), "release")
     source = os.path.join(top, "build", "release", "src")
     make_package(folder, "mcomp", "usr/bin", [os.path.join(source, name) for name in ("server/mcompd", "snapd/mcomp-snapd", "cli/mcomp")])

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Two copies of each byte, in the grid of compose.copies.yaml with certificates: machines are lost, with their memory, and nobody gets an error."""
+"""Tests replication in the TLS grid of compose.copies.yaml. Machines are lost with their memory, and no client may see an error."""
 import json
 import os
 import threading
@@ -14,13 +14,13 @@ WRITES = 2
 
 
 def machine(i):
-    """The containers that share a memory: node i is at home there, and the second processes of the node before it are there, too."""
+    """Return the containers that share a machine's memory: node i's home processes and the previous node's second processes."""
     before = (i - 1) % NODES
     return [f"mcompd-{i}", f"snapd-{i}", f"second-{before}", f"second-snapd-{before}", f"memory-{i}"]
 
 
 class Writer(threading.Thread):
-    """Writes growing numbers to one place of each node, and reads them again, by a new client each time. Ends at the first error."""
+    """Writes increasing numbers to one address on each node and reads them back, with a new client each time. Stops at the first error."""
 
     def __init__(self, cluster):
         super().__init__(daemon=True)
@@ -60,7 +60,7 @@ class Copies(unittest.TestCase):
         cls.cluster = cls.enterClassContext(Cluster(FILES))
 
     def roles(self):
-        """Of home and second process of each node."""
+        """Return the state of each node's home and second process."""
         found = json.loads(self.cluster.mcomp("copies", "--json", "--timeout", "10s", check=False).stdout or "[]")
         return [process["role"] for process in found]
 
@@ -68,7 +68,7 @@ class Copies(unittest.TestCase):
         wait_until(lambda: sorted(self.roles()) == ["backup"] * NODES + ["primary"] * NODES, what="two copies of all nodes")
 
     def lose(self, i):
-        """All containers of a machine at once, and its memory."""
+        """Destroy all containers of a machine at once, along with its memory."""
         lost = [self.cluster.container(service) for service in machine(i)]
         docker("kill", *lost)
         docker("rm", *lost)
@@ -82,7 +82,7 @@ class Copies(unittest.TestCase):
         writer = Writer(self.cluster)
         writer.start()
         try:
-            for i in (1, 2, 0):  # each has bytes that it got from the one before
+            for i in (1, 2, 0):  # each machine holds data that it received from the previous one
                 writer.wait_for_more()
                 self.lose(i)
                 writer.wait_for_more()

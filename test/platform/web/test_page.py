@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The page of `mcomp web` in a browser, as people use it."""
+"""Tests the `mcomp web` page in a browser."""
 import contextlib
 import http.client
 import http.server
@@ -27,7 +27,7 @@ MARKUP = "<img src=x onerror=window.stolen=1>"
 
 @contextlib.contextmanager
 def proxy(port: int) -> Iterator[str]:
-    """Offers a port under the path /grid/, and yields that address. Like nginx, it replaces the Host header."""
+    """Proxy a port under the path /grid/ and yield that address. Like nginx, the proxy replaces the Host header."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def forward(self) -> None:
             if not self.path.startswith("/grid/"):
@@ -168,7 +168,7 @@ class Page(unittest.TestCase):
         page = self.open()
         page.wait("document.getElementById('hint').textContent.includes('Click the line')", "the journal")
         then = page.run("Date.now()") / 1000
-        idle(3)  # so much has to lie between both
+        idle(3)  # the minimum gap between the two
         self.grid.mcomp("write", "0x1000", "--text", "behind")
         self.search(page, "0x1000")
         page.wait(f"{BODY}.includes('behind')", "the bytes of now")
@@ -201,7 +201,7 @@ class Page(unittest.TestCase):
         self.assertIn("outside of regions8 B", page.run("document.querySelector('dialog').textContent"))
 
     def press(self, page, name):
-        """A button of the panel."""
+        """Find a button in the panel."""
         page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)
         page.run(f"[...document.querySelectorAll('#body button')].find((one) => one.textContent === {name!r}).click()")
 
@@ -286,7 +286,7 @@ class Page(unittest.TestCase):
         self.search(page, "dict/sessions")
         page.wait("[...document.querySelectorAll('#body .do')].at(-1)?.textContent.startsWith('Bring it back')", "the button")
         page.run("[...document.querySelectorAll('#body .do')].at(-1).click()")
-        page.run("document.querySelector('dialog input').click()")  # no snapshot before
+        page.run("document.querySelector('dialog input').click()")  # there is no earlier snapshot
         page.run("document.querySelector('dialog .danger').click()")
         page.wait("!document.querySelector('dialog')", "the end of the restore")
         self.assertEqual(self.grid.mcomp("dict", "get", "sessions", "ana").stdout.strip(), b"before")

@@ -13,7 +13,7 @@ static struct mcomp_error error;
 static struct mcomp_value found;
 static char key[100], text[2100];
 
-/** Whether it was found. All errors but a missing key end the program. */
+/** Returns true if the key was found. Exits on any other error. */
 static bool did(enum mcomp_status status)
 {
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) {

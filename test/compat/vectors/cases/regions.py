@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""regions.json: directories of regions as bytes, and what they say; where new regions go; names and types. By docs/regions.md, with no code of mcomp's."""
+"""regions.json: encoded region directories, placement of new regions, names and types. Follows docs/regions.md and uses no mcomp code."""
 import struct
 
 ABOUT = "The directory of regions: README.md tells the form."
@@ -28,12 +28,12 @@ def entry(one):
 
 
 def tail(head, entries):
-    """The last bytes of the grid: the entries, the last place first, and the page of the header."""
+    """Return the last bytes of the grid: the entries, last slot first, then the header page."""
     return (b"".join(reversed(entries)) + head).hex() + f"+00*{PAGE - len(head)}"
 
 
 def shown(one):
-    """As clients show it: 64-bit numbers as strings."""
+    """Format as clients do, with 64-bit numbers as strings."""
     out = {key: one[key] for key in ("name", "type", "in_place", "one_node")}
     out.update({key: str(one[key]) for key in ("address", "length", "id", "alignment", "created_ns")})
     return out | {"shape": [str(n) for n in one["shape"]]}
@@ -47,7 +47,7 @@ SCALAR = region("Scalar", 64, 8, id=9, type=">u4", shape=[2])
 GONE = region("gone", 16384, 4096, id=4, state=DROPPED)
 FREE = bytes(ENTRY)
 
-# name, header, entries by place, regions in order of their addresses (or the error)
+# name, header, entries by slot, regions in order of their addresses (or the error)
 DIRECTORIES = [
     ("none", bytes(40), [], "NOT_FOUND"),
     ("other_bytes", b"somebody's own data", [], "NOT_FOUND"),
@@ -99,7 +99,7 @@ TYPES = [("<f8", 8), (">i2", 2), ("|u1", 1), ("|b1", 1), ("<c16", 16), ("<U3", 1
          ("<f08", 0), ("|S99999999999999999999", 0)]
 
 
-# what numpy calls it, and its exact notation; "": there is no such type, or it is no array of plain bytes
+# numpy's name and its exact notation, or "" if the type does not exist or is not plain data
 TYPE_NAMES = [
     ("f8", "<f8"), ("i4", "<i4"), ("u1", "|u1"), ("float64", "<f8"), ("int32", "<i4"), ("uint8", "|u1"), ("float32", "<f4"), ("bool", "|b1"), ("?", "|b1"),
     ("d", "<f8"), ("f", "<f4"), ("e", "<f2"), ("b", "|i1"), ("B", "|u1"), ("int", "<i8"), ("float", "<f8"), ("double", "<f8"), ("longlong", "<i8"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""url.json: connection strings, and what they say or why they are refused. The errors are the same, word by word, in all clients."""
+"""url.json: connection strings with their parsed values or errors. All clients must give identical error messages."""
 ABOUT = "Connection strings: README.md tells the form."
 
 ADDRESS = "address {} is not valid: write HOST:PORT, or [IPv6]:PORT"
@@ -16,7 +16,7 @@ MEANT = 'unknown option "{}": did you mean {}?'
 
 NODE = "mcomp://10.0.0.1:7100"
 
-# name, text, what it says besides the address 10.0.0.1:7100
+# name, text, parsed values other than the address 10.0.0.1:7100
 SOUND = [
     ("address", NODE, {}),
     ("slash", NODE + "/", {}),
