@@ -1,27 +1,27 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Which files of a folder call each other in a circle, and which use what belongs to another. For scripts/tidy."""
+"""Finds call cycles between the files of a directory, and uses of another module's private state. Used by scripts/tidy."""
 import os
 import re
 from collections import defaultdict
 
 CIRCLE_MAX = 3  # files that may call each other in a cycle
 
-# Parts of src/client's struct conn, and the file that each is named after. Only that file uses it, and conn.c, which makes and clears connections.
+# Members of src/client's struct conn, and the file that owns each. Only that file may use the member, and conn.c, which creates and resets connections.
 PARTS = {"sending": "send", "receiving": "receive", "connecting": "connect", "probe": "failover_probe", "sessions": "sessions"}
 PART = re.compile(rf"\b(?:conn|probe|main|from)->({'|'.join(PARTS)})\b")
 
 ATTRIBUTE = re.compile(r"__attribute__\(\(.*?\)\)|PRINTF_LIKE\(.*?\)")
 FUNCTION = re.compile(r"^([A-Za-z_][^;{}=#()]*?)\b(\w+)\([^;{}]*\)\s*\{", re.M)
-WORD = re.compile(r"(?<![\w.>])[A-Za-z_]\w*")  # no member of a struct
+WORD = re.compile(r"(?<![\w.>])[A-Za-z_]\w*")  # excludes struct members
 
 
 def module(path):
-    """A file and its header are one."""
+    """Return the module name. A source file and its header form one module."""
     return os.path.splitext(path)[0]
 
 
 def words_in_braces(code):
-    """What bodies and initial values name, but not declarations."""
+    """Return the names used in function bodies and initializers, ignoring declarations."""
     depth, found = 0, set()
     for part in re.split(r"([{}])", code):
         depth += (part == "{") - (part == "}")
@@ -31,7 +31,7 @@ def words_in_braces(code):
 
 
 def calls(sources):
-    """By module, the functions that it names, by their module. Tables of functions are data: what is called through them does not count."""
+    """Map each module to the functions that it uses, grouped by their module. Calls through function tables do not count."""
     defined, private = {}, defaultdict(set)
     for path, code in sources.items():
         for head, name in FUNCTION.findall(code):
@@ -58,7 +58,7 @@ def reached(graph, start):
 
 
 def check_circles(sources):
-    """sources: code without comments, by path."""
+    """`sources` maps each path to its code without comments."""
     graph = calls({path: ATTRIBUTE.sub("", code) for path, code in sources.items()})
     beyond = {name: reached(graph, name) for name in list(graph)}
     circles = {frozenset(other for other in beyond[name] if name in beyond.get(other, ())) for name in beyond}

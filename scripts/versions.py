@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Where the project says its version. For scripts/tidy: all places must say the same as CMakeLists.txt."""
+"""Lists the files that state the project's version. scripts/tidy checks that all match CMakeLists.txt."""
 import re
 
 SOURCE = ("CMakeLists.txt", r"^project\(mcomp VERSION (\S+)")
