@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/crc32.h"
 
-uint32_t crc32_of(const void *bytes, size_t length)
+uint32_t crc32_compute(const void *bytes, size_t length)
 {
     static const uint32_t nibble_table[16] = { /* one entry per 4-bit value */
         0x00000000, 0x1db71064, 0x3b6e20c8, 0x26d930ac, 0x76dc4190, 0x6b6b51f4, 0x4db26158, 0x5005713c,

@@ -6,6 +6,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-uint32_t crc32_of(const void *bytes, size_t length);
+uint32_t crc32_compute(const void *bytes, size_t length);
 
 #endif

@@ -12,7 +12,7 @@
 
 #define PATH_BYTES 4352u
 
-bool durable_file_sync_folder(const char *directory)
+bool durable_file_sync_directory(const char *directory)
 {
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL: this file system cannot sync directories */
@@ -23,7 +23,7 @@ bool durable_file_sync_folder(const char *directory)
     return ok;
 }
 
-bool durable_file_make_folder(const char *directory)
+bool durable_file_create_directory(const char *directory)
 {
     char path[PATH_BYTES];
     snprintf(path, sizeof path, "%s", directory);
@@ -37,7 +37,7 @@ bool durable_file_make_folder(const char *directory)
             char saved = name ? *name : 0;
             if (name)
                 *name = 0;
-            bool ok = durable_file_sync_folder(!name ? "." : path[0] ? path : "/");
+            bool ok = durable_file_sync_directory(!name ? "." : path[0] ? path : "/");
             if (name)
                 *name = saved;
             if (!ok)
@@ -68,7 +68,7 @@ enum durable_result durable_file_publish(const char *temporary, const char *path
     if ((replace ? rename(temporary, path) : rename_without_replacing(temporary, path)) != 0)
         return DURABLE_NOT_RENAMED;
     snprintf(directory, sizeof directory, "%s", path);
-    return durable_file_sync_folder(dirname(directory)) ? DURABLE_OK : DURABLE_NOT_SYNCED;
+    return durable_file_sync_directory(dirname(directory)) ? DURABLE_OK : DURABLE_NOT_SYNCED;
 }
 
 static bool write_file(const char *path, const void *content, size_t bytes)
@@ -93,7 +93,7 @@ enum mcomp_status durable_file_write(const char *directory, const char *name, co
     if (snprintf(path, sizeof path, "%s/%s", directory, name) >= (int)sizeof path)
         return err_sys(err, ENAMETOOLONG, "cannot write %s in %s", name, directory);
     snprintf(temporary, sizeof temporary, "%s.tmp", path);
-    if (!durable_file_make_folder(directory))
+    if (!durable_file_create_directory(directory))
         return err_path(err, errno, directory, "cannot make the folder %s", directory);
     if (write_file(temporary, content, bytes) && durable_file_publish(temporary, path, true) == DURABLE_OK)
         return MCOMP_OK;

@@ -9,10 +9,10 @@
 #include "base/err.h"
 
 /** Creates a directory with mode 0700, and any missing parents. Returns false and sets errno on failure. */
-MUST_CHECK bool durable_file_make_folder(const char *directory);
+MUST_CHECK bool durable_file_create_directory(const char *directory);
 
 /** Syncs a directory, which makes its entries durable. Returns false and sets errno on failure. */
-MUST_CHECK bool durable_file_sync_folder(const char *directory);
+MUST_CHECK bool durable_file_sync_directory(const char *directory);
 
 enum durable_result {
     DURABLE_OK,

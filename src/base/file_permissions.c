@@ -15,18 +15,18 @@
 
 #define SHOWN_PATH_BYTES 160u /* bytes */
 
-const char *access_user(uid_t user, char text[ACCESS_USER_BYTES])
+const char *format_user(uid_t user, char text[FORMAT_USER_BYTES])
 {
     struct passwd entry, *found = NULL;
     char names[1024];
     if (getpwuid_r(user, &entry, names, sizeof names, &found) == 0 && found)
-        snprintf(text, ACCESS_USER_BYTES, "user %.40s (%u)", found->pw_name, (unsigned)user);
+        snprintf(text, FORMAT_USER_BYTES, "user %.40s (%u)", found->pw_name, (unsigned)user);
     else
-        snprintf(text, ACCESS_USER_BYTES, "user %u", (unsigned)user);
+        snprintf(text, FORMAT_USER_BYTES, "user %u", (unsigned)user);
     return text;
 }
 
-bool access_close(int fd)
+bool restrict_to_owner(int fd)
 {
     struct stat st;
     return fstat(fd, &st) == 0 && ((st.st_mode & (S_IROTH | S_IWOTH)) == 0 || fchmod(fd, st.st_mode & S_IRWXU) == 0);
@@ -70,7 +70,7 @@ static bool find_obstacle(char path[PATH_MAX])
 
 static void explain_denied(const char *given, char *text, size_t capacity)
 {
-    char path[PATH_MAX], owner[ACCESS_USER_BYTES], self[ACCESS_USER_BYTES];
+    char path[PATH_MAX], owner[FORMAT_USER_BYTES], self[FORMAT_USER_BYTES];
     struct stat st;
     snprintf(path, sizeof path, "%s", given);
     text[0] = 0;
@@ -83,7 +83,7 @@ static void explain_denied(const char *given, char *text, size_t capacity)
         snprintf(text, capacity, "; %s %.160s belongs to this user, but has the mode %04o: change it (chmod)", kind, path, (unsigned)st.st_mode & 07777);
     else
         snprintf(text, capacity, "; %s %.160s belongs to %s, this process runs as %s: run it as that user, or give the %s to this one (chown)", kind, path,
-                 access_user(st.st_uid, owner), access_user(geteuid(), self), kind);
+                 format_user(st.st_uid, owner), format_user(geteuid(), self), kind);
 }
 
 /** Describes the first missing directory in the path, if any. */
@@ -121,7 +121,7 @@ enum mcomp_status err_path(struct err *err, int sys_errno, const char *path, con
     return code;
 }
 
-void err_add_place(struct err *err, const char *path)
+void err_add_cwd_hint(struct err *err, const char *path)
 {
     char text[ERR_TEXT_BYTES] = "", cwd[PATH_MAX];
     if (!err || err->sys_errno != ENOENT)

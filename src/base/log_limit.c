@@ -25,7 +25,7 @@ bool log_limit_tick(struct log_limit *limit, const char *mod)
     return false;
 }
 
-bool log_limit_take(struct log_limit *limit, const char *mod)
+bool log_limit_allow(struct log_limit *limit, const char *mod)
 {
     (void)log_limit_tick(limit, mod);
     if (limit->lines == LINES_PER_SECOND) {

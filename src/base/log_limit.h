@@ -15,7 +15,7 @@ struct log_limit {
 };
 
 /** Returns true if another line may be logged now. `mod` is the module name to use in the `suppressed=` line. */
-bool log_limit_take(struct log_limit *limit, const char *mod);
+bool log_limit_allow(struct log_limit *limit, const char *mod);
 
 /** Reports suppressed lines once the window has ended. Call about once a second. Returns true if a report is still pending. */
 bool log_limit_tick(struct log_limit *limit, const char *mod);

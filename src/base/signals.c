@@ -14,7 +14,7 @@ void signals_block(sigset_t *before)
     pthread_sigmask(SIG_SETMASK, &blocked, before);
 }
 
-bool signals_ask_to_end(void)
+bool signals_stop_pending(void)
 {
     sigset_t pending;
     return sigpending(&pending) == 0 && (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1);

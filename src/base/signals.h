@@ -12,6 +12,6 @@
 void signals_block(sigset_t *before);
 
 /** Returns true if SIGTERM or SIGINT is pending, having arrived while the calling thread blocked it. */
-bool signals_ask_to_end(void);
+bool signals_stop_pending(void);
 
 #endif

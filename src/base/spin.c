@@ -10,7 +10,7 @@ bool spin_begin(struct spin *spin, uint64_t now_ns)
     return spin->polling;
 }
 
-bool spin_again(struct spin *spin, uint64_t now_ns)
+bool spin_continue(struct spin *spin, uint64_t now_ns)
 {
     if (now_ns - spin->began_ns <= SPIN_NS) {
         (void)sched_yield();
@@ -18,8 +18,8 @@ bool spin_again(struct spin *spin, uint64_t now_ns)
     }
     spin->polling = false;
     spin->rest_ns = spin->rest_ns ? 2 * spin->rest_ns : SPIN_BACKOFF_MIN_NS;
-    if (spin->rest_ns > SPIN_REST_LAST_NS)
-        spin->rest_ns = SPIN_REST_LAST_NS;
+    if (spin->rest_ns > SPIN_BACKOFF_MAX_NS)
+        spin->rest_ns = SPIN_BACKOFF_MAX_NS;
     spin->rest_until_ns = now_ns + spin->rest_ns;
     return false;
 }

@@ -13,7 +13,7 @@
 
 #define SPIN_NS UINT64_C(100000) /* maximum polling time per wait */
 #define SPIN_BACKOFF_MIN_NS UINT64_C(1000000)
-#define SPIN_REST_LAST_NS UINT64_C(1000000000)
+#define SPIN_BACKOFF_MAX_NS UINT64_C(1000000000)
 
 /** Spin state of one thread. Zero-initialize before use. */
 struct spin {
@@ -27,7 +27,7 @@ struct spin {
 bool spin_begin(struct spin *spin, uint64_t now_ns);
 
 /** Call after an unsuccessful poll; yields the CPU. Returns true to poll again, false to sleep. */
-bool spin_again(struct spin *spin, uint64_t now_ns);
+bool spin_continue(struct spin *spin, uint64_t now_ns);
 
 /** Ends the wait once the event has arrived, whether by polling or sleeping. Does nothing if no wait is in progress. */
 void spin_end(struct spin *spin, uint64_t now_ns);

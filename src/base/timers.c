@@ -66,7 +66,7 @@ void timers_stop(struct timers *timers, struct timer *timer)
     timer->place = 0;
 }
 
-struct timer *timers_take(struct timers *timers, uint64_t now_ns)
+struct timer *timers_pop_expired(struct timers *timers, uint64_t now_ns)
 {
     if (timers_due_ns(timers) > now_ns)
         return NULL;

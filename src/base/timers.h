@@ -33,6 +33,6 @@ static inline uint64_t timers_due_ns(const struct timers *timers)
 }
 
 /** Stops and returns the earliest timer if it has expired. Otherwise returns NULL. */
-struct timer *timers_take(struct timers *timers, uint64_t now_ns);
+struct timer *timers_pop_expired(struct timers *timers, uint64_t now_ns);
 
 #endif

@@ -11,7 +11,7 @@
 
 /** Builds the address of socket `number` and returns its length. The address is in the abstract namespace: it has no file, and vanishes
  *  with its owner. */
-static inline socklen_t unix_name(struct sockaddr_un *address, uint64_t number)
+static inline socklen_t unix_socket_address(struct sockaddr_un *address, uint64_t number)
 {
     *address = (struct sockaddr_un){.sun_family = AF_UNIX};
     int length = snprintf(address->sun_path + 1, sizeof address->sun_path - 1, "mcomp.%016" PRIx64, number);
@@ -19,7 +19,7 @@ static inline socklen_t unix_name(struct sockaddr_un *address, uint64_t number)
 }
 
 /** Enlarges the send buffer, if the system allows, so that a 256 KiB batch fits in one write. TCP sockets tune this automatically. */
-static inline void unix_widen(int fd)
+static inline void unix_enlarge_send_buffer(int fd)
 {
     const int bytes = 256 << 10;
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes);

@@ -41,7 +41,7 @@ static enum cli_exit resolve_address(const struct cli *cli, uint64_t size, struc
     return CLI_DONE;
 }
 
-enum cli_exit place_find(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length)
+enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct arg_place *place, uint64_t *length)
 {
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region *region;
@@ -75,7 +75,7 @@ static void suggest_structure(const struct region_directory *directory, const ch
     }
 }
 
-enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
+enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
 {
     struct region_source source = {snapshot_reader_grid_bytes(reader), snapshot_reader_header(reader)->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
     struct region_directory directory;
@@ -84,7 +84,7 @@ enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const ch
     enum mcomp_status status = region_directory_read(&directory, &source, err);
     if (status != MCOMP_OK)
         return status;
-    status = region_look_up(&directory, name, &entry, err);
+    status = region_lookup(&directory, name, &entry, err);
     if (status == MCOMP_OK) {
         *info = entry->info;
     } else { /* Mention the time, because the live grid may have the region. */
@@ -95,7 +95,7 @@ enum mcomp_status place_find_old_region(struct snapshot_reader *reader, const ch
     return status;
 }
 
-enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length)
+enum cli_exit place_resolve_in_snapshot(const struct cli *cli, struct snapshot_reader *reader, struct arg_place *place, uint64_t *length)
 {
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region_info info;
@@ -103,5 +103,5 @@ enum cli_exit place_find_in_snapshot(const struct cli *cli, struct snapshot_read
     if (!place->region)
         return resolve_address(cli, snapshot_reader_grid_bytes(reader), place, length);
     copy_region_name(place, name);
-    return place_find_old_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length) : cli_fail_err(cli, &err);
+    return place_find_snapshot_region(reader, name, &info, &err) == MCOMP_OK ? resolve_offset(cli, &info, place, length) : cli_fail_err(cli, &err);
 }

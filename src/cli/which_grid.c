@@ -34,8 +34,8 @@ static enum cli_exit apply_url(struct cli *cli, const char *name)
 
 enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
 {
-    const char *variable = cli->connect || cli->config_path ? NULL : url_variable();
-    if (cli->config_path && !cli->connect && url_is(cli->config_path)) {
+    const char *variable = cli->connect || cli->config_path ? NULL : url_from_env();
+    if (cli->config_path && !cli->connect && is_url(cli->config_path)) {
         cli->connect = cli->config_path;
         cli->config_path = NULL;
     }
@@ -51,7 +51,7 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
         return CLI_DONE;
     cli->config_path = DISCOVERED_PATH;
     cli->url.addresses = cli->connect;
-    return variable || url_is(cli->connect) ? apply_url(cli, variable ? "MCOMP_URL" : "connection string") : CLI_DONE;
+    return variable || is_url(cli->connect) ? apply_url(cli, variable ? "MCOMP_URL" : "connection string") : CLI_DONE;
 }
 
 enum cli_exit cli_connect(const struct cli *cli)

@@ -12,6 +12,6 @@ enum grid_end_usage {
 };
 
 /** Sets the declaration. It is sent to nodes on connections opened from now on. */
-void end_use_set(struct mcomp *grid, enum grid_end_usage use);
+void grid_set_end_usage(struct mcomp *grid, enum grid_end_usage use);
 
 #endif

@@ -111,7 +111,7 @@ void mcomp_close(struct mcomp *grid)
     free(grid);
 }
 
-void end_use_set(struct mcomp *grid, enum grid_end_usage use)
+void grid_set_end_usage(struct mcomp *grid, enum grid_end_usage use)
 {
     grid->end_use = (uint8_t)use;
 }

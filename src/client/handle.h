@@ -40,7 +40,7 @@ struct mcomp {
     _Atomic bool by_unix[GRID_NODES_MAX]; /* the last connection to each node used a Unix socket */
     struct context *security;      /* owned; NULL if the grid does not use TLS */
     uint64_t tick_ns;              /* maximum lag of the coarse clock */
-    struct places *places;         /* owned; address cache for failover (route.h). NULL if nodes have one process */
+    struct address_cache *places;         /* owned; address cache for failover (route.h). NULL if nodes have one process */
     bool targets_processes;           /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
     struct discovery *discovery;   /* borrowed; set only in the temporary handle used for discovery, as is `learn` */
     enum mcomp_status (*learn)(const struct conn *conn, const struct wire_response *response, struct err *err); /* sees responses to Hello and reads */

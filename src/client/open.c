@@ -34,16 +34,16 @@ static enum mcomp_status parse_and_open(struct mcomp **grid, const char *text, c
 
 enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const struct mcomp_options *options, struct mcomp_error *error)
 {
-    if (!config_path && url_variable())
-        return parse_and_open(grid, url_variable(), "MCOMP_URL", options, error);
-    if (config_path && url_is(config_path))
+    if (!config_path && url_from_env())
+        return parse_and_open(grid, url_from_env(), "MCOMP_URL", options, error);
+    if (config_path && is_url(config_path))
         return parse_and_open(grid, config_path, "connection string", options, error);
     return grid_open(grid, &(struct grid_source){.path = config_path}, options, error);
 }
 
 enum mcomp_status mcomp_connect(struct mcomp **grid, const char *addresses, const struct mcomp_options *options, struct mcomp_error *error)
 {
-    if (url_is(addresses))
+    if (is_url(addresses))
         return parse_and_open(grid, addresses, "connection string", options, error);
     return open_url(grid, &(struct url){.addresses = addresses}, options, error);
 }

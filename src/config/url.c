@@ -30,13 +30,13 @@ static const struct option {
 };
 #define OPTIONS (sizeof options / sizeof *options)
 
-bool url_is(const char *text)
+bool is_url(const char *text)
 {
     const char *slash = strchr(text, '/');
     return slash && slash > text && slash[-1] == ':' && slash[1] == '/';
 }
 
-const char *url_variable(void)
+const char *url_from_env(void)
 {
     const char *text = getenv("MCOMP_URL");
     return text && *text ? text : NULL;

@@ -19,10 +19,10 @@ struct url {
 };
 
 /** Returns true if the text is meant as a connection string, valid or not, rather than a path: its first slash is part of "://". */
-bool url_is(const char *text);
+bool is_url(const char *text);
 
 /** Returns $MCOMP_URL, or NULL if it is unset or empty. The string is borrowed from the environment. */
-const char *url_variable(void);
+const char *url_from_env(void);
 
 /** Parses a connection string. `name` identifies its origin in error messages. These never quote the string, which might contain a password
  *  by mistake.

@@ -41,7 +41,7 @@ static struct disk *disk;
 /** nbdkit leaves the folder that it was started in, and the path is used behind that, too. */
 static int keep_config_path(const char *path)
 {
-    config_path = url_is(path) ? strdup(path) : nbdkit_absolute_path(path);
+    config_path = is_url(path) ? strdup(path) : nbdkit_absolute_path(path);
     return config_path ? 0 : -1;
 }
 
@@ -73,7 +73,7 @@ static int plugin_config_complete(void)
         settings.timeout_ms = TIMEOUT_MS_DEFAULT;
     const char *usual = config_default_path();
     /* Where there is none, mcomp_open() is to say where it has looked. */
-    return config_path || url_variable() || access(usual, F_OK) != 0 ? 0 : keep_config_path(usual);
+    return config_path || url_from_env() || access(usual, F_OK) != 0 ? 0 : keep_config_path(usual);
 }
 
 static void plugin_dump_plugin(void)
@@ -226,10 +226,10 @@ static void name_bytes(uint64_t end)
 static void keep_names_out(void)
 {
     static atomic_bool told;
-    uint64_t directory = region_entry_address(mcomp_size(grid), region_places_for(mcomp_segment_size(grid)) - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
+    uint64_t directory = region_entry_address(mcomp_size(grid), region_default_slots(mcomp_segment_size(grid)) - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
     uint64_t end = settings.offset + settings.size;
     if (end > directory) {
-        end_use_set(grid, END_USE_OWN);
+        grid_set_end_usage(grid, END_USE_OWN);
         if (!has_directory())
             return;
         if (!atomic_exchange(&told, true))

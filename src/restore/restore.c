@@ -517,7 +517,7 @@ static bool transfer_all(struct restore *restore)
     if (!save_previous_ids(restore) || !call_nodes(restore, 0, first + 1, send_begin) || !call_nodes(restore, first + 1, restore->nodes, send_begin) ||
         !may_change(restore))
         return false;
-    restore->result->effect = RESTORE_HALF;
+    restore->result->effect = RESTORE_PARTIAL;
     do {
         if (!send_all(restore) || !call_nodes(restore, 0, restore->nodes, send_complete))
             return false;
@@ -525,7 +525,7 @@ static bool transfer_all(struct restore *restore)
     return true;
 }
 
-void restore_run(const struct restore_plan *plan, enum restore_standing mode, uint64_t id, struct restore_result *result)
+void restore_run(const struct restore_plan *plan, enum restore_mode mode, uint64_t id, struct restore_result *result)
 {
     struct restore restore = {.plan = plan,
                               .result = result,
@@ -533,7 +533,7 @@ void restore_run(const struct restore_plan *plan, enum restore_standing mode, ui
                               .nodes = mcomp_nodes(plan->grid),
                               .timeout_ms = plan->timeout_ms};
     uint64_t begin_ns = clock_mono_ns();
-    *result = (struct restore_result){.effect = mode == RESTORE_FINISH ? RESTORE_HALF : RESTORE_UNTOUCHED};
+    *result = (struct restore_result){.effect = mode == RESTORE_FINISH ? RESTORE_PARTIAL : RESTORE_UNTOUCHED};
     open_all(&restore);
     if (!restore.failed && (mode == RESTORE_FINISH || transfer_all(&restore))) {
         if (call_nodes(&restore, 0, restore.nodes, send_serve))
@@ -566,7 +566,7 @@ enum mcomp_status restore_verify(const struct restore_plan *plan, struct err *er
     return status;
 }
 
-enum mcomp_status restore_look(const struct restore_plan *plan, enum restore_standing *mode, uint64_t *id, struct mcomp_error *error)
+enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mode *mode, uint64_t *id, struct mcomp_error *error)
 {
     struct mcomp_node_status node;
     uint64_t identity = snapshot_reader_identity(plan->reader);
@@ -583,6 +583,6 @@ enum mcomp_status restore_look(const struct restore_plan *plan, enum restore_sta
         complete += node.restore_state == MCOMP_RESTORE_STATE_COMPLETE;
     }
     /* Nodes are told to serve only after all are complete. So if each node is complete or serving, all of them completed. */
-    *mode = same && complete > 0 ? RESTORE_FINISH : RESTORE_ANEW;
+    *mode = same && complete > 0 ? RESTORE_FINISH : RESTORE_FULL;
     return MCOMP_OK;
 }

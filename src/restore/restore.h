@@ -11,8 +11,8 @@
 #include "storage/snapshot/file.h"
 
 /** Whether a restore starts from scratch or finishes an earlier one. */
-enum restore_standing {
-    RESTORE_ANEW,  /* restore everything */
+enum restore_mode {
+    RESTORE_FULL,  /* restore everything */
     RESTORE_FINISH /* an earlier run sent this file to every node, but some nodes still await the order to serve */
 };
 
@@ -32,13 +32,13 @@ struct restore_plan {
 /** The state in which a restore left the grid. */
 enum restore_effect {
     RESTORE_UNTOUCHED, /* data and availability are unchanged */
-    RESTORE_HALF,      /* nodes refuse requests until a restore completes */
+    RESTORE_PARTIAL,      /* nodes refuse requests until a restore completes */
     RESTORE_DONE
 };
 
 struct restore_result {
     enum restore_effect effect;
-    uint32_t serving;       /* with RESTORE_HALF: number of nodes already serving the snapshot */
+    uint32_t serving;       /* with RESTORE_PARTIAL: number of nodes already serving the snapshot */
     uint64_t stored_bytes;  /* bytes sent */
     uint64_t zeroed_bytes;  /* bytes zeroed without being sent */
     uint64_t elapsed_ns;
@@ -48,12 +48,12 @@ struct restore_result {
 };
 
 /** Queries all nodes for an interrupted restore of this file that only needs finishing, and sets *id to its id. Fails if any node does not respond. */
-MUST_CHECK enum mcomp_status restore_look(const struct restore_plan *plan, enum restore_standing *mode, uint64_t *id, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mode *mode, uint64_t *id, struct mcomp_error *error);
 
 /** Reads and verifies the entire file without changing the grid. Errors: DATA_LOSS, CANCELLED, and those of read(2). */
 MUST_CHECK enum mcomp_status restore_verify(const struct restore_plan *plan, struct err *err);
 
-/** Runs the restore, blocking until it ends. With RESTORE_FINISH, pass the id from restore_look(). */
-void restore_run(const struct restore_plan *plan, enum restore_standing mode, uint64_t id, struct restore_result *result);
+/** Runs the restore, blocking until it ends. With RESTORE_FINISH, pass the id from restore_probe(). */
+void restore_run(const struct restore_plan *plan, enum restore_mode mode, uint64_t id, struct restore_result *result);
 
 #endif

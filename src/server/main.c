@@ -69,12 +69,13 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     const struct standalone_options single = {.config = config, .node = node, .listen_at = listen_at, .restore_path = own->restore_path,
                                           .metrics_port = metrics_port};
     struct err err;
-    rights_start(config);
-    uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (context_own() ? 2 * DOOR_GUESTS_MAX : 0); /* metrics have a door, too */
+    rights_init(config);
+    /* metrics have a door, too */
+    uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
     daemon_need_descriptors(config->server.max_connections + others,
                             "fewer file descriptors than max_connections needs: raise the hard limit or lower max_connections");
     enum mcomp_status code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
-    bool in_time = code != MCOMP_ABORTED || !signals_ask_to_end();
+    bool in_time = code != MCOMP_ABORTED || !signals_stop_pending();
     if (code != MCOMP_OK && in_time) {
         log_err(LOG_ERROR, "main", "start", "", &err);
         return DAEMON_EXIT_FAILED;
@@ -93,9 +94,9 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     if (segment_remove(config->grid, node | (second ? SEGMENT_SECOND : 0), err) != MCOMP_OK)
         return err->code;
     /* Behind the bytes: if this ends in between, the next server finds bytes lost, which is the safe mistake. */
-    if (note_remove(config->state, config->grid, node | (second ? NOTE_SECOND : 0), err) != MCOMP_OK)
+    if (state_file_remove(config->state, config->grid, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         return err_wrap(err, err->code, "the %s is deleted, but not the record that the node had data: the next server will report lost memory", which);
-    if (note_set_reset(config, node | (second ? NOTE_SECOND : 0), err) != MCOMP_OK)
+    if (state_file_set_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         log_line(LOG_WARN, "main", "reset", "", "%s: if there are snapshots of the grid, the next server will report lost memory", err->text);
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);
     return MCOMP_OK;

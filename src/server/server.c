@@ -90,7 +90,7 @@ static void see_rounds(struct server *server)
     struct snapshot_entry *entries;
     size_t count;
     struct err err;
-    segment_raise_max_round(server->node.segment, (uint32_t)state_note_back(&server->node.lost->note).round);
+    segment_raise_max_round(server->node.segment, (uint32_t)node_state_rollback(&server->node.lost->note).round);
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK) {
         log_err(LOG_WARN, "segment", "create", "", &err);
         return;
@@ -107,10 +107,10 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     const struct config *config = &server->config;
     struct node *node = &server->node;
     struct segment_options options = server_segment_options(config, node->number, server->side);
-    options.lost = server->had_bytes = state_note_had_bytes(&server->node.lost->note) || server->row.had_backup;
+    options.lost = server->had_bytes = node_state_had_data(&server->node.lost->note) || server->row.had_backup;
     options.restore = server->restore_path != NULL;
     options.restore_file = restore_file;
-    options.restored_before = restore_file && state_note_knows_file(&server->node.lost->note, restore_file);
+    options.restored_before = restore_file && node_state_knows_file(&server->node.lost->note, restore_file);
     options.journal = config->copies == 1;
     options.preserve_limit = config->snapshot.preserve_limit;
     options.preserve_keep_s = config->snapshot.interval_ns <= PRESERVE_KEEP_S * UINT64_C(1000000000) ? PRESERVE_KEEP_S : 0;
@@ -118,9 +118,9 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     if (code != MCOMP_OK)
         return code;
     if (config->copies > 1)
-        segment_renew(server->node.segment);
+        segment_bump_generation(server->node.segment);
     if (server->journal.ends)
-        segment_journal_end(server->node.segment);
+        segment_journal_detach(server->node.segment);
     node->config = config;
     node->base = (uint64_t)node->number * config->segment_size;
     node->size = config->segment_size;
@@ -143,10 +143,10 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
 static enum mcomp_status open_restoring(struct server *server, struct err *err)
 {
     struct segment_restore last;
-    char text[RESTORING_TEXT_BYTES];
+    char text[RESTORE_REASON_BYTES];
     enum mcomp_status code = restore_gate_open(&server->node.gate, server->node.segment, actor_count(&server->config), err);
     if (code == MCOMP_OK && segment_restore_get(server->node.segment, &last) != SEGMENT_RESTORE_NONE)
-        log_line(LOG_WARN, "segment", "restore", "", "%s", restore_gate_text(server->node.gate, text));
+        log_line(LOG_WARN, "segment", "restore", "", "%s", restore_gate_reason(server->node.gate, text));
     return code;
 }
 
@@ -193,7 +193,7 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
     return code == MCOMP_OK && server->node.primary ? primary_start(server->node.primary, err) : code;
 }
 
-/** A damaged state file matters only without memory, and only for what other nodes cannot tell: see state_note_check_intact(). */
+/** A damaged state file matters only without memory, and only for what other nodes cannot tell: see node_state_check_intact(). */
 static enum mcomp_status check_state_file(const struct server *server, struct err *err)
 {
     const struct config *config = &server->config;
@@ -202,7 +202,7 @@ static enum mcomp_status check_state_file(const struct server *server, struct er
     if (!decides_alone && !server->restore_path)
         return MCOMP_OK;
     enum mcomp_status code = segment_find(config->grid, server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
-    return code == MCOMP_OK && !found.exists ? state_note_check_intact(&server->node.lost->note, err) : code;
+    return code == MCOMP_OK && !found.exists ? node_state_check_intact(&server->node.lost->note, err) : code;
 }
 
 /** Returns false only for a node that is new or was reset, which a failed restore cannot harm. */
@@ -210,7 +210,7 @@ static bool may_have_data(const struct server *server)
 {
     struct segment_found found;
     struct err ignored; /* opening the segment reports the same */
-    if (state_note_had_bytes(&server->node.lost->note) || server->row.had_backup || server->config.journal.mode != CONFIG_JOURNAL_OFF)
+    if (node_state_had_data(&server->node.lost->note) || server->row.had_backup || server->config.journal.mode != CONFIG_JOURNAL_OFF)
         return true;
     uint32_t number = server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0);
     return segment_find(server->config.grid, number, &found, &ignored) != MCOMP_OK || found.exists;
@@ -224,18 +224,18 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     bool restore = false;
     enum mcomp_status code = path ? snapshot_reader_open_fitting(&reader, path, config_grid_bytes(&server->config), err) : MCOMP_OK;
     uint64_t file = code == MCOMP_OK && path ? snapshot_identity_of_copies(snapshot_reader_identity(reader)) : 0;
-    if (code == MCOMP_NOT_FOUND && state_note_knows_path(&server->node.lost->note, path)) {
+    if (code == MCOMP_NOT_FOUND && node_state_knows_path(&server->node.lost->note, path)) {
         log_line(LOG_WARN, "segment", "restore", "", "%s: the node was already started with this snapshot, and continues without it", err->text);
         server->restore_path = NULL;
         code = MCOMP_OK;
     }
-    if (file && !state_note_knows_file(&server->node.lost->note, file) && may_have_data(server))
+    if (file && !node_state_knows_file(&server->node.lost->note, file) && may_have_data(server))
         code = load_snapshot_verify(reader, path, err);
     if (code == MCOMP_OK && server->config.copies == 1) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);
-        if (file && !state_note_knows_file(&server->node.lost->note, file)) /* the journal's data is to be replaced anyway */
+        if (file && !node_state_knows_file(&server->node.lost->note, file)) /* the journal's data is to be replaced anyway */
             server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
-        code = node_journal_find(&server->journal, &server->config, &options, &server->node.lost->note, &server->node.lost->journal, err);
+        code = node_journal_prepare(&server->journal, &server->config, &options, &server->node.lost->note, &server->node.lost->journal, err);
     }
     if (code == MCOMP_OK)
         code = check_state_file(server, err);
@@ -244,17 +244,17 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     if (code == MCOMP_OK)
         code = open_segment(server, file, &restore, err);
     if (restore) {
-        segment_journal_lacks_all(server->node.segment);
+        segment_journal_invalidate(server->node.segment);
         code = load_snapshot(server->node.segment, &server->config, server->node.number, reader, path, err);
     }
     if (file)
         snapshot_reader_close(reader);
     if (code != MCOMP_OK || !file)
         return code;
-    if (restore || !state_note_knows_file(&server->node.lost->note, file)) /* only the segment does: the note was lost, or not written */
-        state_note_started_with(&server->node.lost->note, file, path);
+    if (restore || !node_state_knows_file(&server->node.lost->note, file)) /* only the segment does: the note was lost, or not written */
+        node_state_add_start(&server->node.lost->note, file, path);
     if (restore)
-        state_note_went_back(&server->node.lost->note, file, segment_max_round(server->node.segment));
+        node_state_set_rollback(&server->node.lost->note, file, segment_max_round(server->node.segment));
     return code;
 }
 
@@ -270,8 +270,8 @@ static void keep_note(struct server *server)
         return;
     if (info.created)
         segment_restored(server->node.segment); /* all of it is zero, and is to be, or is that of a snapshot */
-    state_note_compare_back(&server->node.lost->note, server->node.segment);
-    state_note_keep(&server->node.lost->note, info.id);
+    node_state_sync_rollback(&server->node.lost->note, server->node.segment);
+    node_state_save(&server->node.lost->note, info.id);
 }
 
 static void confirmed_cb(void *arg)
@@ -284,7 +284,7 @@ static void confirmed_cb(void *arg)
 static void wish_cb(void *arg, enum council_kind wish, uint64_t seen)
 {
     const struct server *server = arg;
-    council_member_wish(server->council, wish, seen);
+    council_member_propose(server->council, wish, seen);
 }
 
 /** Before the segment is in use: the node's other process, or its journal, is to have all that happens to it. */
@@ -342,8 +342,9 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = start_threads(server, err);
     if (code != MCOMP_OK)
         return code;
-    const struct recovery_server own = {.is_closed = restore_gate_is_closed, .say = restore_gate_say, .lose = restore_gate_lose, .gate = server->node.gate};
-    recovery_serve(server->node.lost->recovery, &own);
+    const struct recovery_server own = {
+        .is_closed = restore_gate_is_closed, .say = restore_gate_set_status, .lose = restore_gate_report_loss, .gate = server->node.gate};
+    recovery_set_server(server->node.lost->recovery, &own);
     return code;
 }
 
@@ -352,7 +353,7 @@ void server_stop(struct server *server)
     feed_begin_stop(server->node.feed); /* no thread may wait for it for ever */
     primary_begin_stop(server->node.primary);
     journal_writer_begin_stop(server->journal.writer);
-    recovery_serve(server->node.lost->recovery, NULL);
+    recovery_set_server(server->node.lost->recovery, NULL);
     snapshot_agent_stop(server->agent); /* first: it lets the requests go on that wait for the end of a freeze */
     waiting_refuse_all(&server->waiting);
     lock_service_stop(server->node.locks);
@@ -396,7 +397,7 @@ bool server_set_row(struct server *server, const struct council_row *row)
     else
         server->row = *row;
     primary_set_row(server->node.primary, row);
-    if (feed_is_over(server->node.feed)) /* also if the table takes for a backup who cannot be it */
+    if (feed_is_deposed(server->node.feed)) /* also if the table takes for a backup who cannot be it */
         atomic_store(&server->is_deposed, true);
     return !atomic_load(&server->is_deposed);
 }
@@ -533,7 +534,7 @@ static uint64_t worst_delay_ns(const struct server *server)
 static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *result)
 {
     static const char *const why[] = {[PARTNER_ALONE] = "the node's other process does not follow",
-                                      [PARTNER_FILLING] = "the node's other process is getting the bytes",
+                                      [PARTNER_RESYNCING] = "the node's other process is getting the bytes",
                                       [PARTNER_HOLDING] = "the node's other process has all bytes, and is about to be the backup",
                                       [PARTNER_PAIRED] = ""};
     enum primary_mode mode = primary_mode(server->node.primary);
@@ -591,11 +592,11 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     oplog_counts(server->node.oplog, &result->oplog_lines, &result->oplog_dropped);
     restore_gate_fill_status(server->node.gate, result);
     char problem[ERR_TEXT_BYTES];
-    result->state_unsafe = state_note_problem(&server->node.lost->note, problem)[0] != 0;
+    result->state_unsafe = node_state_problem(&server->node.lost->note, problem)[0] != 0;
     result->exposed = atomic_load(&server->exposed);
-    if (context_own()) {
+    if (context_get_default()) {
         struct identity self;
-        context_self(context_own(), &self);
+        context_get_identity(context_get_default(), &self);
         result->secure = true;
         result->certificate_end_s = self.not_after_s > 0 ? (uint64_t)self.not_after_s : 0;
     }

@@ -23,7 +23,7 @@
 void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const char *what)
 {
     struct conns *conns = conn->conns;
-    if (!log_limit_take(&conns->log_limit, "conn"))
+    if (!log_limit_allow(&conns->log_limit, "conn"))
         return;
     char client[PEER_TEXT_BYTES], keys[PEER_TEXT_BYTES + 64];
     snprintf(keys, sizeof keys, "client=%s code=%s", stream_is_open(&conn->stream) ? peer_text(conn->stream.channel.fd, client) : "?:?", status_name(code));
@@ -173,7 +173,7 @@ const struct listener_refusal *conns_serve(void *arg, struct channel *channel)
     const struct identity *who = channel_peer(channel);
     if (!conn)
         return &listener_no_memory;
-    if ((who && rights_make(&conn->rights, who, NULL) != MCOMP_OK) ||
+    if ((who && rights_create(&conn->rights, who, NULL) != MCOMP_OK) ||
         !stream_open(&conn->stream, &stream_calls, conn, conns->loop, channel, EXCHANGE_REQUEST_BYTES_MAX)) {
         rights_free(conn->rights);
         free(conn);
@@ -205,7 +205,7 @@ void conns_refuse(void *arg, struct channel *channel, enum mcomp_status code, co
 
 bool conns_admit(void *arg, const struct identity *who, struct err *err)
 {
-    rights_follow();
+    rights_reload_if_changed();
     return rights_admit(arg, who, err);
 }
 
@@ -214,10 +214,10 @@ bool conn_refresh_rights(struct conn *conn)
     struct rights *rights;
     struct err err;
     if (conn->rights)
-        rights_follow();
-    if (!conn->rights || !rights_are_old(conn->rights))
+        rights_reload_if_changed();
+    if (!conn->rights || !rights_are_stale(conn->rights))
         return true;
-    if (rights_make(&rights, &conn->rights->who, &err) != MCOMP_OK) {
+    if (rights_create(&rights, &conn->rights->who, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         return false;
     }
@@ -244,7 +244,7 @@ static void see_end(struct conn *conn)
 {
     int64_t over_s = (int64_t)ev_now(conn->conns->loop) - conn->rights->who.not_after_s;
     bool busy = conn->tasks > 0 || conn->stream.unsent > 0;
-    if (over_s <= 0 || (busy && over_s <= RIGHTS_ENDED_S))
+    if (over_s <= 0 || (busy && over_s <= RIGHTS_EXPIRY_GRACE_S))
         return;
     if (busy)
         conn_log(conn, MCOMP_UNAUTHENTICATED, "close", "the client's certificate has expired");

@@ -78,15 +78,15 @@ static enum mcomp_status check_rights(const struct rights *rights, const Request
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_END:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK:
-        return rights_check_may(rights, MAY_BE_NODE, "lead a snapshot", err);
+        return rights_check_privilege(rights, MAY_BE_NODE, "lead a snapshot", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
-        return rights_check_may(rights, MAY_SNAPSHOT, "take snapshots", err);
+        return rights_check_privilege(rights, MAY_SNAPSHOT, "take snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
-        return rights_check_may(rights, MAY_SNAPSHOT, "list snapshots", err);
+        return rights_check_privilege(rights, MAY_SNAPSHOT, "list snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY:
-        return rights_check_may(rights, (enum rights_may)(MAY_SNAPSHOT | MAY_MONITOR), "see how snapshots go", err);
+        return rights_check_privilege(rights, (enum privilege)(MAY_SNAPSHOT | MAY_MONITOR), "see how snapshots go", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
-        return rights_check_may(rights, MAY_FETCH, "fetch snapshots", err);
+        return rights_check_privilege(rights, MAY_FETCH, "fetch snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP__NOT_SET:
         return MCOMP_OK; /* it is not known, which is told later */
     default:
@@ -269,7 +269,7 @@ static void run(struct conn *conn, Request **taken)
 void conn_request(struct conn *conn, const uint8_t *body, size_t bytes)
 {
     Request *request = mcomp__snapshot__v1__request__unpack(NULL, bytes, body);
-    if (!request && channel_is_tls(body, bytes)) {
+    if (!request && is_tls_client_hello(body, bytes)) {
         conn_log(conn, MCOMP_UNAUTHENTICATED, "decode", CHANNEL_NO_TLS_TEXT);
         conn_answer(conn, exchange_answer(0, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT));
         return;

@@ -26,7 +26,7 @@
 #define TURNS_MAX 4096u
 #define TIMEOUT_MS 5000u
 
-struct places {
+struct address_cache {
     struct mcomp *grid;
     const uint8_t *bytes; /* node 0's data, in a separate mapping */
     uint64_t count;       /* of READ_BYTES each */
@@ -52,7 +52,7 @@ static inline uint64_t next_place(uint64_t *random, uint64_t count)
     return (uint64_t)(((unsigned __int128)*random * count) >> 64) * READ_BYTES;
 }
 
-static __attribute__((noinline)) void read_batch(const struct places *places, uint64_t *random)
+static __attribute__((noinline)) void read_batch(const struct address_cache *places, uint64_t *random)
 {
     uint8_t buffer[READ_BYTES];
     int failed = 0;
@@ -62,7 +62,7 @@ static __attribute__((noinline)) void read_batch(const struct places *places, ui
         fail("a read failed");
 }
 
-static __attribute__((noinline)) void gather_batch(const struct places *places, uint64_t *random)
+static __attribute__((noinline)) void gather_batch(const struct address_cache *places, uint64_t *random)
 {
     static uint8_t buffer[GROUP][READ_BYTES];
     static struct mcomp_range ranges[GROUP];
@@ -76,7 +76,7 @@ static __attribute__((noinline)) void gather_batch(const struct places *places, 
         fail("a read failed");
 }
 
-static __attribute__((noinline)) void copy_batch(const struct places *places, uint64_t *random)
+static __attribute__((noinline)) void copy_batch(const struct address_cache *places, uint64_t *random)
 {
     uint8_t buffer[READ_BYTES];
     for (unsigned i = 0; i < BATCH; i++) {
@@ -86,7 +86,7 @@ static __attribute__((noinline)) void copy_batch(const struct places *places, ui
 }
 
 /** Runs for TURN_NS and returns calls per second. */
-static double take_turn(void (*batch)(const struct places *, uint64_t *), const struct places *places)
+static double take_turn(void (*batch)(const struct address_cache *, uint64_t *), const struct address_cache *places)
 {
     static uint64_t random = 1;
     uint64_t begin = now_ns(), now = begin, done = 0;
@@ -105,11 +105,11 @@ static int by_size(const void *a, const void *b)
 
 static const struct {
     const char *name;
-    void (*batch)(const struct places *, uint64_t *);
+    void (*batch)(const struct address_cache *, uint64_t *);
 } calls[] = {{"mcomp_read", read_batch}, {"mcomp_multi", gather_batch}, {"memcpy", copy_batch}};
 #define CALLS (sizeof calls / sizeof *calls)
 
-static void measure(const char *name, const struct places *places, double seconds)
+static void measure(const char *name, const struct address_cache *places, double seconds)
 {
     static double rates[CALLS][TURNS_MAX];
     uint64_t turn_of_all_ns = CALLS * TURN_NS;
@@ -155,7 +155,7 @@ int main(int argc, char **argv)
         return 2;
     }
     struct mcomp_error error;
-    struct places places = {0};
+    struct address_cache places = {0};
     uint8_t byte;
     if (mcomp_open(&places.grid, argv[1], NULL, &error) != MCOMP_OK || mcomp_read(places.grid, 0, &byte, 1, TIMEOUT_MS, &error) != MCOMP_OK)
         fail(error.text);

@@ -25,7 +25,7 @@ static void open_keys(struct records *records)
 
 static void measure(size_t bytes)
 {
-    static uint8_t data[RECORD_BYTES], sealed[RECORD_BYTES + RECORD_MORE_BYTES], opened[RECORD_BYTES + RECORD_MORE_BYTES];
+    static uint8_t data[RECORD_BYTES], sealed[RECORD_BYTES + RECORD_OVERHEAD_BYTES], opened[RECORD_BYTES + RECORD_OVERHEAD_BYTES];
     struct records *records = calloc(1, sizeof *records);
     if (!records)
         abort();

@@ -58,8 +58,8 @@ static uint64_t place_of(const struct segment *segment, enum where where, uint64
     case WRITES:
     case TRANSACTIONS: return layout_section(fixed->section, fixed->section_count, kinds[where])->offset + place;
     case HEADER: return change_fields[place % CHANGE_FIELDS].offset;
-    case ANNEX: return CHANGE_IN_ANNEX | place;
-    case ANNEX_GIVEN: return CHANGE_IN_ANNEX | CHANGE_ZEROS | place * PAGE_BYTES;
+    case ANNEX: return CHANGE_OVERFLOW | place;
+    case ANNEX_GIVEN: return CHANGE_OVERFLOW | CHANGE_ZEROS | place * PAGE_BYTES;
     case COMPARED: return CHANGE_COMPARE | place;
     default: return place << 48 | place; /* any combination of the defined bits */
     }
@@ -135,7 +135,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     enum mcomp_status code = segment_apply(segment, REIGN, 0, records.bytes, records.count, &err);
     MC_ASSERT(code == MCOMP_OK || code == MCOMP_DATA_LOSS || code == MCOMP_RESOURCE_EXHAUSTED);
     MC_ASSERT(code != MCOMP_OK || segment_applied(segment, &reign) == records.count);
-    for (uint32_t found = segment_take_differing(segment, stripes, 4); found > 0; found--)
+    for (uint32_t found = segment_pop_mismatches(segment, stripes, 4); found > 0; found--)
         MC_ASSERT(stripes[found - 1] < segment_stripes(segment));
     segment_close(segment);
     segment = open_it(false);

@@ -26,9 +26,9 @@ static void check_table(const struct council_table *table)
     struct council_table again;
     size_t count = table_bytes(table);
     MC_ASSERT(count <= sizeof bytes[0] && table_open(&again, NODES));
-    table_put(table, bytes[0]);
-    MC_ASSERT(table_get(&again, bytes[0], count));
-    table_put(&again, bytes[1]);
+    table_encode(table, bytes[0]);
+    MC_ASSERT(table_decode(&again, bytes[0], count));
+    table_encode(&again, bytes[1]);
     MC_ASSERT(memcmp(bytes[0], bytes[1], count) == 0);
     table_close(&again);
 }
@@ -40,11 +40,11 @@ static void take_entries(const uint8_t *bytes, size_t count)
     uint8_t again[COUNCIL_ENTRY_BYTES];
     MC_ASSERT(table_open(&table, NODES));
     for (; count >= COUNCIL_ENTRY_BYTES; bytes += COUNCIL_ENTRY_BYTES, count -= COUNCIL_ENTRY_BYTES) {
-        if (!council_entry_get(&entry, bytes, COUNCIL_ENTRY_BYTES))
+        if (!council_entry_decode(&entry, bytes, COUNCIL_ENTRY_BYTES))
             continue;
-        council_entry_put(again, &entry);
+        council_entry_encode(again, &entry);
         MC_ASSERT(memcmp(again, bytes, sizeof again) == 0);
-        bool takes = table_takes(&table, &entry);
+        bool takes = table_accepts(&table, &entry);
         MC_ASSERT(table_apply(&table, &entry) == takes);
         check_table(&table);
     }
@@ -55,7 +55,7 @@ static void take_table(const uint8_t *bytes, size_t count)
 {
     struct council_table table;
     MC_ASSERT(table_open(&table, NODES));
-    if (table_get(&table, bytes, count))
+    if (table_decode(&table, bytes, count))
         check_table(&table);
     table_close(&table);
 }
@@ -118,12 +118,12 @@ static void hear_all(const uint8_t *bytes, size_t count)
         bytes += HEAD_BYTES;
         count -= HEAD_BYTES;
         length = length < count ? length : count;
-        if (!message_take(&in, 1, bytes, length))
+        if (!raft_message_decode(&in, 1, bytes, length))
             break;
         if (in.is_empty)
             message_free(&in);
         else
-            engine_hear(&engine, node, node + 1, &in);
+            engine_receive(&engine, node, node + 1, &in);
         bytes += length;
         count -= length;
     }

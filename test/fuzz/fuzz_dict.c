@@ -45,7 +45,7 @@ static void look_for_value(const uint8_t *block, const struct dict_step *step, u
 static void look(const struct region *region, const struct dict_step *step, uint64_t now_us)
 {
     static struct dict_change change;
-    struct dict_answer answer;
+    struct dict_step_result answer;
     struct dict_entry entry;
     uint64_t sum = 0;
     uint32_t number = region_find(region, dict_hash(&region->dict, step->key, step->key_bytes));
@@ -54,11 +54,11 @@ static void look(const struct region *region, const struct dict_step *step, uint
     memcpy(block, region_block(region, number < region->dict.used ? number : 0), DICT_BLOCK_BYTES);
     if (dict_get(block, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
         visit(&sum, 0, &entry);
-    (void)!dict_each(&region->dict, block, now_us / 1000, visit, &sum);
+    (void)!dict_for_each(&region->dict, block, now_us / 1000, visit, &sum);
     (void)!dict_count_expired(block, now_us / 1000, &(struct dict_expired){0});
-    (void)!dict_each_piece(block, visit_piece, &sum);
+    (void)!dict_for_each_piece(block, visit_piece, &sum);
     look_for_value(block, step, now_us / 1000, &change);
-    if (dict_do(block, step, now_us, &change, &answer) == DICT_DONE && answer.has_value && answer.value.bytes)
+    if (dict_eval_step(block, step, now_us, &change, &answer) == DICT_DONE && answer.has_value && answer.value.bytes)
         sum += answer.value.data[answer.value.bytes - 1];
     free(block);
 }
@@ -79,14 +79,14 @@ static void run_step(struct region *region, const uint8_t *command, uint64_t now
     if (step.is_piece) {
         step.key_bytes = sizeof(struct dict_piece);
         step.value.bytes = 1 + a % DICT_PIECE_BYTES;
-    } else if (step.kind == DICT_PUT && a % 4 == 1 && step.value.bytes >= sizeof(struct dict_long)) {
+    } else if (step.kind == DICT_PUT && a % 4 == 1 && step.value.bytes >= sizeof(struct dict_long_ref)) {
         step.value.type = (enum dict_type)(DICT_DATA | DICT_LONG);
-        step.value.bytes = sizeof(struct dict_long);
+        step.value.bytes = sizeof(struct dict_long_ref);
     }
     step.hash = region_hash(region, &step);
     if (a % 8 == 0) /* this dominates the run time */
         look(region, &step, now_us);
-    (void)!region_do(region, &step, now_us);
+    (void)!region_execute(region, &step, now_us);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
@@ -103,7 +103,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         if (command[0] == OVERWRITE)
             memcpy(region_block(&region, command[1] % region.dict.blocks) + place % (DICT_BLOCK_BYTES - 1), command + 4, 2);
         else if (command[0] == OVERWRITE_TABLE)
-            memcpy(region.bytes + dict_slot_at(place % region.dict.slots), command + 4, 2);
+            memcpy(region.bytes + dict_slot_offset(place % region.dict.slots), command + 4, 2);
         else
             run_step(&region, command, now_us);
     }

@@ -21,12 +21,12 @@ static void read_some(struct event_log *log, uint64_t number, uint32_t entries)
     struct event event;
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     MC_ASSERT(block);
-    memcpy(block, event_log_block(log, events_find(&log->dict, number, event_log_look, log)), DICT_BLOCK_BYTES);
+    memcpy(block, event_log_block(log, events_find(&log->dict, number, event_log_read_header, log)), DICT_BLOCK_BYTES);
     if (events_select(block, number, entries, 65536, &run)) {
         MC_ASSERT(run.at <= run.end && run.end <= DICT_BLOCK_BYTES);
         const uint8_t *at = block + run.at, *end = block + run.end;
         while (at && at < end)
-            at = events_take(at, end, &event);
+            at = events_parse_entry(at, end, &event);
     }
     free(block);
 }
@@ -43,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         if (command[0] == OVERWRITE)
             memcpy(event_log_block(&log, command[1] % log.dict.blocks) + a % (DICT_BLOCK_BYTES - 1), command + 4, 2);
         else if (command[0] == OVERWRITE_HEAD)
-            memcpy(log.bytes + a % (DICT_HEAD_BYTES - 1), command + 4, 2);
+            memcpy(log.bytes + a % (DICT_HEADER_BYTES - 1), command + 4, 2);
         else if (command[0] == READ)
             read_some(&log, a, 1 + b);
         else

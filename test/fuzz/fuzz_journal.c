@@ -64,7 +64,7 @@ static void make_file(const char *folder, const uint8_t *bytes, size_t count)
 static void use(struct journal *journal)
 {
     static const uint8_t records[5000];
-    struct journal_facts facts = *journal_facts(journal);
+    struct journal_info facts = *journal_get_info(journal);
     struct journal_block block;
     struct err err;
     bool end = false;
@@ -81,11 +81,11 @@ static void use(struct journal *journal)
     for (unsigned i = 0; i < 2 * PAGES && code == MCOMP_OK; i++)
         code = journal_append(journal, 0, records, sizeof records, &err);
     MC_ASSERT(code == MCOMP_RESOURCE_EXHAUSTED && journal_sync(journal, &err) == MCOMP_OK);
-    facts.base = *journal_next(journal);
+    facts.base = *journal_next_location(journal);
     facts.base_end = facts.base.position;
-    MC_ASSERT(journal_note(journal, &facts, &err) == MCOMP_OK);
+    MC_ASSERT(journal_write_info(journal, &facts, &err) == MCOMP_OK);
     MC_ASSERT(journal_append(journal, 0, records, sizeof records, &err) == MCOMP_OK);
-    MC_ASSERT(journal_resume(journal, journal_synced(journal), &err) == MCOMP_OK || journal_synced(journal) == 0);
+    MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK || journal_synced_offset(journal) == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)

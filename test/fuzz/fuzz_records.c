@@ -6,7 +6,7 @@
 
 #include "net/tls/records.h"
 
-#define ROOM (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)
+#define ROOM (TLS_HEADER_BYTES + RECORD_SEALED_BYTES)
 #define KIND_RAW 255
 #define KIND_LONG 128
 #define LONG_TIMES 65u /* at 255 bytes each, exceeds the limit but still fits a record's length field */
@@ -36,10 +36,10 @@ static size_t next_record(struct records *records, const uint8_t **at, const uin
     *at += length;
     if (kind == KIND_RAW) {
         memcpy(to, content, length);
-        return records_measure(to, length);
+        return records_peek_length(to, length);
     }
     size_t times = kind & KIND_LONG ? LONG_TIMES : 1, sealed = times * length + 1 + KEYS_TAG_BYTES;
-    const uint8_t head[RECORD_HEAD_BYTES] = {23, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
+    const uint8_t head[TLS_HEADER_BYTES] = {23, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
     memcpy(to, head, sizeof head);
     uint8_t *inside = to + sizeof head;
     for (size_t i = 0; i < times; i++)
@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     enum record_kind kind = RECORD_NOTHING;
     for (size_t length; kind < RECORD_END && (length = next_record(records, &at, end, record)) > 0;) {
         size_t data, before = records->in.records;
-        uint8_t *heard = malloc(records_room(length) + 1);
+        uint8_t *heard = malloc(records_plaintext_size(length) + 1);
         MC_ASSERT(heard);
         kind = records_unseal(records, record, length, heard, &data);
         MC_ASSERT(kind == RECORD_DATA ? data > 0 && data <= RECORD_BYTES : data == 0);

@@ -132,7 +132,7 @@ static inline void wire_compare_short_result(const uint8_t *field, uint32_t fiel
     wire_same_bytes(quick, (uint64_t)(quick_end - quick), usual, (uint64_t)(usual_end - usual));
 }
 
-/** What wire_take_short_request() finds in a frame is what generated code finds in its body. Returns whether it found something. */
+/** What wire_decode_short_request() finds in a frame is what generated code finds in its body. Returns whether it found something. */
 static inline bool wire_compare_short_request(const uint8_t *body, size_t bytes, const struct wire_request *request)
 {
     struct wire_request taken;
@@ -145,7 +145,7 @@ static inline bool wire_compare_short_request(const uint8_t *body, size_t bytes,
     *frame = (uint8_t)bytes;
     if (bytes)
         memcpy(frame + 1, body, bytes);
-    uint32_t id_bytes = wire_take_short_request(frame, &taken);
+    uint32_t id_bytes = wire_decode_short_request(frame, &taken);
     if (id_bytes) {
         WIRE_SAME(taken.op, request->op);
         WIRE_SAME(taken.address, request->address);
@@ -160,7 +160,7 @@ static inline bool wire_compare_short_request(const uint8_t *body, size_t bytes,
 }
 
 /** A step says the same in both forms. */
-static inline void wire_same_step(const struct wire_key *key, const Mcomp__V1__Execute *execute)
+static inline void wire_same_step(const struct wire_key_request *key, const Mcomp__V1__Execute *execute)
 {
     const Mcomp__V1__Step *step = execute->items->steps[0];
     const struct lane_id id = {execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence};
@@ -184,16 +184,16 @@ static inline void wire_same_step(const struct wire_key *key, const Mcomp__V1__E
         wire_same_bytes(key->value, key->value_bytes, value->data.data, value->data.len);
 }
 
-/** What wire_key_take() finds in a body is what generated code finds there. slow NULL: that is no request. Returns whether it found something. */
+/** What wire_decode_key_request() finds in a body is what generated code finds there. slow NULL: that is no request. Returns whether it found something. */
 static inline bool wire_compare_key(const uint8_t *body, size_t bytes, const struct wire_request *slow)
 {
-    struct wire_key key;
+    struct wire_key_request key;
     uint8_t *copy = malloc(bytes + WIRE_SHORT_REQUEST_BYTES); /* no more, for sanitizers to notice */
     WIRE_SAME(copy != NULL, true);
     memset(copy, (int)bytes, bytes + WIRE_SHORT_REQUEST_BYTES); /* what follows may be anything */
     if (bytes)
         memcpy(copy, body, bytes);
-    bool found = wire_key_take(copy, copy + bytes, &key);
+    bool found = wire_decode_key_request(copy, copy + bytes, &key);
     if (found) {
         WIRE_SAME(slow != NULL && slow->full != NULL && slow->region_epoch == 0, true);
         const Mcomp__V1__Request *full = slow->full;
@@ -270,19 +270,19 @@ static inline void wire_compare_plain(const uint8_t *body, size_t bytes, const s
     WIRE_SAME(response->data == data && response->data_bytes == data_bytes, 1);
 }
 
-/** The same for wire_take_short_answer(), which sees whole frames. */
+/** The same for wire_decode_short_response(), which sees whole frames. */
 static inline void wire_compare_short(const uint8_t *body, size_t bytes, const struct wire_response *response)
 {
-    struct wire_short_answer answer;
+    struct wire_short_response answer;
     if (bytes >= 0x80)
         return;
-    size_t room = bytes + 1 < WIRE_SHORT_ANSWER_BYTES ? WIRE_SHORT_ANSWER_BYTES : bytes + 1; /* no more, for sanitizers to notice */
+    size_t room = bytes + 1 < WIRE_SHORT_RESPONSE_BYTES ? WIRE_SHORT_RESPONSE_BYTES : bytes + 1; /* no more, for sanitizers to notice */
     uint8_t *frame = calloc(1, room);
     WIRE_SAME(frame != NULL, true);
     *frame = (uint8_t)bytes;
     if (bytes)
         memcpy(frame + 1, body, bytes);
-    size_t taken = wire_take_short_answer(frame, &answer);
+    size_t taken = wire_decode_short_response(frame, &answer);
     if (taken) {
         WIRE_SAME(taken, bytes + 1);
         WIRE_SAME(response->id, answer.id);

@@ -33,7 +33,7 @@ static int dirname_length(const char *path)
     return slash ? (int)(slash + 1 - path) : 0;
 }
 
-enum mcomp_status cert_files_authority(const struct config *config, struct cert_paths *paths, struct err *err)
+enum mcomp_status cert_files_ca_paths(const struct config *config, struct cert_paths *paths, struct err *err)
 {
     const char *ca = config->security.ca, *dot = strrchr(ca + dirname_length(ca), '.');
     int stem = dot ? (int)(dot - ca) : (int)strlen(ca);
@@ -44,7 +44,7 @@ enum mcomp_status cert_files_authority(const struct config *config, struct cert_
     return (size_t)n < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
-enum mcomp_status cert_files_of(const struct config *config, const struct identity *identity, struct cert_paths *paths, struct err *err)
+enum mcomp_status cert_files_identity_paths(const struct config *config, const struct identity *identity, struct cert_paths *paths, struct err *err)
 {
     if (identity->role == IDENTITY_NODE)
         return config_security_file(config->security.cert, identity->node, paths->cert) &&
@@ -58,7 +58,7 @@ enum mcomp_status cert_files_of(const struct config *config, const struct identi
     return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
-enum mcomp_status cert_files_own(const char *grid, struct cert_paths *paths, struct err *err)
+enum mcomp_status cert_files_default_paths(const char *grid, struct cert_paths *paths, struct err *err)
 {
     const char *dir = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
     bool given = dir && *dir;
@@ -70,7 +70,7 @@ enum mcomp_status cert_files_own(const char *grid, struct cert_paths *paths, str
     return (size_t)cert < sizeof paths->cert && (size_t)key < sizeof paths->key ? MCOMP_OK : fail_path_too_long(err);
 }
 
-uint32_t cert_files_daemon(const struct config *config)
+uint32_t cert_files_daemon_uid(const struct config *config)
 {
     struct stat dir;
     return stat(config->state, &dir) == 0 && dir.st_uid != 0 ? dir.st_uid : UINT32_MAX;
@@ -170,7 +170,7 @@ enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct 
 
 struct search {
     const struct config *config;
-    struct cert_found *found; /* Owned. */
+    struct cert_file *found; /* Owned. */
     size_t count, capacity;
 };
 
@@ -183,27 +183,27 @@ static bool add_certificate(struct search *search, const char *path)
     }
     if (search->count == search->capacity) {
         size_t more = search->capacity ? 2 * search->capacity : 16;
-        struct cert_found *bigger = realloc(search->found, more * sizeof *bigger);
+        struct cert_file *bigger = realloc(search->found, more * sizeof *bigger);
         if (!bigger)
             return false;
         search->found = bigger;
         search->capacity = more;
     }
-    struct cert_found *found = &search->found[search->count];
+    struct cert_file *found = &search->found[search->count];
     if ((size_t)snprintf(found->path, sizeof found->path, "%s", path) < sizeof found->path &&
-        issue_look(path, search->config->security.ca, search->config->grid, &found->info, NULL) == MCOMP_OK)
+        certificate_inspect(path, search->config->security.ca, search->config->grid, &found->info, NULL) == MCOMP_OK)
         search->count++;
     return true;
 }
 
-static int sort_rank(const struct issue_facts *info)
+static int sort_rank(const struct certificate_info *info)
 {
     return info->authority ? 0 : info->identity.role == IDENTITY_NONE ? IDENTITY_USER + 1 : (int)info->identity.role;
 }
 
 static int compare_certificates(const void *a, const void *b)
 {
-    const struct cert_found *left = a, *right = b;
+    const struct cert_file *left = a, *right = b;
     const struct identity *one = &left->info.identity, *other = &right->info.identity;
     int order = sort_rank(&left->info) - sort_rank(&right->info);
     order = order ? order : (one->node > other->node) - (one->node < other->node);
@@ -233,16 +233,16 @@ static bool add_ca_directory(struct search *search)
     return ok;
 }
 
-enum mcomp_status cert_files_find(const struct config *config, struct cert_found **found, size_t *count, struct err *err)
+enum mcomp_status cert_files_find(const struct config *config, struct cert_file **found, size_t *count, struct err *err)
 {
     struct search search = {.config = config};
     struct cert_paths paths;
     bool ok = add_certificate(&search, config->security.ca) && add_ca_directory(&search);
     for (uint32_t i = 0; i < config->nodes && ok; i++) {
-        if (cert_files_of(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) == MCOMP_OK)
+        if (cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) == MCOMP_OK)
             ok = add_certificate(&search, paths.cert);
     }
-    if (ok && cert_files_own(config->grid, &paths, NULL) == MCOMP_OK)
+    if (ok && cert_files_default_paths(config->grid, &paths, NULL) == MCOMP_OK)
         ok = add_certificate(&search, paths.cert);
     if (!ok) {
         free(search.found);

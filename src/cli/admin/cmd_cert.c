@@ -62,9 +62,9 @@ static const char *format_date(int64_t seconds, char text[CLOCK_TEXT_BYTES])
 /** Reports an issued certificate as text or JSON. `key` is true if a new key was written too. */
 static void report_issued(struct cert_context *context, const struct cert_paths *paths, bool key)
 {
-    struct issue_facts info;
+    struct certificate_info info;
     char who[IDENTITY_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
-    if (issue_look(paths->cert, context->authority.cert, context->config.grid, &info, NULL) != MCOMP_OK)
+    if (certificate_inspect(paths->cert, context->authority.cert, context->config.grid, &info, NULL) != MCOMP_OK)
         return;
     snprintf(who, sizeof who, "%s", "authority");
     if (!info.authority)
@@ -131,13 +131,14 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     char *zone = strchr(hosts, '%'); /* An IPv6 zone ID is meaningless on other hosts. */
     if (zone)
         memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
-    const struct issue_wish spec = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
-    uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner : node ? cert_files_daemon(&context->config) : NO_OWNER;
+    const struct certificate_spec spec = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
+    uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner : node ? cert_files_daemon_uid(&context->config) : NO_OWNER;
     if (context->settings->owner != NO_OWNER && owner != geteuid() && geteuid() != 0)
         return err_set(err, MCOMP_PERMISSION_DENIED, "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
-    enum mcomp_status code = context->settings->mine ? cert_files_own(context->config.grid, &paths, err) : cert_files_of(&context->config, who, &paths, err);
+    enum mcomp_status code =
+        context->settings->mine ? cert_files_default_paths(context->config.grid, &paths, err) : cert_files_identity_paths(&context->config, who, &paths, err);
     if (code == MCOMP_OK)
-        code = issue_new(context->issuer, &spec, &cert, &key, err);
+        code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);
     issue_pem_free(&cert);
@@ -235,26 +236,26 @@ static enum mcomp_status run_user(struct cert_context *context, struct err *err)
 /* ---- renewing ---- */
 
 /** Returns true if `name` identifies the certificate: "ca", "node-0", "user-ana", or its path. */
-static bool matches_name(const struct cert_found *found, const char *name)
+static bool matches_name(const struct cert_file *found, const char *name)
 {
     char text[IDENTITY_TEXT_BYTES];
     return strcmp(found->path, name) == 0 || strcmp(found->info.authority ? "ca" : short_name(&found->info.identity, text), name) == 0;
 }
 
 /** Returns true if the certificate is due for renewal. The CA is due earlier, because it must outlive the certificates that it issues. */
-static bool is_due(const struct cert_found *found)
+static bool is_due(const struct cert_file *found)
 {
     int64_t left = found->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
     return left < DAY_S * (found->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
-static enum mcomp_status renew_one(struct cert_context *context, const struct cert_found *found, struct err *err)
+static enum mcomp_status renew_one(struct cert_context *context, const struct cert_file *found, struct err *err)
 {
     struct issue_pem cert;
     struct cert_paths paths = {0};
     uint32_t days = context->settings->days ? (uint32_t)context->settings->days : found->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", found->path);
-    enum mcomp_status code = issue_again(context->issuer, found->path, days, &cert, err);
+    enum mcomp_status code = issue_renewal(context->issuer, found->path, days, &cert, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
     issue_pem_free(&cert);
@@ -270,7 +271,7 @@ static enum mcomp_status renew_one(struct cert_context *context, const struct ce
 
 static enum mcomp_status run_renew(struct cert_context *context, struct err *err)
 {
-    struct cert_found *found;
+    struct cert_file *found;
     size_t count, renewed = 0;
     const char *who = context->settings->who;
     char quoted[TEXT_QUOTE_BYTES];
@@ -309,7 +310,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct err err;
     enum mcomp_status code = config_load(&context.config, cli->config_path, NULL, &err);
     if (code == MCOMP_OK)
-        code = cert_files_authority(&context.config, &context.authority, &err);
+        code = cert_files_ca_paths(&context.config, &context.authority, &err);
     if (code == MCOMP_OK && settings->action != run_init) {
         code = issuer_open(&context.issuer, context.authority.cert, context.authority.key, &err);
         if (code == MCOMP_NOT_FOUND)

@@ -18,7 +18,7 @@ struct show_settings {
     const char *file;
 };
 
-static const char *format_subject(const struct issue_facts *info, char text[IDENTITY_TEXT_BYTES])
+static const char *format_subject(const struct certificate_info *info, char text[IDENTITY_TEXT_BYTES])
 {
     if (info->identity.role != IDENTITY_NONE)
         return identity_text(&info->identity, text);
@@ -31,13 +31,13 @@ static const char *format_time(int64_t seconds, char text[CLOCK_TEXT_BYTES])
     return clock_format_utc(seconds > 0 ? (uint64_t)seconds * NS_PER_S : 0, text);
 }
 
-static int64_t days_left(const struct issue_facts *info)
+static int64_t days_left(const struct certificate_info *info)
 {
     int64_t left = info->identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
     return left < 0 ? -1 : left / DAY_S;
 }
 
-static json_t *certificate_json(const char *path, const struct issue_facts *info)
+static json_t *certificate_json(const char *path, const struct certificate_info *info)
 {
     char who[IDENTITY_TEXT_BYTES];
     return json_pack("{s:s, s:o, s:s, s:o, s:o, s:b, s:o, s:o, s:o, s:s}", "who", format_subject(info, who), "file", output_json_text(path), "serial",
@@ -56,7 +56,7 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_SERIAL] = {"SERIAL", false, 1}, [COLUMN_FILE] = {"FILE", false, 0},
 };
 
-static bool fill_row(struct table *table, const struct cert_found *found)
+static bool fill_row(struct table *table, const struct cert_file *found)
 {
     char text[IDENTITY_TEXT_BYTES > CLOCK_TEXT_BYTES ? IDENTITY_TEXT_BYTES : CLOCK_TEXT_BYTES];
     struct table_cell *row = table_row(table);
@@ -77,7 +77,7 @@ static bool fill_row(struct table *table, const struct cert_found *found)
 }
 
 /** Prints the table, followed by the full text of any problems. */
-static enum cli_exit print_table(const struct cli *cli, const struct cert_found *found, size_t count)
+static enum cli_exit print_table(const struct cli *cli, const struct cert_file *found, size_t count)
 {
     struct table table = {.columns = columns, .column_count = COLUMNS};
     bool filled = true;
@@ -95,7 +95,7 @@ static enum cli_exit print_table(const struct cli *cli, const struct cert_found 
 static enum cli_exit run_list(const struct cli *cli, const void *unused UNUSED)
 {
     struct config config;
-    struct cert_found *found = NULL;
+    struct cert_file *found = NULL;
     size_t count = 0;
     struct err err;
     enum cli_exit exit = CLI_DONE;
@@ -131,7 +131,7 @@ const struct command command_cert_list = {
 
 /* ---- show ---- */
 
-static void print_certificate(const char *path, const struct issue_facts *info)
+static void print_certificate(const char *path, const struct certificate_info *info)
 {
     char who[IDENTITY_TEXT_BYTES], from[CLOCK_TEXT_BYTES], to[CLOCK_TEXT_BYTES];
     printf("file     %s\n", path);
@@ -149,11 +149,11 @@ static enum cli_exit run_show(const struct cli *cli, const void *opaque)
 {
     const struct show_settings *settings = opaque;
     struct config config;
-    struct issue_facts info;
+    struct certificate_info info;
     struct err err;
     if (config_load_client(&config, cli->config_path, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum mcomp_status code = issue_look(settings->file, config.security.ca, config.grid, &info, &err);
+    enum mcomp_status code = certificate_inspect(settings->file, config.security.ca, config.grid, &info, &err);
     config_free(&config);
     if (code != MCOMP_OK)
         return cli_fail_err(cli, &err);

@@ -109,7 +109,7 @@ static bool make_plan(const struct cli *cli, struct mcomp *grid, const struct be
 {
     uint64_t size = size_of(settings), span = settings->span;
     struct arg_place at = settings->at;
-    if (place_find(cli, grid, &at, &span) != CLI_DONE)
+    if (place_resolve(cli, grid, &at, &span) != CLI_DONE)
         return false;
     if (size > span) {
         struct err err;

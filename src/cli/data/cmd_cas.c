@@ -24,7 +24,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct mcomp_error error = {0};
     struct arg_place at = settings->at;
     uint64_t found = 0;
-    enum cli_exit placed = at.region ? place_find(cli, grid, &at, &(uint64_t){8}) : CLI_DONE;
+    enum cli_exit placed = at.region ? place_resolve(cli, grid, &at, &(uint64_t){8}) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
     uint32_t timeout_ms = cli_timeout_ms(cli);

@@ -21,7 +21,7 @@ static enum cli_exit adopt_regions(const struct cli *cli, struct mcomp *grid, ui
 {
     struct mcomp_error error = {0};
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
-    enum mcomp_status status = region_adopt(&call, bytes);
+    enum mcomp_status status = region_adopt_directory(&call, bytes);
     if (status == MCOMP_OK || status == MCOMP_PERMISSION_DENIED) /* who may not see names has loaded bytes */
         return CLI_DONE;
     return cli_quit(cli, CLI_FAILED, "the data is in the grid, but its named regions are not: %s", error.text);

@@ -70,7 +70,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct mcomp_lock_state state;
     struct mcomp_error error;
     uint64_t length = 8;
-    enum cli_exit code = place_find(cli, grid, &at, &length);
+    enum cli_exit code = place_resolve(cli, grid, &at, &length);
     if (code != CLI_DONE)
         return code;
     if (mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error) != MCOMP_OK)

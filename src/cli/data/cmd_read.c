@@ -36,7 +36,7 @@ static enum cli_exit read_grid(const struct cli *cli, struct mcomp *grid, const 
 {
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
-    enum cli_exit placed = place_find(cli, grid, &at, &length);
+    enum cli_exit placed = place_resolve(cli, grid, &at, &length);
     if (placed != CLI_DONE)
         return placed;
     struct transfer_plan plan = {

@@ -42,7 +42,7 @@ static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const v
         free(list);
         return cli_fail(cli, &error, false);
     }
-    struct structure *structures = structure_look_all(grid, list, count, timeout_ms);
+    struct structure *structures = structure_inspect_all(grid, list, count, timeout_ms);
     enum cli_exit code = structures ? region_print_list(cli, list, structures, count, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
     free(structures);
     free(list);
@@ -71,7 +71,7 @@ static enum cli_exit run_show(const struct cli *cli, struct mcomp *grid, const v
     if (mcomp_region_open(grid, settings->name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     const struct mcomp_region_info *info = mcomp_region_info(region);
-    struct structure *structure = structure_look_all(grid, info, 1, cli_timeout_ms(cli));
+    struct structure *structure = structure_inspect_all(grid, info, 1, cli_timeout_ms(cli));
     enum cli_exit code = structure ? region_print(cli, info, structure, mcomp_segment_size(grid)) : cli_quit(cli, CLI_FAILED, "out of memory");
     free(structure);
     mcomp_region_close(region);
@@ -156,7 +156,7 @@ static enum cli_exit create_region(const struct cli *cli, const struct create_se
         return CLI_FAILED;
     enum cli_exit code = CLI_DONE;
     if (settings->over_disk)
-        end_use_set(grid, END_USE_NONE);
+        grid_set_end_usage(grid, END_USE_NONE);
     if (mcomp_region_create(grid, settings->name, settings->bytes, options, &region, cli_timeout_ms(cli), &error) != MCOMP_OK) {
         code = cli_fail(cli, &error, false);
     } else {

@@ -77,8 +77,8 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
     struct structure found = {0};
     struct mcomp_error error;
     if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return CLI_DONE; /* place_find() says why */
-    bool is_spread = structure_look(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.parts > 1;
+        return CLI_DONE; /* place_resolve() says why */
+    bool is_spread = structure_inspect(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.parts > 1;
     mcomp_region_close(region);
     if (!is_spread)
         return CLI_DONE;
@@ -93,7 +93,7 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
     uint64_t length = settings->length;
     enum cli_exit placed = at.region ? refuse_spread(cli, grid, at.region) : CLI_DONE;
     if (placed == CLI_DONE)
-        placed = place_find(cli, grid, &at, &length);
+        placed = place_resolve(cli, grid, &at, &length);
     if (placed != CLI_DONE)
         return placed;
     struct transfer_plan plan = {

@@ -197,7 +197,7 @@ static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, stru
 {
     for (size_t i = 0; i < script->count; i++) {
         struct item *item = &script->items[i];
-        enum cli_exit placed = item->at.region ? place_find(cli, grid, &item->at, &item->length) : CLI_DONE;
+        enum cli_exit placed = item->at.region ? place_resolve(cli, grid, &item->at, &item->length) : CLI_DONE;
         if (placed != CLI_DONE)
             return placed;
         item->address = item->at.address;

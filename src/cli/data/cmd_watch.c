@@ -200,7 +200,7 @@ static enum cli_exit open_and_watch(struct watching *watching, struct mcomp *gri
     struct err err;
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
-    enum cli_exit placed = place_find(watching->cli, grid, &at, &length);
+    enum cli_exit placed = place_resolve(watching->cli, grid, &at, &length);
     if (placed != CLI_DONE)
         return placed;
     if (watching->until.length > length)

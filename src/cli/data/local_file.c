@@ -244,7 +244,7 @@ enum mcomp_status input_file_open(const char *path, int *fd, uint64_t *length, s
     *fd = standard ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
     if (*fd < 0) {
         enum mcomp_status code = path_error(err, errno, "open", name);
-        err_add_place(err, name);
+        err_add_cwd_hint(err, name);
         return code;
     }
     int reason = fstat(*fd, &st) != 0 ? errno : S_ISDIR(st.st_mode) ? EISDIR : 0;

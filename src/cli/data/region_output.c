@@ -66,7 +66,7 @@ static void add_parts(struct region_summary *summary, const struct mcomp_region_
     char base_name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0; i < count; i++) {
         const struct structure *part = &structures[i];
-        if (!region_part_of(&list[i], base_name) || strcmp(base_name, summary->info.name) != 0)
+        if (!region_part_number(&list[i], base_name) || strcmp(base_name, summary->info.name) != 0)
             continue;
         summary->info.bytes += list[i].bytes;
         if (part->unread != MCOMP_OK)
@@ -119,7 +119,7 @@ static bool fill_row(struct table *table, const struct region_summary *summary)
 static json_t *region_json(const struct mcomp_region_info *info, const struct structure *structure, uint64_t segment_size)
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
-    bool is_extra_part = region_part_of(info, base_name);
+    bool is_extra_part = region_part_number(info, base_name);
     json_t *shape = info->type[0] ? json_array() : json_null(), *nodes = json_array();
     for (uint32_t i = 0; i < info->dimensions; i++)
         json_array_append_new(shape, output_json_number(info->shape[i]));
@@ -149,7 +149,7 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
     for (size_t i = 0; i < count && filled; i++) {
         struct region_summary summary = {.info = list[i], .structure = structures[i]};
         char base_name[MCOMP_REGION_NAME_BYTES];
-        if (region_part_of(&list[i], base_name) && find_region(list, count, base_name))
+        if (region_part_number(&list[i], base_name) && find_region(list, count, base_name))
             continue;
         mark_nodes(&summary, &list[i], segment_size);
         if (structures[i].parts > 1)

@@ -109,7 +109,7 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     struct interrupt interrupt;
     struct err err;
     uint64_t length = source->length == TRANSFER_UNTIL_END ? 0 : source->length;
-    enum cli_exit placed = place_find(cli, grid, &at, &length);
+    enum cli_exit placed = place_resolve(cli, grid, &at, &length);
     if (placed != CLI_DONE)
         return placed;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)

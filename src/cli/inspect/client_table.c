@@ -11,7 +11,7 @@
 
 /* ---- rows ---- */
 
-struct client_row client_row_of(const struct mcomp_client *client, uint32_t node)
+struct client_row client_row_from_client(const struct mcomp_client *client, uint32_t node)
 {
     return (struct client_row){.client = client,
                                .node = node,

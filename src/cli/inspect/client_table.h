@@ -17,7 +17,7 @@ struct client_row {
     struct mcomp_traffic total, rate;
 };
 
-struct client_row client_row_of(const struct mcomp_client *client, uint32_t node);
+struct client_row client_row_from_client(const struct mcomp_client *client, uint32_t node);
 
 /** Merges rows with the same user, program, process and host. Returns the new row count. */
 size_t client_rows_merge(struct client_row *rows, size_t count);

@@ -180,7 +180,7 @@ static enum cli_exit print_clients(const struct cli *cli, const struct clients_q
     count = 0;
     for (uint32_t i = 0; i < nodes; i++)
         for (size_t at = 0; at < query[i].count; at++)
-            rows[count++] = client_row_of(&query[i].clients[at], query[i].node);
+            rows[count++] = client_row_from_client(&query[i].clients[at], query[i].node);
     if (!each && !cli->json)
         count = client_rows_merge(rows, count);
     client_rows_sort(rows, count);

@@ -433,15 +433,15 @@ static bool check_key(struct doctor *doctor, const char *path)
 static bool check_own(struct doctor *doctor)
 {
     struct cert_paths own;
-    struct issue_facts facts;
+    struct certificate_info facts;
     const char *cert = getenv("MCOMP_CERT"), *ca = doctor->config->security.ca, *grid = doctor->config->grid;
     bool given = cert && *cert, found = false;
-    if (issue_look(ca, ca, grid, &facts, NULL) == MCOMP_OK)
+    if (certificate_inspect(ca, ca, grid, &facts, NULL) == MCOMP_OK)
         found = check_end(doctor, MCOMP_NO_NODE, "the authority", (uint64_t)facts.identity.not_after_s,
                           "run 'mcomp cert renew ca', and copy ca.crt to all machines");
-    if (!given && cert_files_own(grid, &own, NULL) != MCOMP_OK)
+    if (!given && cert_files_default_paths(grid, &own, NULL) != MCOMP_OK)
         return found;
-    if (issue_look(given ? cert : own.cert, ca, grid, &facts, NULL) == MCOMP_OK)
+    if (certificate_inspect(given ? cert : own.cert, ca, grid, &facts, NULL) == MCOMP_OK)
         found |= check_end(doctor, MCOMP_NO_NODE, "this client", (uint64_t)facts.identity.not_after_s, "let 'mcomp cert renew' make a new one");
     return check_key(doctor, given ? getenv("MCOMP_KEY") : own.key) || found;
 }
@@ -591,7 +591,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
 
 static void take_structure(void *arg, enum structure_grade grade, const char *check, const char *text)
 {
-    static const enum grade grades[] = {[STRUCTURE_WELL] = GRADE_OK, [STRUCTURE_HINT] = GRADE_HINT, [STRUCTURE_BAD] = GRADE_BAD};
+    static const enum grade grades[] = {[STRUCTURE_OK] = GRADE_OK, [STRUCTURE_HINT] = GRADE_HINT, [STRUCTURE_BAD] = GRADE_BAD};
     find(arg, grades[grade], check, "%s", text);
 }
 

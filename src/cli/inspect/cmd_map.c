@@ -190,7 +190,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--live cannot be combined with --png, --cell or --json");
     if (cli_open(cli, SESSIONS, &grid) != MCOMP_OK)
         return CLI_FAILED;
-    enum cli_exit code = check_cell(cli, grid, settings->cell_bytes) ? place_find(cli, grid, &found.at, &length) : CLI_USAGE;
+    enum cli_exit code = check_cell(cli, grid, settings->cell_bytes) ? place_resolve(cli, grid, &found.at, &length) : CLI_USAGE;
     if (code == CLI_DONE && length == 0)
         code = cli_quit(cli, CLI_FAILED, "the range is empty: LEN must be greater than 0");
     else if (code == CLI_DONE)

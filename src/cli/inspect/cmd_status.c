@@ -49,7 +49,7 @@ struct asked {
     json_t *snapshot;                /* owned; what that says */
 };
 
-static void *ask_node(void *arg)
+static void *query_all_nodes(void *arg)
 {
     struct asked *asked = arg;
     struct mcomp_error ignored;
@@ -446,7 +446,7 @@ static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, cons
         asked[i].ask_snapshot = cli->json;
         asked[i].snapshot_timeout_ns = snapshot_timeout_ns(cli);
     }
-    run_parallel(ask_node, asked, sizeof *asked, count);
+    run_parallel(query_all_nodes, asked, sizeof *asked, count);
     enum cli_exit code = judge(cli, asked, count);
     bool printed = cli->json ? print_json(cli, grid, asked, count) : print_table(cli, grid, asked, count);
     for (uint32_t i = 0; i < count; i++) {

@@ -23,7 +23,7 @@ const char *copies_text(const struct mcomp_copy_state *state, uint64_t segment_s
     return text;
 }
 
-const char *copies_side(const struct mcomp_copy_state *state)
+const char *copies_process_name(const struct mcomp_copy_state *state)
 {
     return state->second ? "second" : "home";
 }
@@ -49,7 +49,7 @@ void copies_add_json(json_t *object, const struct mcomp_copy_state *state)
         return;
     json_object_set_new(object, "copies", json_integer(state->copies));
     json_object_set_new(object, "copy_role", json_string(copies_role(state->role)));
-    json_object_set_new(object, "copy_process", json_string(copies_side(state)));
+    json_object_set_new(object, "copy_process", json_string(copies_process_name(state)));
     json_object_set_new(object, "copy_filled", output_json_number(state->filled));
     json_object_set_new(object, "copy_text", output_json_text(state->text));
 }

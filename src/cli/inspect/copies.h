@@ -20,7 +20,7 @@ uint32_t copies_percent(const struct mcomp_copy_state *primary, uint64_t segment
 const char *copies_role(enum mcomp_copy_role role);
 
 /** Returns "home" or "second", depending on which process reported the state. */
-const char *copies_side(const struct mcomp_copy_state *state);
+const char *copies_process_name(const struct mcomp_copy_state *state);
 
 /** Returns the address of the process that reported the state. */
 const char *copies_address(const struct config *config, uint32_t node, const struct mcomp_copy_state *state);

@@ -44,7 +44,7 @@ struct dump {
 
 static uint64_t rows_of(const struct dump *dump)
 {
-    int rows = LINES - 3 - (int)MEANING_LINES;
+    int rows = LINES - 3 - (int)DECODE_LINES;
     uint64_t most = SHOWN_BYTES / dump->line;
     return rows < 1 ? 1 : (uint64_t)rows < most ? (uint64_t)rows : most;
 }
@@ -93,7 +93,7 @@ static void look(struct dump *dump)
         dump->changed[i] = same && dump->before[i] != dump->bytes[0][i];
     dump->shown = length;
     dump->read_top = dump->top;
-    (void)place_names_tell(dump->names, dump->cursor, dump->place);
+    (void)place_names_describe(dump->names, dump->cursor, dump->place);
 }
 
 static void move_by(struct dump *dump, uint64_t bytes, bool forward)
@@ -144,13 +144,13 @@ static void draw_bytes(const struct dump *dump, int side, int y, int x, uint64_t
 
 static void draw_meaning(const struct dump *dump)
 {
-    char lines[MEANING_LINES][MEANING_BYTES];
+    char lines[DECODE_LINES][DECODE_LINE_BYTES];
     uint64_t at = dump->cursor - dump->top;
     if (at >= dump->shown)
         return;
     decode_word(dump->bytes[0] + at, dump->known - at < WORD_BYTES ? (size_t)(dump->known - at) : WORD_BYTES, lines);
-    for (int i = 0; i < (int)MEANING_LINES; i++)
-        screen_put(LINES - 1 - (int)MEANING_LINES + i, 0, COLS, "%s", lines[i]);
+    for (int i = 0; i < (int)DECODE_LINES; i++)
+        screen_put(LINES - 1 - (int)DECODE_LINES + i, 0, COLS, "%s", lines[i]);
 }
 
 static void draw(const struct dump *dump)

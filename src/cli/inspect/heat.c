@@ -19,7 +19,7 @@ struct asked {
     uint32_t timeout_ms, now_s;
 };
 
-static void *ask_node(void *arg)
+static void *query_all_nodes(void *arg)
 {
     struct asked *asked = arg;
     struct heat_part *part = asked->part;
@@ -35,7 +35,7 @@ static bool ask_all(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
         return false;
     for (uint32_t i = 0; i < heat->part_count; i++)
         asked[i] = (struct asked){.heat = heat, .part = &heat->parts[i], .grid = grid, .timeout_ms = timeout_ms};
-    run_parallel(ask_node, asked, sizeof *asked, heat->part_count);
+    run_parallel(query_all_nodes, asked, sizeof *asked, heat->part_count);
     for (uint32_t i = 0; i < heat->part_count; i++)
         heat->now_s = asked[i].now_s > heat->now_s ? asked[i].now_s : heat->now_s;
     free(asked);

@@ -12,7 +12,7 @@ struct asked {
     uint32_t timeout_ms;
 };
 
-static void *ask_node(void *arg)
+static void *query_all_nodes(void *arg)
 {
     struct asked *asked = arg;
     struct node_stats *stats = asked->stats;
@@ -38,7 +38,7 @@ struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms)
     }
     for (uint32_t i = 0; i < count; i++)
         asked[i] = (struct asked){.stats = &nodes[i], .grid = grid, .timeout_ms = timeout_ms};
-    run_parallel(ask_node, asked, sizeof *asked, count);
+    run_parallel(query_all_nodes, asked, sizeof *asked, count);
     free(asked);
     return nodes;
 }

@@ -62,7 +62,7 @@ static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 {
     struct search *search = arg;
     char key[64];
-    if (search->at < entry->key - DICT_ENTRY_HEAD_BYTES || search->at >= entry->value.data + entry->value.bytes)
+    if (search->at < entry->key - DICT_ENTRY_HEADER_BYTES || search->at >= entry->value.data + entry->value.bytes)
         return;
     search->found = true;
     if (search->dict->attempts) {
@@ -81,7 +81,7 @@ static void match_event(struct search *search, const uint8_t *block)
         return;
     const uint8_t *at = block + run.at;
     for (uint64_t number = run.number; at && at < block + run.end; number++) {
-        at = events_take(at, block + run.end, &event);
+        at = events_parse_entry(at, block + run.end, &event);
         if (at <= search->at)
             continue;
         search->found = true;
@@ -93,11 +93,11 @@ static void match_event(struct search *search, const uint8_t *block)
 /** Describes the entry, job or event at `offset` in a structure's region. Returns false if there is none. */
 static bool describe_structure_offset(struct place_names *names, const struct mcomp_region_info *region, uint64_t offset, char *text, size_t size)
 {
-    uint8_t header[DICT_HEAD_BYTES];
+    uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct err err;
-    if (!region_is_for_structure(region->name) || region->bytes < sizeof header || byte_view_read(names->view, region->address, header, sizeof header, &err) ||
-        dict_read_head(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
+    if (!region_is_structure_name(region->name) || region->bytes < sizeof header || byte_view_read(names->view, region->address, header, sizeof header, &err) ||
+        dict_parse_header(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
         return false;
     uint64_t at = (offset - dict.first) % DICT_BLOCK_BYTES;
     struct search search = {.at = names->block + at, .dict = &dict, .text = text, .size = size};
@@ -106,11 +106,11 @@ static bool describe_structure_offset(struct place_names *names, const struct mc
     if (dict.is_log)
         match_event(&search, names->block);
     else
-        (void)!dict_each(&dict, names->block, 0, match_entry, &search); /* Search even a damaged block, as far as it is readable. */
+        (void)!dict_for_each(&dict, names->block, 0, match_entry, &search); /* Search even a damaged block, as far as it is readable. */
     return search.found;
 }
 
-const char *place_names_tell(struct place_names *names, uint64_t address, char text[PLACE_NAMES_BYTES])
+const char *place_names_describe(struct place_names *names, uint64_t address, char text[PLACE_NAMES_BYTES])
 {
     text[0] = 0;
     for (size_t i = 0; names && i < names->directory.count; i++) {

@@ -4,7 +4,7 @@
 #include "base/parallel.h"
 
 struct query {
-    struct asked_node *target;
+    struct node_query *target;
     const struct config *config;
     uint32_t node;
     exchange_request request;
@@ -15,7 +15,7 @@ struct query {
 static void *query_node(void *arg)
 {
     struct query *query = arg;
-    struct asked_node *target = query->target;
+    struct node_query *target = query->target;
     if (target->response)
         return NULL;
     uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
@@ -29,7 +29,7 @@ static void *query_node(void *arg)
     return NULL;
 }
 
-void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
+void query_each_node(struct node_query *node, const struct config *config, const exchange_request *const *requests,
                    Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
 {
     struct query query[GRID_NODES_MAX];
@@ -41,16 +41,16 @@ void ask_each_node(struct asked_node *node, const struct config *config, const e
     run_parallel(query_node, query, sizeof *query, count);
 }
 
-void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
+void query_all_nodes(struct node_query *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns)
 {
     const exchange_request *requests[GRID_NODES_MAX];
     for (uint32_t i = 0; i < config->nodes; i++)
         requests[i] = request;
-    ask_each_node(node, config, requests, result, timeout_ns);
+    query_each_node(node, config, requests, result, timeout_ns);
 }
 
-void asked_node_forget(struct asked_node *node, uint32_t nodes)
+void node_query_reset(struct node_query *node, uint32_t nodes)
 {
     for (uint32_t i = 0; i < nodes; i++) {
         mcomp__snapshot__v1__response__free_unpacked(node[i].response, NULL);
@@ -58,9 +58,9 @@ void asked_node_forget(struct asked_node *node, uint32_t nodes)
     }
 }
 
-void asked_node_close(struct asked_node *node, uint32_t nodes)
+void node_query_close(struct node_query *node, uint32_t nodes)
 {
-    asked_node_forget(node, nodes);
+    node_query_reset(node, nodes);
     for (uint32_t i = 0; i < nodes; i++)
         exchange_close(&node[i].exchange);
 }

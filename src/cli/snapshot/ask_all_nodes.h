@@ -6,7 +6,7 @@
 #include "cli/snapshot/exchange.h"
 
 /** Connection to one node, and its response. Zero-initialize it before the first request. */
-struct asked_node {
+struct node_query {
     struct exchange exchange;    /* Stays open after a response. */
     exchange_response *response; /* Owned. NULL if there is no response, in which case `err` has the reason. */
     struct err err;
@@ -14,17 +14,17 @@ struct asked_node {
 
 /** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all have responded or
  *  `timeout_ns` expires (0 for no timeout). */
-void ask_node(struct asked_node *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
+void query_all_nodes(struct node_query *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns);
 
-/** Like ask_node(), but with a separate request for each node. Skips nodes whose request is NULL. */
-void ask_each_node(struct asked_node *node, const struct config *config, const exchange_request *const *requests,
+/** Like query_all_nodes(), but with a separate request for each node. Skips nodes whose request is NULL. */
+void query_each_node(struct node_query *node, const struct config *config, const exchange_request *const *requests,
                    Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns);
 
 /** Frees all responses so that another request can be sent. Connections stay open. */
-void asked_node_forget(struct asked_node *node, uint32_t nodes);
+void node_query_reset(struct node_query *node, uint32_t nodes);
 
 /** Frees all responses and closes all connections. */
-void asked_node_close(struct asked_node *node, uint32_t nodes);
+void node_query_close(struct node_query *node, uint32_t nodes);
 
 #endif

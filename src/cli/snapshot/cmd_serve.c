@@ -37,7 +37,7 @@ static const struct arg_spec serve_options[] = {
 };
 
 static const struct arg_spec serve_operands[] = {
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct serve_settings, file), .help = NAMED_HELP},
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct serve_settings, file), .help = SNAPSHOT_ARGUMENT_HELP},
 };
 
 static enum mcomp_status write_config(const char *path, const char *text, struct err *err)

@@ -20,7 +20,7 @@ struct file_settings {
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct file_settings, file), .help = NAMED_HELP},
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct file_settings, file), .help = SNAPSHOT_ARGUMENT_HELP},
 };
 
 /* ---- show ---- */

@@ -221,7 +221,7 @@ static struct listed describe(const ListedFile *file, bool json)
 }
 
 /** From when on each moment can be shown. */
-static void print_past(const struct asked_node *asked, uint32_t nodes)
+static void print_past(const struct node_query *asked, uint32_t nodes)
 {
     char since[CLOCK_TEXT_BYTES];
     uint64_t since_ns = 0;
@@ -236,7 +236,7 @@ static void print_past(const struct asked_node *asked, uint32_t nodes)
 }
 
 /** One line for each file, with all nodes that have it. */
-static enum cli_exit print_answers(const struct cli *cli, const struct asked_node *asked, uint32_t nodes)
+static enum cli_exit print_answers(const struct cli *cli, const struct node_query *asked, uint32_t nodes)
 {
     size_t total = 0, count = 0;
     for (uint32_t i = 0; i < nodes; i++)
@@ -287,18 +287,18 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-    struct asked_node *asked = calloc(config->nodes, sizeof *asked);
+    struct node_query *asked = calloc(config->nodes, sizeof *asked);
     if (!asked) {
         exchange_close(&exchange);
         return cli_quit(cli, CLI_FAILED, "out of memory");
     }
-    struct asked_node *leader = &asked[exchange.node];
+    struct node_query *leader = &asked[exchange.node];
     leader->exchange = exchange;
     status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
     if (status == MCOMP_OK)
-        ask_node(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
+        query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
     enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config->nodes) : cli_fail_err(cli, &err);
-    asked_node_close(asked, config->nodes);
+    node_query_close(asked, config->nodes);
     free(asked);
     return code;
 }

@@ -29,7 +29,7 @@ static const struct arg_spec read_options[] = {
 };
 
 static const struct arg_spec read_operands[] = {
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct read_settings, file), .help = NAMED_HELP},
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct read_settings, file), .help = SNAPSHOT_ARGUMENT_HELP},
     {.name = "ADDR", .kind = ARG_PLACE, .offset = offsetof(struct read_settings, at),
      .help = "address, or NAME or NAME+OFFSET of a region"},
     {.name = "LEN", .kind = ARG_LENGTH, .offset = offsetof(struct read_settings, length),
@@ -80,7 +80,7 @@ static enum cli_exit run_read(const struct cli *cli, const void *opaque)
     uint64_t length = settings->length;
     if (!reading) {
         cli_message(cli, "out of memory");
-    } else if ((code = place_find_in_snapshot(cli, reader, &at, &length)) == CLI_DONE) {
+    } else if ((code = place_resolve_in_snapshot(cli, reader, &at, &length)) == CLI_DONE) {
         byte_output_begin(&reading->output, cli, form, at.address, length, snapshot_reader_header(reader)->segment_size);
         code = copy_range(cli, reader, at.address, length, reading);
     }
@@ -115,7 +115,7 @@ struct diff_settings {
 };
 
 static const struct arg_spec diff_operands[] = {
-    {.name = "A", .kind = ARG_FILE, .offset = offsetof(struct diff_settings, left), .help = NAMED_HELP},
+    {.name = "A", .kind = ARG_FILE, .offset = offsetof(struct diff_settings, left), .help = SNAPSHOT_ARGUMENT_HELP},
     {.name = "B", .kind = ARG_FILE, .offset = offsetof(struct diff_settings, right), .help = "another one; k and N may differ"},
 };
 

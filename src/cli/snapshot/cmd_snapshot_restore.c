@@ -30,7 +30,7 @@ static const struct arg_spec options[] = {
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct restore_settings, file), .help = NAMED_HELP},
+    {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct restore_settings, file), .help = SNAPSHOT_ARGUMENT_HELP},
     {.name = "ADDR", .kind = ARG_PLACE, .optional = true, .offset = offsetof(struct restore_settings, at),
      .help = "only this part: an address, or NAME or NAME+OFFSET of\na region"},
     {.name = "LEN", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct restore_settings, length),
@@ -96,7 +96,7 @@ static void show_progress(void *arg, uint64_t done)
     progress_update(&watcher->progress, done, clock_mono_ns());
 }
 
-static void run_watched(const struct cli *cli, struct restore_plan *plan, struct interrupt *interrupt, enum restore_standing standing, uint64_t id,
+static void run_watched(const struct cli *cli, struct restore_plan *plan, struct interrupt *interrupt, enum restore_mode standing, uint64_t id,
                         struct restore_result *result)
 {
     struct watcher watcher = {.interrupt = interrupt};
@@ -104,7 +104,7 @@ static void run_watched(const struct cli *cli, struct restore_plan *plan, struct
     plan->stopped = is_interrupted;
     plan->progress = show_progress;
     plan->arg = &watcher;
-    progress_begin(&watcher.progress, "restore", mcomp_size(plan->grid), cli->err_terminal && standing == RESTORE_ANEW, clock_mono_ns());
+    progress_begin(&watcher.progress, "restore", mcomp_size(plan->grid), cli->err_terminal && standing == RESTORE_FULL, clock_mono_ns());
     restore_run(plan, standing, id, result);
     progress_end(&watcher.progress);
 }
@@ -127,7 +127,7 @@ static enum cli_exit report_failure(const struct cli *cli, const struct restore_
     return error.status == MCOMP_CANCELLED ? CLI_INTERRUPTED : code;
 }
 
-static json_t *result_json(const struct restore_plan *plan, const char *path, enum restore_standing standing, const struct restore_result *result,
+static json_t *result_json(const struct restore_plan *plan, const char *path, enum restore_mode standing, const struct restore_result *result,
                            uint64_t verify_ns)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
@@ -152,7 +152,7 @@ static json_t *result_json(const struct restore_plan *plan, const char *path, en
     return object;
 }
 
-static enum cli_exit report(const struct cli *cli, const struct restore_plan *plan, const char *path, enum restore_standing standing,
+static enum cli_exit report(const struct cli *cli, const struct restore_plan *plan, const char *path, enum restore_mode standing,
                             const struct restore_result *result, uint64_t verify_ns)
 {
     char size[UNITS_TEXT_BYTES], took[UNITS_TEXT_BYTES], rate[UNITS_TEXT_BYTES], zeroed[UNITS_TEXT_BYTES];
@@ -177,19 +177,19 @@ static enum cli_exit report(const struct cli *cli, const struct restore_plan *pl
 
 static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, const struct snapshot_argument *argument, bool yes)
 {
-    enum restore_standing standing;
+    enum restore_mode standing;
     struct interrupt interrupt;
     struct restore_result result;
     struct mcomp_error error;
     struct err err;
     uint64_t id, verify_ns = 0;
-    if (restore_look(plan, &standing, &id, &error) != MCOMP_OK) {
+    if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK) {
         strncat(error.text, "; nothing was changed", sizeof error.text - strlen(error.text) - 1);
         return cli_fail(cli, &error, false);
     }
     if (!yes && !is_agreed(plan))
         return cli_quit(cli, CLI_FAILED, "nothing was changed");
-    if (standing == RESTORE_ANEW && verify(cli, argument->path, &verify_ns, &err) != MCOMP_OK)
+    if (standing == RESTORE_FULL && verify(cli, argument->path, &verify_ns, &err) != MCOMP_OK)
         return snapshot_argument_fail(cli, argument, &err);
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);

@@ -159,7 +159,7 @@ void exchange_close(struct exchange *exchange)
 
 static enum mcomp_status broken(const struct exchange *exchange, struct err *err)
 {
-    channel_explain(&exchange->channel, errno, "the connection broke", err);
+    channel_describe_error(&exchange->channel, errno, "the connection broke", err);
     return err->code = err->code == MCOMP_UNAUTHENTICATED ? err->code : MCOMP_UNAVAILABLE;
 }
 

@@ -36,7 +36,7 @@ struct pull_request {
 struct fetcher {
     const struct cli *cli;
     const struct config *config;
-    struct asked_node *node;   /* Per node. A node with a response has the data, and the response holds the header. */
+    struct node_query *node;   /* Per node. A node with a response has the data, and the response holds the header. */
     struct pull_request *pull; /* Per node. */
     uint64_t timeout_ns;       /* Timeout for each request. */
     struct fetched_file *file; /* The result. Its ranges select what to fetch. */
@@ -82,7 +82,7 @@ static void request_headers(struct fetcher *fetcher, uint64_t timeout_ns)
     const exchange_request *requests[GRID_NODES_MAX];
     for (uint32_t i = 0; i < fetcher->config->nodes; i++)
         requests[i] = prepare_pull(fetcher, i, true);
-    ask_each_node(fetcher->node, fetcher->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
+    query_each_node(fetcher->node, fetcher->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
 }
 
 /** Returns the header that a node has sent, or NULL. */
@@ -206,7 +206,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
     if (count_responses(fetcher) == 0)
         request_headers(fetcher, timeout_ns);
     for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
-        struct asked_node *node = &fetcher->node[i];
+        struct node_query *node = &fetcher->node[i];
         const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
         if (!node->response || (header && matches_name(fetcher, header)))
             continue;
@@ -214,7 +214,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
             err_set(&node->err, MCOMP_DATA_LOSS, "on node %" PRIu32 ", the file of this name holds another snapshot: round %08" PRIx32, i, header->round);
         else
             err_set(&node->err, MCOMP_UNIMPLEMENTED, "node %" PRIu32 " runs a version that gives files to other nodes only", i);
-        asked_node_forget(node, 1);
+        node_query_reset(node, 1);
     }
     if (count_responses(fetcher) == 0)
         return set_no_source_error(fetcher, err);
@@ -227,7 +227,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
 #define NO_SNAPSHOT "this is not a snapshot of the grid" /* How snapshot processes up to version 0.2 reject a time. */
 
 /** Sets *err to the reason why a node cannot provide point-in-time data. */
-static enum mcomp_status set_time_error(const struct asked_node *node, uint32_t number, struct err *err)
+static enum mcomp_status set_time_error(const struct node_query *node, uint32_t number, struct err *err)
 {
     if (node->response || node->err.code == MCOMP_UNIMPLEMENTED || strstr(node->err.text, NO_SNAPSHOT))
         return err_set(err, MCOMP_UNIMPLEMENTED,
@@ -244,14 +244,14 @@ static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progre
         request_headers(fetcher, fetcher->timeout_ns);
         ready = true;
         for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
-            struct asked_node *node = &fetcher->node[i];
+            struct node_query *node = &fetcher->node[i];
             uint32_t percent = 100;
             if (fetcher->pull[i].ranges.count && !node_header(fetcher, i)) {
                 if (!node->response || !node->response->pull->made_percent)
                     return set_time_error(node, i, err);
                 percent = node->response->pull->made_percent;
                 ready = false;
-                asked_node_forget(node, 1);
+                node_query_reset(node, 1);
             }
             done += fetcher->config->segment_size / 100 * percent;
         }
@@ -268,7 +268,7 @@ static enum mcomp_status agree_on_time(struct fetcher *fetcher, struct err *err)
     progress_begin(&progress, "make", config_grid_bytes(fetcher->config), fetcher->cli->err_terminal, clock_mono_ns());
     for (bool same = false; !same && status == MCOMP_OK;) {
         uint64_t earliest_ns = UINT64_MAX, latest_ns = 0;
-        asked_node_forget(fetcher->node, fetcher->config->nodes);
+        node_query_reset(fetcher->node, fetcher->config->nodes);
         status = wait_for_rebuild(fetcher, &progress, err);
         for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
             const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
@@ -289,11 +289,11 @@ static void read_grid_clock(struct fetcher *fetcher, uint64_t *now_ns)
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
     uint64_t timeout_ns = fetcher->timeout_ns && fetcher->timeout_ns < PROBE_TIMEOUT_NS ? fetcher->timeout_ns : PROBE_TIMEOUT_NS;
-    ask_node(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
+    query_all_nodes(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
     for (uint32_t i = fetcher->config->nodes; i-- > 0;)
         if (fetcher->node[i].response && fetcher->node[i].response->round_status->clock_utc_ns)
             *now_ns = fetcher->node[i].response->round_status->clock_utc_ns;
-    asked_node_forget(fetcher->node, fetcher->config->nodes);
+    node_query_reset(fetcher->node, fetcher->config->nodes);
 }
 
 /** Parses a time. Journals use the nodes' clocks, so those clocks define "now" and the future. On failure, *time_ns is 0 unless the time is
@@ -341,9 +341,9 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
     const Mcomp__Snapshot__V1__RoundStatus *best = NULL;
     const struct err *unreachable = NULL;
     query.newest = true;
-    ask_node(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, fetcher->timeout_ns);
+    query_all_nodes(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, fetcher->timeout_ns);
     for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
-        const struct asked_node *node = &fetcher->node[i];
+        const struct node_query *node = &fetcher->node[i];
         const Mcomp__Snapshot__V1__RoundStatus *status = node->response ? node->response->round_status : NULL;
         if (!status)
             unreachable = unreachable ? unreachable : &node->err;
@@ -359,7 +359,7 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
         if (unreachable)
             cli_message(fetcher->cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", fetcher->name, unreachable->text);
     }
-    asked_node_forget(fetcher->node, fetcher->config->nodes);
+    node_query_reset(fetcher->node, fetcher->config->nodes);
     return status;
 }
 
@@ -551,7 +551,7 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     } else {
         status = fetcher.is_time ? fetch_time(&fetcher, name + 1, part, err) : fetch_snapshot(&fetcher, name, part, err);
-        asked_node_close(fetcher.node, config->nodes);
+        node_query_close(fetcher.node, config->nodes);
     }
     free(fetcher.node);
     free(fetcher.pull);

@@ -158,10 +158,10 @@ static uint64_t region_now_ms(const struct old_region *region)
 /** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err and returns false. */
 static bool convert_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
 {
-    const struct past past = {.read = past_read_snapshot, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
+    const struct past past = {.read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
     struct dict_value value;
     arena_reset(&restore->arena);
-    if (restore->err.code != MCOMP_OK || !past_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
+    if (restore->err.code != MCOMP_OK || !snapshot_view_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
         return false;
     *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->end_ms > now_ms ? old->end_ms - now_ms : 0};
     entry->value.type = (enum mcomp_value_type)value.type; /* Both enums use the same values. */
@@ -183,10 +183,10 @@ static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *re
     enum cli_exit code = CLI_DONE;
     struct err err;
     for (uint32_t i = 0; i < dict->used && code == CLI_DONE; i++) {
-        uint64_t address = restore->at->info.address + dict_block_at(dict, i);
+        uint64_t address = restore->at->info.address + dict_block_offset(dict, i);
         if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
-        else if (dict_each(dict, block, region_now_ms(restore->at), visit, restore) != DICT_DONE)
+        else if (dict_for_each(dict, block, region_now_ms(restore->at), visit, restore) != DICT_DONE)
             code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time", restore->name, address);
         else if (restore->err.code != MCOMP_OK)
             code = cli_fail_err(cli, &restore->err);
@@ -394,7 +394,7 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
     if (code == CLI_DONE)
         code = visit_old_entries(cli, restore, send_old_entry);
     entry_sender_finish(restore->sender);
-    const struct entry_sent *sent = entry_sender_result(restore->sender);
+    const struct entry_sender_stats *sent = entry_sender_result(restore->sender);
     if (code == CLI_DONE && (sent->failed || restore->limit_error.status)) {
         const struct mcomp_error *cause = sent->failed ? &sent->error : &restore->limit_error;
         error = *cause;
@@ -407,7 +407,7 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
 {
-    const struct entry_sent *sent = entry_sender_result(restore->sender);
+    const struct entry_sender_stats *sent = entry_sender_result(restore->sender);
     uint64_t cut_utc_ns = snapshot_reader_header(restore->part->reader)->cut_utc_ns;
     char when[SNAPSHOT_TIME_BYTES];
     uint64_t entries = restore->old.count + restore->old_limits, removed = sent->removed + restore->discarded;
@@ -447,7 +447,7 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
-/** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_read_head() and of reading the snapshot. */
+/** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_parse_header() and of reading the snapshot. */
 static enum mcomp_status find_old_regions(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
 {
     struct mcomp_region_info region = *first;
@@ -456,13 +456,13 @@ static enum mcomp_status find_old_regions(struct dict_restore *restore, const st
     for (uint32_t i = 0; i < parts; i++) {
         uint8_t header[DICT_CLOCK_END];
         struct dict dict;
-        enum mcomp_status status = region_name_part(first->name, i, name, err);
+        enum mcomp_status status = region_format_part_name(first->name, i, name, err);
         if (status == MCOMP_OK && i > 0)
-            status = place_find_old_region(restore->part->reader, name, &region, err);
+            status = place_find_snapshot_region(restore->part->reader, name, &region, err);
         if (status == MCOMP_OK)
             status = snapshot_reader_read(restore->part->reader, region.address, sizeof header, header, err);
         if (status == MCOMP_OK)
-            status = dict_read_head(header, region.bytes, &dict, err);
+            status = dict_parse_header(header, region.bytes, &dict, err);
         if (status == MCOMP_NOT_FOUND && i > 0) /* This part was still being created. */
             continue;
         if (status != MCOMP_OK)

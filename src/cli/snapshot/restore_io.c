@@ -10,7 +10,7 @@
 
 enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live)
 {
-    uint8_t header[DICT_HEAD_BYTES] = {0};
+    uint8_t header[DICT_HEADER_BYTES] = {0};
     struct mcomp_region *region = NULL;
     struct mcomp_error error;
     struct err ignored;
@@ -24,7 +24,7 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
     live->exists = true;
-    live->header_status = dict_read_head(header, UINT64_MAX / 2, &live->dict, &ignored); /* The region may have grown since the lookup. */
+    live->header_status = dict_parse_header(header, UINT64_MAX / 2, &live->dict, &ignored); /* The region may have grown since the lookup. */
     return CLI_DONE;
 }
 

@@ -11,7 +11,7 @@
 struct live_region {
     bool exists;
     struct mcomp_region_info info;
-    enum mcomp_status header_status; /* From dict_read_head(). OK if `dict` is valid, NOT_FOUND if the region is absent or uninitialized. */
+    enum mcomp_status header_status; /* From dict_parse_header(). OK if `dict` is valid, NOT_FOUND if the region is absent or uninitialized. */
     struct dict dict;
 };
 

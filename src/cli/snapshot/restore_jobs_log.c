@@ -26,7 +26,7 @@
 
 /* Offsets into an unused area of the successor's first page. */
 #define SAVED_HEADER_AT 2048u                        /* The successor's header, once it is retired. */
-#define MOVED_AT (SAVED_HEADER_AT + DICT_HEAD_BYTES) /* 64-bit number of the last job or entry moved. */
+#define MOVED_AT (SAVED_HEADER_AT + DICT_HEADER_BYTES) /* 64-bit number of the last job or entry moved. */
 
 #define CATCH_UP_ROUNDS 8u
 
@@ -45,7 +45,7 @@ struct restore {
 struct successor {
     struct restore *restore;
     const struct mcomp_region_info *info;
-    uint8_t header[DICT_HEAD_BYTES];
+    uint8_t header[DICT_HEADER_BYTES];
     uint64_t moved; /* Copy of the value at MOVED_AT. */
     struct arena arena;
     struct err err;
@@ -71,8 +71,8 @@ static enum mcomp_status read_successor(void *source, uint64_t address, uint64_t
     struct mcomp_error error;
     if (mcomp_read(successor->restore->part->grid, address, bytes, length, timeout_ms(successor->restore), &error) != MCOMP_OK)
         return err_set(err, error.status, "%s", error.text);
-    if (address == successor->info->address && length >= DICT_HEAD_BYTES)
-        memcpy(bytes, successor->header, DICT_HEAD_BYTES);
+    if (address == successor->info->address && length >= DICT_HEADER_BYTES)
+        memcpy(bytes, successor->header, DICT_HEADER_BYTES);
     return MCOMP_OK;
 }
 
@@ -122,7 +122,7 @@ static enum cli_exit list_jobs(struct successor *successor, Mcomp__V1__Job ***li
     scan.part = &successor->part;
     do {
         Mcomp__V1__JobScanResult result = MCOMP__V1__JOB_SCAN_RESULT__INIT;
-        if (!past_job_scan(&successor->past, &scan, &result))
+        if (!snapshot_view_job_scan(&successor->past, &scan, &result))
             return cli_fail_err(successor->restore->cli, &successor->err);
         Mcomp__V1__Job **longer = realloc(*list, (*count + result.n_jobs + 1) * sizeof(void *));
         if (!longer)
@@ -184,7 +184,7 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
         Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
         read.after = successor->moved;
         arena_reset(&successor->arena);
-        if (!past_log_read(&successor->past, &read, &result))
+        if (!snapshot_view_log_read(&successor->past, &read, &result))
             code = cli_fail_err(restore->cli, &successor->err);
         end = result.n_entries == 0 ? 0 : end == UINT64_MAX ? result.next : end;
         for (size_t i = 0; i < result.n_entries && code == CLI_DONE; i++)
@@ -197,7 +197,7 @@ static enum cli_exit move_entries(struct successor *successor, const char *name)
 /** Moves the successor's remaining data to the region `target`. The successor's header is at offset `header_at`. */
 static enum cli_exit move_data(struct restore *restore, const struct mcomp_region_info *info, uint32_t header_at, const char *target)
 {
-    static const uint8_t zeros[DICT_HEAD_BYTES];
+    static const uint8_t zeros[DICT_HEADER_BYTES];
     uint8_t page[MOVED_AT + sizeof(uint64_t)];
     struct successor successor = {.restore = restore, .info = info, .part = MCOMP__V1__PART__INIT};
     enum cli_exit code = check_status(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page, timeout_ms(restore), &restore->error));
@@ -234,8 +234,8 @@ static enum cli_exit catch_up(struct restore *restore, const struct mcomp_region
  *  changed concurrently. */
 static enum mcomp_status hide_header(struct restore *restore, uint64_t address, bool *done)
 {
-    static const uint8_t zeros[DICT_HEAD_BYTES];
-    uint8_t header[DICT_HEAD_BYTES];
+    static const uint8_t zeros[DICT_HEADER_BYTES];
+    uint8_t header[DICT_HEADER_BYTES];
     struct mcomp_txn *txn;
     struct mcomp_txn_result result = {0};
     enum mcomp_status status = mcomp_read(restore->part->grid, address, header, sizeof header, timeout_ms(restore), &restore->error);

@@ -70,7 +70,7 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
         return code;
     if (dropped)
         code = recreate_region(cli, part->grid, info);
-    return code == CLI_DONE ? place_find(cli, part->grid, to, &length) : code;
+    return code == CLI_DONE ? place_resolve(cli, part->grid, to, &length) : code;
 }
 
 /* ---- bytes ---- */
@@ -81,7 +81,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
     struct arg_place from = part->at, to;
     uint64_t length = part->length;
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], what[MCOMP_REGION_NAME_BYTES + 32] = "of the grid";
-    enum cli_exit code = place_find_in_snapshot(cli, part->reader, &from, &length);
+    enum cli_exit code = place_resolve_in_snapshot(cli, part->reader, &from, &length);
     if (code == CLI_DONE)
         code = restore_verify_range(cli, part, from.address, length);
     if (code == CLI_DONE && !part->yes)
@@ -115,7 +115,7 @@ static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_p
 
 static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
 {
-    uint8_t bytes[DICT_HEAD_BYTES] = {0};
+    uint8_t bytes[DICT_HEADER_BYTES] = {0};
     struct dict header;
     struct err err;
     if (strchr(part->at.region, '+') || part->length != ARG_ALL)
@@ -123,7 +123,7 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes, bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     bool is_log = starts_with(info->name, REGION_LOG_PREFIX);
-    if (dict_read_head(bytes, info->bytes, &header, &err) == MCOMP_OK && (is_log ? header.is_log : header.attempts > 0))
+    if (dict_parse_header(bytes, info->bytes, &header, &err) == MCOMP_OK && (is_log ? header.is_log : header.attempts > 0))
         return restore_jobs_log(cli, part, info, &header);
     return restore_bytes(cli, part, info); /* The region holds application data despite its name. */
 }
@@ -136,9 +136,9 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
     if (!part->at.region)
         return restore_bytes(cli, part, NULL);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
-    if (place_find_old_region(part->reader, name, &info, &err) != MCOMP_OK)
+    if (place_find_snapshot_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (region_part_of(&info, base_name))
+    if (region_part_number(&info, base_name))
         return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which goes back as a whole: restore %s", name, base_name);
     if (starts_with(info.name, REGION_DICT_PREFIX))
         return restore_dict(cli, part, &info);

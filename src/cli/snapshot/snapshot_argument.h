@@ -8,7 +8,7 @@
 #include "cli/cli.h"
 #include "cli/snapshot/snapshot_part.h"
 
-#define NAMED_HELP "a snapshot file; or the name of one that a node has,\n'newest', or a time: @16:44:10, @-5min"
+#define SNAPSHOT_ARGUMENT_HELP "a snapshot file; or the name of one that a node has,\n'newest', or a time: @16:44:10, @-5min"
 
 struct snapshot_argument {
     char path[PATH_MAX]; /* Path for reading the snapshot. Valid until it is closed. */

@@ -6,7 +6,7 @@
 
 #include "core/regions/directory.h"
 
-#define DIRECTORY_BYTES ((uint64_t)REGION_PLACES_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* Size of a default region directory. */
+#define DIRECTORY_BYTES ((uint64_t)REGION_SLOTS_MAX * REGION_ENTRY_BYTES + REGION_PAGE_BYTES) /* Size of a default region directory. */
 
 struct lookup {
     struct snapshot_reader *excerpt;
@@ -49,7 +49,7 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
             continue;
         if (strcmp(info->name, name) == 0)
             add_within(needed, info->address, info->bytes, part->at.address, part->length);
-        else if (part->whole_structure && region_part_of(info, base_name) && strcmp(base_name, name) == 0)
+        else if (part->whole_structure && region_part_number(info, base_name) && strcmp(base_name, name) == 0)
             add_within(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }

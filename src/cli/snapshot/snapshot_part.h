@@ -17,7 +17,7 @@ struct snapshot_part {
 void snapshot_part_start(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges);
 
 /** Looks up the part in `excerpt`, which contains the addresses in *ranges. If more addresses are needed, adds them to *ranges and returns
- *  true. Returns false if the part does not exist, which place_find_in_snapshot() reports later. */
+ *  true. Returns false if the part does not exist, which place_resolve_in_snapshot() reports later. */
 bool snapshot_part_extend(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges);
 
 #endif

@@ -81,7 +81,7 @@ static enum mcomp_status load_all(struct loader *loader, struct entry_reader *re
 static enum cli_exit report(const struct loader *loader, const struct entry_reader *reader, enum mcomp_status status, const struct err *err)
 {
     const struct cli *cli = loader->cli;
-    const struct entry_sent *sent = entry_sender_result(loader->sender);
+    const struct entry_sender_stats *sent = entry_sender_result(loader->sender);
     char before[96] = "nothing was stored";
     if (sent->stored)
         snprintf(before, sizeof before, "%" PRIu64 " %s stored; after a correction, load the file again", sent->stored,

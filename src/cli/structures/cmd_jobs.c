@@ -119,7 +119,7 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
 {
     const struct settings *settings = opaque;
     const struct mcomp_jobs_options options = {.must_exist = 1};
-    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = dict_wait_end_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = dict_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;

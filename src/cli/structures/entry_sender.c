@@ -23,7 +23,7 @@ struct entry_sender {
     enum mcomp_put_condition condition;
     struct mcomp_dict *dict;   /* Borrowed. */
     struct mcomp_queue *queue; /* Owned. */
-    struct entry_sent sent;
+    struct entry_sender_stats sent;
     struct slot slots[ENTRY_SENDER_SLOTS];
 };
 
@@ -151,7 +151,7 @@ void entry_sender_finish(struct entry_sender *sender)
         wait_for_responses(sender);
 }
 
-const struct entry_sent *entry_sender_result(const struct entry_sender *sender)
+const struct entry_sender_stats *entry_sender_result(const struct entry_sender *sender)
 {
     return &sender->sent;
 }

@@ -11,7 +11,7 @@
 struct entry_sender;
 
 /** Results of the updates completed so far. */
-struct entry_sent {
+struct entry_sender_stats {
     uint64_t stored, removed;
     uint64_t kept;            /* Entries skipped under MCOMP_PUT_IF_ABSENT because the key existed. */
     uint64_t failed;          /* Lowest `number` of a failed update, or 0 if none failed. */
@@ -29,7 +29,7 @@ MUST_CHECK bool entry_sender_put(struct entry_sender *sender, const struct mcomp
 /** Waits for all updates in flight to complete. */
 void entry_sender_finish(struct entry_sender *sender);
 
-const struct entry_sent *entry_sender_result(const struct entry_sender *sender);
+const struct entry_sender_stats *entry_sender_result(const struct entry_sender *sender);
 
 /** Frees the sender, which may be NULL. No updates may be in flight. */
 void entry_sender_close(struct entry_sender *sender);

@@ -15,9 +15,9 @@
 #define BLOCKS_PER_REQUEST 256u /* Block headers per request. The node blocks writers to their stripes during the request. */
 #define PROBE_TIMEOUT_MS 1000u
 
-enum structure_kind structure_named(const struct mcomp_region_info *region)
+enum structure_kind structure_kind_from_name(const struct mcomp_region_info *region)
 {
-    if (!region_is_for_structure(region->name))
+    if (!region_is_structure_name(region->name))
         return STRUCTURE_NONE;
     return strncmp(region->name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0 ? STRUCTURE_QUEUE :
            strncmp(region->name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0   ? STRUCTURE_LOG : STRUCTURE_DICTIONARY;
@@ -33,13 +33,13 @@ static void record_damage(struct structure *info, uint64_t address)
 static enum mcomp_status count_blocks(struct mcomp *grid, uint64_t address, const struct dict *dict, struct structure *info, uint32_t timeout_ms,
                                       struct mcomp_error *error)
 {
-    uint8_t headers[BLOCKS_PER_REQUEST][DICT_BLOCK_HEAD_BYTES];
+    uint8_t headers[BLOCKS_PER_REQUEST][DICT_BLOCK_HEADER_BYTES];
     struct mcomp_range ranges[BLOCKS_PER_REQUEST];
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t first = 0, count; first < dict->used && status == MCOMP_OK; first += count) {
         count = dict->used - first < BLOCKS_PER_REQUEST ? dict->used - first : BLOCKS_PER_REQUEST;
         for (uint32_t i = 0; i < count; i++)
-            ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + dict_block_at(dict, first + i), DICT_BLOCK_HEAD_BYTES, headers[i]};
+            ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + dict_block_offset(dict, first + i), DICT_BLOCK_HEADER_BYTES, headers[i]};
         status = mcomp_multi(grid, ranges, count, timeout_ms, error);
         for (uint32_t i = 0; i < count && status == MCOMP_OK; i++) {
             struct dict_counts counts;
@@ -60,7 +60,7 @@ static enum mcomp_status count_unexpired(struct mcomp *grid, const struct mcomp_
                                          struct mcomp_error *error)
 {
     struct wire_part part = {.address = region->address, .length = region->bytes};
-    struct dict_opening opening = {.count = true};
+    struct open_part_args opening = {.count = true};
     enum mcomp_status status = dict_open_part(grid, &part, &opening, timeout_ms, error);
     if (status == MCOMP_OK) {
         info->entries = opening.state.entries;
@@ -75,16 +75,16 @@ static enum mcomp_status count_unexpired(struct mcomp *grid, const struct mcomp_
 static enum mcomp_status count_log(struct mcomp *grid, uint64_t address, const struct dict *dict, struct structure *info, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    uint8_t headers[2][DICT_BLOCK_HEAD_BYTES];
+    uint8_t headers[2][DICT_BLOCK_HEADER_BYTES];
     const uint32_t block[2] = {events_oldest_block(dict), dict->current};
     struct mcomp_range ranges[2];
     struct events_block oldest, newest;
     for (unsigned i = 0; i < 2; i++)
-        ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + dict_block_at(dict, block[i]), DICT_BLOCK_HEAD_BYTES, headers[i]};
+        ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + dict_block_offset(dict, block[i]), DICT_BLOCK_HEADER_BYTES, headers[i]};
     enum mcomp_status status = mcomp_multi(grid, ranges, 2, timeout_ms, error);
     if (status != MCOMP_OK)
         return status;
-    bool is_valid[2] = {events_look(headers[0], &oldest), events_look(headers[1], &newest)};
+    bool is_valid[2] = {events_parse_header(headers[0], &oldest), events_parse_header(headers[1], &newest)};
     if (!is_valid[0] || !is_valid[1]) {
         record_damage(info, ranges[is_valid[0]].address);
         return MCOMP_OK;
@@ -105,14 +105,14 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
     struct dict dict;
     struct err err;
     *info = (struct structure){0};
-    if (structure_named(region) == STRUCTURE_NONE || region->type[0] || region->bytes < sizeof header)
+    if (structure_kind_from_name(region) == STRUCTURE_NONE || region->type[0] || region->bytes < sizeof header)
         return MCOMP_OK;
     enum mcomp_status status = mcomp_read(grid, region->address, header, sizeof header, timeout_ms, error);
     if (status != MCOMP_OK)
         return status;
-    status = dict_read_head(header, region->bytes, &dict, &err);
+    status = dict_parse_header(header, region->bytes, &dict, &err);
     if (status == MCOMP_DATA_LOSS) {
-        info->kind = structure_named(region);
+        info->kind = structure_kind_from_name(region);
         record_damage(info, region->address);
     }
     info->is_other = status == MCOMP_FAILED_PRECONDITION;
@@ -129,13 +129,13 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
     return count_unexpired(grid, region, info, count_timeout_ms, error);
 }
 
-enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
+enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
     return inspect_region(grid, region, info, timeout_ms, timeout_ms, error);
 }
 
-struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms)
+struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms)
 {
     struct structure *all = calloc(count + 1, sizeof *all);
     bool *node_is_down = calloc(mcomp_nodes(grid), sizeof *node_is_down);
@@ -143,7 +143,7 @@ struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_regi
         bool *is_down = &node_is_down[regions[i].address / mcomp_segment_size(grid)];
         struct mcomp_error error;
         if (*is_down) {
-            all[i].unread = structure_named(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
+            all[i].unread = structure_kind_from_name(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
             continue;
         }
         uint32_t probe_ms = timeout_ms < PROBE_TIMEOUT_MS ? timeout_ms : PROBE_TIMEOUT_MS;

@@ -28,20 +28,20 @@ struct structure {
     bool is_damaged;     /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
     uint64_t damaged_at; /* Grid address of the first corruption found. */
     bool is_other;       /* The region is named like a structure but holds other data. `kind` is NONE. */
-    enum mcomp_status unread; /* Read error from structure_look_all(), or MCOMP_OK. After an error, `kind` is NONE. */
+    enum mcomp_status unread; /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
 };
 
 /** Returns the kind of structure that the region's name implies. Caches count as STRUCTURE_DICTIONARY. */
-enum structure_kind structure_named(const struct mcomp_region_info *region);
+enum structure_kind structure_kind_from_name(const struct mcomp_region_info *region);
 
 /** Inspects the structure in a region, reading 24 bytes per 64 KiB in use. Reads nothing unless the region is named like a structure. If
  *  entries may have expired, asks the node to count them. Errors: those of mcomp_read(). */
-MUST_CHECK enum mcomp_status structure_look(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
+MUST_CHECK enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 
 /** Inspects all regions, recording errors per region. A node that does not respond within a second is skipped from then on. Returns an
  *  array that the caller frees, or NULL if out of memory. */
-struct structure *structure_look_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms);
+struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms);
 
 /** Returns the percentage of the structure's capacity that is in use. */
 unsigned structure_percent(const struct structure *structure);

@@ -18,7 +18,7 @@ static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "di
 struct checker {
     struct mcomp *grid;
     uint32_t timeout_ms;
-    structure_tell *report;
+    structure_report_fn *report;
     void *arg;
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
@@ -31,7 +31,7 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    checker->problems[category] += grade != STRUCTURE_WELL;
+    checker->problems[category] += grade != STRUCTURE_OK;
     checker->report(checker->arg, grade, checks[category], text);
 }
 
@@ -41,11 +41,11 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
 {
     const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
     unsigned percent = structure_percent(structure);
-    uint64_t next_bytes = dict_longer(entry->info.bytes), max_bytes;
+    uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
     if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
-    bool is_spread = structure->parts > 1 || region_later_part(entry->info.name, NULL);
+    bool is_spread = structure->parts > 1 || region_parse_part_name(entry->info.name, NULL);
     if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
         report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
                "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
@@ -61,7 +61,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
 static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_region_info *region, struct mcomp_error *error)
 {
     struct wire_part part = {.address = region->address, .length = region->bytes};
-    struct dict_opening opening = {.kind = HOME_JOBS, .count = true};
+    struct open_part_args opening = {.kind = LOCATION_JOBS, .count = true};
     const char *name = region->name + sizeof REGION_JOBS_PREFIX - 1;
     enum mcomp_status status = dict_open_part(checker->grid, &part, &opening, checker->timeout_ms, error);
     if (status == MCOMP_DATA_LOSS)
@@ -81,15 +81,16 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     uint64_t segment = directory->segment_bytes;
     char base_name[MCOMP_REGION_NAME_BYTES];
     struct structure structure;
-    enum mcomp_status status = structure_look(checker->grid, region, &structure, checker->timeout_ms, error);
+    enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.is_other)
-        report(checker, STRUCTURE_HINT, structure_named(region), "%s holds something else than its name says. If a program keeps its own data there, there is "
+        report(checker, STRUCTURE_HINT, structure_kind_from_name(region),
+               "%s holds something else than its name says. If a program keeps its own data there, there is "
                "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
                region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
-    if (!region_later_part(region->name, base_name))
+    if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;
     else if (!region_find(directory, base_name))
         report(checker, STRUCTURE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
@@ -107,13 +108,13 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *report_finding, void *arg)
+void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
 {
     struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg};
     struct region_directory directory;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
-    enum mcomp_status status = region_load(&call, &directory);
+    enum mcomp_status status = region_load_directory(&call, &directory);
     uint32_t denied[STRUCTURE_KINDS] = {0};
     if (status == MCOMP_PERMISSION_DENIED)
         report(&checker, STRUCTURE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
@@ -123,7 +124,7 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *re
         if (directory.entries[i].state != REGION_IN_USE)
             continue;
         status = check_region(&checker, &directory, &directory.entries[i], &error);
-        denied[structure_named(&directory.entries[i].info)] += status == MCOMP_PERMISSION_DENIED;
+        denied[structure_kind_from_name(&directory.entries[i].info)] += status == MCOMP_PERMISSION_DENIED;
     }
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
         if (denied[kind])
@@ -132,9 +133,9 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *re
     if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         return;
     if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
-        report(&checker, STRUCTURE_WELL, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
+        report(&checker, STRUCTURE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
     if (checker.count[STRUCTURE_QUEUE] && !checker.problems[STRUCTURE_QUEUE])
-        report(&checker, STRUCTURE_WELL, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
+        report(&checker, STRUCTURE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
     if (checker.count[STRUCTURE_LOG] && !checker.problems[STRUCTURE_LOG])
-        report(&checker, STRUCTURE_WELL, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
+        report(&checker, STRUCTURE_OK, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
 }

@@ -9,13 +9,13 @@
 #include "base/err.h"
 #include "mcomp.h"
 
-enum structure_grade { STRUCTURE_WELL, STRUCTURE_HINT, STRUCTURE_BAD };
+enum structure_grade { STRUCTURE_OK, STRUCTURE_HINT, STRUCTURE_BAD };
 
 /** Receives one finding. `check` is "dictionaries", "queues" or "logs". */
-typedef void structure_tell(void *arg, enum structure_grade grade, const char *check, const char *text);
+typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);
 
 /** Reports each problem, and one summary line for each kind of structure that has no problems. Reports nothing if there are no structures
  *  or the grid is unreachable. */
-void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_tell *report, void *arg);
+void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_fn *report, void *arg);
 
 #endif

@@ -65,11 +65,11 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     const struct config *config = arg;
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
-    struct asked_node *asked = calloc(config->nodes, sizeof *asked);
+    struct node_query *asked = calloc(config->nodes, sizeof *asked);
     enum mcomp_status code = MCOMP_OK;
     if (!asked)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    ask_node(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
+    query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
     uint64_t latest_ns = 0;
     bool all_have_one = true;
     for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
@@ -80,7 +80,7 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
         latest_ns = node_ns > latest_ns ? node_ns : latest_ns;
     }
     *start_ns = all_have_one ? latest_ns : 0;
-    asked_node_close(asked, config->nodes);
+    node_query_close(asked, config->nodes);
     free(asked);
     return code;
 }

@@ -216,7 +216,7 @@ static const char *find_ca_path(const struct url *url)
 static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NAME_BYTES_MAX + 1], struct mcomp_error *error)
 {
     const char *cert = url->cert ? url->cert : getenv("MCOMP_CERT");
-    struct issue_facts info;
+    struct certificate_info info;
     struct err err;
     if (url->grid) {
         memcpy(name, url->grid, strlen(url->grid) + 1);
@@ -225,7 +225,7 @@ static enum mcomp_status find_grid_name(const struct url *url, char name[GRID_NA
     if (!cert || !*cert)
         return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "MCOMP_CA is set, but MCOMP_CERT is not: name the files of your certificate in "
                          "MCOMP_CERT and MCOMP_KEY");
-    if (issue_look(cert, find_ca_path(url), "", &info, &err) != MCOMP_OK)
+    if (certificate_inspect(cert, find_ca_path(url), "", &info, &err) != MCOMP_OK)
         return error_from(error, MCOMP_NO_NODE, &err);
     if (info.identity.role == IDENTITY_NONE)
         return error_set(error, MCOMP_UNAUTHENTICATED, 0, MCOMP_NO_NODE, "%s is not a certificate for a grid: make one with 'mcomp cert user NAME'", cert);

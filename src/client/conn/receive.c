@@ -29,7 +29,7 @@
 
 #define BEHIND_BYTES 16u        /* that can be read behind the last response, whatever they are */
 #define MANY_ANSWERS 4          /* for fewer, a look at the clock for each call costs less */
-_Static_assert(BEHIND_BYTES >= WIRE_SHORT_ANSWER_BYTES, "a response may be looked at before it is all there");
+_Static_assert(BEHIND_BYTES >= WIRE_SHORT_RESPONSE_BYTES, "a response may be looked at before it is all there");
 
 enum received { RECEIVED_SOME, RECEIVED_ALL, RECEIVED_END };
 
@@ -300,7 +300,7 @@ static uint64_t frame_limit(const struct conn *conn)
 }
 
 /** The piece that a short response is for, if there is nothing unusual about either. */
-static ALWAYS_INLINE struct piece *find_short(const struct conn *conn, const struct wire_short_answer *answer)
+static ALWAYS_INLINE struct piece *find_short(const struct conn *conn, const struct wire_short_response *answer)
 {
     struct piece *piece = slots_find(&conn->queue->slots, answer->id);
     if (!piece || piece->conn != conn || piece->state != PIECE_SENT || piece->unanswerable)
@@ -343,8 +343,8 @@ static ALWAYS_INLINE bool take_all(struct conn *conn, const uint8_t *at, const u
 {
     const uint8_t *usual = usual_end(conn, at, end);
     while (at < end) {
-        struct wire_short_answer answer;
-        size_t bytes = wire_take_short_answer(at, &answer), header;
+        struct wire_short_response answer;
+        size_t bytes = wire_decode_short_response(at, &answer), header;
         struct piece *piece = bytes > 0 && (ptrdiff_t)bytes <= usual - at ? find_short(conn, &answer) : NULL;
         if (piece) {
             if (answer.data)
@@ -401,7 +401,7 @@ static size_t receive_into(struct conn *conn, const struct iovec *iov, size_t io
     if (n > 0) {
         conn->touched_ns = conn->queue->now_ns;
         size_t asked = iov[0].iov_len + (iovs > 1 ? iov[1].iov_len : 0);
-        *how = (size_t)n < asked && !channel_has_more(&conn->socket) ? RECEIVED_ALL : RECEIVED_SOME;
+        *how = (size_t)n < asked && !channel_has_buffered_input(&conn->socket) ? RECEIVED_ALL : RECEIVED_SOME;
         return (size_t)n;
     }
     *how = n < 0 && errno == EAGAIN ? RECEIVED_ALL : RECEIVED_END;
@@ -487,7 +487,7 @@ void conn_receive(struct conn *conn)
     if (warm)
         queue->received = warm->bytes;
     conn->in_receive = true;
-    for (unsigned turn = 0; how == RECEIVED_SOME && (turn < TURNS_MAX || channel_has_more(&conn->socket)); turn++) {
+    for (unsigned turn = 0; how == RECEIVED_SOME && (turn < TURNS_MAX || channel_has_buffered_input(&conn->socket)); turn++) {
         if (conn->receiving.frame)
             how = receive_frame(conn);
         else if (conn->receiving.direct)

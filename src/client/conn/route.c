@@ -21,14 +21,14 @@ struct node_addresses {
     enum process serving;  /* the process last known to serve the node */
 };
 
-struct places {
+struct address_cache {
     uint32_t nodes;
     struct node_addresses entry[];
 };
 
-struct places *address_cache_open(uint32_t nodes)
+struct address_cache *address_cache_open(uint32_t nodes)
 {
-    struct places *places = calloc(1, sizeof *places + nodes * sizeof *places->entry);
+    struct address_cache *places = calloc(1, sizeof *places + nodes * sizeof *places->entry);
     if (!places)
         return NULL;
     places->nodes = nodes;
@@ -37,7 +37,7 @@ struct places *address_cache_open(uint32_t nodes)
     return places;
 }
 
-void address_cache_close(struct places *places)
+void address_cache_close(struct address_cache *places)
 {
     for (uint32_t i = 0; places && i < places->nodes; i++)
         pthread_mutex_destroy(&places->entry[i].lock);

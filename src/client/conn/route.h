@@ -49,7 +49,7 @@ void route_record_success(const struct mcomp *grid, uint32_t node, enum process 
 void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered);
 
 /** Creates the handle's address cache, which is needed only with two copies. Returns NULL if out of memory. */
-struct places *address_cache_open(uint32_t nodes);
-void address_cache_close(struct places *places); /* accepts NULL */
+struct address_cache *address_cache_open(uint32_t nodes);
+void address_cache_close(struct address_cache *places); /* accepts NULL */
 
 #endif

@@ -33,10 +33,10 @@ enum socket_progress socket_connect(struct channel *to, const struct sockaddr *a
 bool socket_connect_unix(struct channel *to, uint64_t number)
 {
     struct sockaddr_un address;
-    socklen_t bytes = unix_name(&address, number);
+    socklen_t bytes = unix_socket_address(&address, number);
     *to = channel_plain(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     if (to->fd >= 0 && connect(to->fd, (const struct sockaddr *)&address, bytes) == 0) { /* a Unix socket never returns EINPROGRESS */
-        unix_widen(to->fd);
+        unix_enlarge_send_buffer(to->fd);
         return true;
     }
     channel_close(to);
@@ -79,7 +79,7 @@ bool socket_set_low_water(const struct channel *socket, size_t bytes)
 bool socket_is_idle(const struct channel *socket)
 {
     char byte;
-    if (channel_has_more(socket)) {
+    if (channel_has_buffered_input(socket)) {
         errno = 0;
         return false;
     }

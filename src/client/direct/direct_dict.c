@@ -10,7 +10,7 @@
 enum outcome { GET_DONE, GET_RETRY, GET_USE_SERVER };
 
 /** Copies the entry's value, which may change during the copy. */
-static enum outcome copy_value(const struct dict_entry *found, struct local_entry *entry)
+static enum outcome copy_value(const struct dict_entry *found, struct direct_entry *entry)
 {
     const struct dict_value *value = &found->value;
     if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
@@ -29,34 +29,34 @@ static enum outcome copy_value(const struct dict_entry *found, struct local_entr
 /** State of a structure_source that reads the region in the mapped segment. */
 struct mapped_source {
     const struct reader *reader;
-    struct reader_glance *seen;
+    struct reader_view *seen;
     uint64_t offset; /* Start of the region in the segment. */
 };
 
 static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t length, uint8_t *buffer UNUSED)
 {
     const struct mapped_source *source = self;
-    return reader_look(source->reader, source->seen, source->offset + offset, length);
+    return reader_view_range(source->reader, source->seen, source->offset + offset, length);
 }
 
 /** Makes one optimistic attempt to read the key. It fails if one of the ranges crosses a stripe boundary. */
 static enum outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
-                             struct local_entry *entry)
+                             struct direct_entry *entry)
 {
-    struct reader_glance glance;
+    struct reader_view glance;
     struct dict_entry found;
     struct dict dict;
     struct err err;
-    uint8_t head[DICT_HEAD_BYTES];
-    if (!reader_begin(reader, &glance))
+    uint8_t head[DICT_HEADER_BYTES];
+    if (!reader_view_begin(reader, &glance))
         return GET_USE_SERVER;
-    const uint8_t *bytes = reader_look(reader, &glance, offset, sizeof head);
+    const uint8_t *bytes = reader_view_range(reader, &glance, offset, sizeof head);
     if (!bytes)
         return GET_RETRY;
     memcpy(head, bytes, sizeof head);
-    if (!reader_stood_still(reader, &glance))
+    if (!reader_view_is_valid(reader, &glance))
         return GET_RETRY;
-    if (dict_read_head(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
+    if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
         return GET_USE_SERVER; /* The server must see the reads of a cache, for eviction. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &glance, offset};
@@ -67,19 +67,19 @@ static enum outcome try_get(const struct reader *reader, uint64_t offset, const 
     enum dict_status status = dict_get(bytes, hash, key, key_bytes, 0, &found);
     enum outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
     entry->found = status == DICT_DONE;
-    return reader_stood_still(reader, &glance) ? outcome : GET_RETRY;
+    return reader_view_is_valid(reader, &glance) ? outcome : GET_RETRY;
 }
 
-bool dict_local_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct local_entry *entry)
+bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct direct_entry *entry)
 {
-    if (!grid->local || part->length < DICT_HEAD_BYTES || part->address >= grid->bytes || key_bytes - 1 >= DICT_KEY_BYTES_MAX)
+    if (!grid->local || part->length < DICT_HEADER_BYTES || part->address >= grid->bytes || key_bytes - 1 >= DICT_KEY_BYTES_MAX)
         return false;
     struct reader *reader = atomic_load_explicit(&grid->reader[split_node(&grid->segment, part->address)], memory_order_acquire);
     uint64_t offset = part->address - reader->first;
     if (reader == &reader_none || offset >= grid->segment.bytes || part->length > grid->segment.bytes - offset)
         return false;
     enum outcome outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
-    for (uint32_t i = 1; outcome == GET_RETRY && i < TRIES && reader_follow(reader); i++)
+    for (uint32_t i = 1; outcome == GET_RETRY && i < TRIES && reader_revalidate(reader); i++)
         outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
     return outcome == GET_DONE;
 }

@@ -8,7 +8,7 @@
 
 #define DIRECT_VALUE_BYTES_MAX 4000u /* Longer values span several blocks, and are not read directly. */
 
-struct local_entry {
+struct direct_entry {
     bool found;
     struct wire_value value; /* Points into `bytes`. */
     uint8_t bytes[DIRECT_VALUE_BYTES_MAX];
@@ -16,6 +16,6 @@ struct local_entry {
 
 /** Reads a key directly from one part of a dictionary. Returns false if the caller must ask the server instead: for caches, long values, entries with an
  *  expiry time, and any error. */
-bool dict_local_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct local_entry *entry);
+bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct direct_entry *entry);
 
 #endif

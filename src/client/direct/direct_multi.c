@@ -12,7 +12,7 @@ struct range_group {
     size_t count;
     struct group_entry {
         const struct mcomp_range *range;
-        uint64_t seen; /* sequence number, maintained by reader_renew() */
+        uint64_t seen; /* sequence number, maintained by reader_refresh_range() */
     } entries[MULTI_RANGES_MAX];
 };
 
@@ -50,7 +50,7 @@ static bool copy_consistently(struct range_group *group)
         copy_fence_after_loads();
         for (struct group_entry *entry = group->entries; entry < group->entries + group->count; entry++) {
             const struct mcomp_range *range = entry->range;
-            enum reader_outcome outcome = reader_renew(reader, range->address - reader->first, range->length, range->buffer, &entry->seen);
+            enum reader_outcome outcome = reader_refresh_range(reader, range->address - reader->first, range->length, range->buffer, &entry->seen);
             if (outcome == READER_LOCKED)
                 return false;
             same &= outcome == READER_DONE;

@@ -124,18 +124,18 @@ void local_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t 
 
 void local_revalidate(struct mcomp *grid, uint32_t node)
 {
-    if (reader_follow(atomic_load(&grid->reader[node])))
+    if (reader_revalidate(atomic_load(&grid->reader[node])))
         return;
     struct local *local = grid->local;
     LOCK_GUARD(&local->lock);
     struct node_mapping *mapping = find_mapping(grid, node);
-    if (mapping && !reader_follow(&mapping->reader) && reader_is_deleted(grid->config.grid, node, mapping->id))
+    if (mapping && !reader_revalidate(&mapping->reader) && reader_is_deleted(grid->config.grid, node, mapping->id))
         release_mapping(grid, node, mapping);
 }
 
 int mcomp_node_is_local(struct mcomp *grid, uint32_t node)
 {
-    return node < grid->config.nodes && reader_follow(atomic_load(&grid->reader[node]));
+    return node < grid->config.nodes && reader_revalidate(atomic_load(&grid->reader[node]));
 }
 
 int mcomp_node_uses_unix(struct mcomp *grid, uint32_t node)
@@ -151,7 +151,7 @@ static bool read_atomically(struct reader *reader, uint64_t offset, void *buffer
         enum reader_outcome outcome = reader_read_long(reader, offset, length, buffer);
         if (outcome == READER_DONE)
             return true;
-        if (outcome == READER_LOCKED || (outcome == READER_CHANGED && !reader_follow(reader)))
+        if (outcome == READER_LOCKED || (outcome == READER_CHANGED && !reader_revalidate(reader)))
             return false;
     }
     return false;

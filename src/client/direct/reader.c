@@ -153,7 +153,7 @@ bool reader_accept(struct reader *reader, uint64_t allowed)
     return true;
 }
 
-bool reader_follow(struct reader *reader)
+bool reader_revalidate(struct reader *reader)
 {
     uint64_t allowed = reader_allowed(reader), before = atomic_load(&reader->allowed);
     if (allowed == 0 || before == READER_NEVER || atomic_load(&reader->header->attach_count) != atomic_load(&reader->attaches) ||
@@ -197,7 +197,7 @@ enum reader_outcome reader_read_long(const struct reader *reader, uint64_t offse
 
 /* ---- optimistic reads of several ranges ---- */
 
-bool reader_begin(const struct reader *reader, struct reader_glance *view)
+bool reader_view_begin(const struct reader *reader, struct reader_view *view)
 {
     view->count = 0;
     if (COPY_ATOMICALLY || !reader_server_is_alive(reader))
@@ -206,7 +206,7 @@ bool reader_begin(const struct reader *reader, struct reader_glance *view)
     return true;
 }
 
-const uint8_t *reader_look(const struct reader *reader, struct reader_glance *view, uint64_t offset, uint64_t length)
+const uint8_t *reader_view_range(const struct reader *reader, struct reader_view *view, uint64_t offset, uint64_t length)
 {
     const struct stripe *stripe = &reader->stripes[offset >> STRIPE_SHIFT];
     uint64_t sequence = atomic_load_explicit(&stripe->sequence, memory_order_acquire);
@@ -218,7 +218,7 @@ const uint8_t *reader_look(const struct reader *reader, struct reader_glance *vi
     return reader->bytes + offset;
 }
 
-bool reader_stood_still(const struct reader *reader, const struct reader_glance *view)
+bool reader_view_is_valid(const struct reader *reader, const struct reader_view *view)
 {
     copy_fence_after_loads();
     bool same = atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == view->allowed;

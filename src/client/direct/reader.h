@@ -18,7 +18,7 @@ enum reader_outcome {
     READER_DONE,
     READER_BUSY,   /* a writer interfered; try again */
     READER_LOCKED, /* a prepared transaction has locked the stripe; ask the server */
-    READER_CHANGED /* the server died or was replaced, or a restore began; call reader_follow() or ask the server */
+    READER_CHANGED /* the server died or was replaced, or a restore began; call reader_revalidate() or ask the server */
 };
 
 #define READER_NEVER UINT64_MAX
@@ -39,7 +39,7 @@ struct reader {
     size_t map_bytes;
 };
 
-/** Placeholder for a node that is not local. It contains no offsets, and reader_follow() returns false for it. */
+/** Placeholder for a node that is not local. It contains no offsets, and reader_revalidate() returns false for it. */
 extern struct reader reader_none;
 
 /** Maps a node's segment if it is readable, has the given id, and is held by a server on this machine. Unless `any_owner` is set, it must
@@ -61,7 +61,7 @@ void reader_release(struct reader *reader);
 bool reader_accept(struct reader *reader, uint64_t allowed);
 
 /** Returns true if reads are currently possible under the accepted server. Call after READER_CHANGED, since a restore may have finished. */
-bool reader_follow(struct reader *reader);
+bool reader_revalidate(struct reader *reader);
 
 /** Returns the value that the header's token has while reads are allowed, now or when they next are. Returns 0 if they never will be. */
 uint64_t reader_allowed(const struct reader *reader);
@@ -103,7 +103,7 @@ static ALWAYS_INLINE bool reader_read(const struct reader *reader, uint64_t offs
  *
  *  If a pass that starts with copy_fence_after_loads() returns READER_DONE for all ranges, and `allowed` has not changed since before the
  *  first copy, the buffers hold the data as of that fence. */
-static ALWAYS_INLINE enum reader_outcome reader_renew(const struct reader *reader, uint64_t offset, uint64_t length, void *buf, uint64_t *seen)
+static ALWAYS_INLINE enum reader_outcome reader_refresh_range(const struct reader *reader, uint64_t offset, uint64_t length, void *buf, uint64_t *seen)
 {
     const struct stripe *first = &reader->stripes[offset >> STRIPE_SHIFT], *last = &reader->stripes[(offset + length - 1) >> STRIPE_SHIFT];
     uint64_t sequence = atomic_load_explicit(&first->sequence, memory_order_acquire), marks = sequence;
@@ -125,22 +125,22 @@ static ALWAYS_INLINE enum reader_outcome reader_renew(const struct reader *reade
 
 /** Maximum number of ranges in one optimistic (seqlock) read. Each range must be within one stripe. */
 #define READER_VIEW_RANGES 3u
-struct reader_glance {
+struct reader_view {
     uint64_t allowed;
     uint32_t count;
     const struct stripe *stripe[READER_VIEW_RANGES];
     uint64_t sequence[READER_VIEW_RANGES];
 };
 
-/** Starts an optimistic read. If it returns false, call reader_follow() or ask the server. */
-bool reader_begin(const struct reader *reader, struct reader_glance *view);
+/** Starts an optimistic read. If it returns false, call reader_revalidate() or ask the server. */
+bool reader_view_begin(const struct reader *reader, struct reader_view *view);
 
 /** Adds a range to an optimistic read, and returns a pointer to it. The data may change at any time, so trust it only after
- *  reader_stood_still(). Returns NULL if the range is being written, is locked by a prepared transaction, or spans stripes. */
-const uint8_t *reader_look(const struct reader *reader, struct reader_glance *view, uint64_t offset, uint64_t length);
+ *  reader_view_is_valid(). Returns NULL if the range is being written, is locked by a prepared transaction, or spans stripes. */
+const uint8_t *reader_view_range(const struct reader *reader, struct reader_view *view, uint64_t offset, uint64_t length);
 
 /** Validates an optimistic read. Returns true if no range has changed and reads are still allowed, so the data was consistent at one point
  *  in time. */
-bool reader_stood_still(const struct reader *reader, const struct reader_glance *view);
+bool reader_view_is_valid(const struct reader *reader, const struct reader_view *view);
 
 #endif

@@ -50,7 +50,7 @@ static enum mcomp_status relocate_regions(const struct region_call *call, const 
     struct err err;
     if (move->shift_count && !buffer) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     }
     for (size_t i = 0; i < move->shift_count && status == MCOMP_OK; i++)
         status = relocate_region(call, &move->shifts[i], buffer, piece);
@@ -67,7 +67,7 @@ static enum mcomp_status check_target_is_free(const struct region_call *call, co
     if (status != MCOMP_OK || used == move->end)
         return status;
     (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the byte at 0x%llx, where the directory of regions belongs, is not zero", (unsigned long long)used);
-    return region_fail(call, &err);
+    return region_set_error(call, &err);
 }
 
 /** Applies the plan. The header is written last, since it makes the directory valid. The old directory is then zeroed. */
@@ -85,7 +85,7 @@ static enum mcomp_status apply_plan(const struct region_call *call, const struct
     return status;
 }
 
-enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes)
+enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_t bytes)
 {
     struct region_directory existing;
     struct region_move move;
@@ -99,9 +99,9 @@ enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes)
     if (status == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (status != MCOMP_OK)
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     if (move.end && bytes < grid_bytes)
-        status = region_load(call, &existing);
+        status = region_load_directory(call, &existing);
     else if (move.end) /* same size: the directory at the end is the one that was loaded */
         status = MCOMP_NOT_FOUND;
     if (status == MCOMP_OK && move.end) /* the grid has its own regions, so the loaded directory is just data */

@@ -16,7 +16,7 @@
 struct create_context {
     struct region_call call;
     struct region_entry entry;    /* the entry being created */
-    struct region_wish spec;
+    struct region_spec spec;
     bool or_open;
     const struct mcomp_region_info *first; /* a region that must still exist, or NULL */
     struct region_span *used;     /* owned; nonzero ranges found outside any region */
@@ -75,7 +75,7 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
     info->created_ns = clock_utc_ns();
     context->entry.state = REGION_IN_USE;
     context->or_open = options->or_open != 0;
-    context->spec = (struct region_wish){info->bytes, info->alignment, options->on_node ? options->node : MCOMP_NO_NODE};
+    context->spec = (struct region_spec){info->bytes, info->alignment, options->on_node ? options->node : MCOMP_NO_NODE};
     return MCOMP_OK;
 }
 
@@ -97,14 +97,14 @@ static bool is_still_zero(const struct create_context *context, const struct reg
 static enum mcomp_status exclude_used_range(struct create_context *context, const struct region_directory *directory, uint64_t at)
 {
     struct region_span span = {.from = at / REGION_PAGE_BYTES * REGION_PAGE_BYTES};
-    enum mcomp_status status = region_find_unused(&context->call, at + 1, region_directory_begin(directory), context->entry.info.bytes, &span.to);
+    enum mcomp_status status = region_find_unused(&context->call, at + 1, region_directory_start(directory), context->entry.info.bytes, &span.to);
     if (status != MCOMP_OK)
         return status;
     struct region_span *used = reallocarray(context->used, context->used_count + 1, sizeof *used);
     if (!used) {
         struct err err;
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(&context->call, &err);
+        return region_set_error(&context->call, &err);
     }
     context->used = used;
     used[context->used_count++] = span;
@@ -115,7 +115,7 @@ static enum mcomp_status exclude_used_range(struct create_context *context, cons
 static enum mcomp_status choose_address(struct create_context *context, const struct region_directory *directory, bool *found)
 {
     uint64_t *address = &context->entry.info.address, bytes = context->entry.info.bytes;
-    while ((*found = region_place(directory, &context->spec, context->used, context->used_count, address))) {
+    while ((*found = region_choose_address(directory, &context->spec, context->used, context->used_count, address))) {
         uint64_t at;
         if (is_still_zero(context, directory, *address))
             return MCOMP_OK;
@@ -139,12 +139,12 @@ static enum mcomp_status choose_address(struct create_context *context, const st
 static enum mcomp_status check_in_place_range(const struct create_context *context, const struct region_directory *directory, struct err *err)
 {
     const struct mcomp_region_info *info = &context->entry.info;
-    uint64_t end = region_directory_begin(directory), segment = directory->segment_bytes;
+    uint64_t end = region_directory_start(directory), segment = directory->segment_bytes;
     if (info->address >= end || info->bytes > end - info->address)
         return err_set(err, MCOMP_OUT_OF_RANGE, "a region may take the bytes up to 0x%" PRIx64 ": behind them is the directory, and the end of the grid", end);
     if (info->one_node && (info->address / segment != context->spec.node || (info->address + info->bytes - 1) / segment != context->spec.node))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the bytes from 0x%" PRIx64 " on are not all on node %" PRIu32, info->address, context->spec.node);
-    const struct region_entry *other = region_meets(directory, info->address, info->address + info->bytes, NULL);
+    const struct region_entry *other = region_find_overlap(directory, info->address, info->address + info->bytes, NULL);
     if (other && other->state == REGION_IN_USE)
         return err_set(err, MCOMP_ALREADY_EXISTS, "region %s has bytes of this range: it begins at 0x%" PRIx64 " and has %" PRIu64 " bytes", other->info.name,
                        other->info.address, other->info.bytes);
@@ -165,7 +165,7 @@ static enum mcomp_status report_no_space(const struct create_context *context, b
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the grid has no %s in a row that are free%s: drop a region that is not needed",
                       units_format_bytes(context->entry.info.bytes, size),
                       hint);
-    return region_fail(&context->call, &err);
+    return region_set_error(&context->call, &err);
 }
 
 /* ---- creating ---- */
@@ -185,7 +185,7 @@ static enum mcomp_status open_existing(const struct create_context *context, con
                       entry->info.bytes, entry->info.type[0] ? " of type " : "", entry->info.type);
     else
         (void)err_set(&err, MCOMP_ALREADY_EXISTS, "region %s exists already: open it, or choose another name", entry->info.name);
-    return region_fail(&context->call, &err);
+    return region_set_error(&context->call, &err);
 }
 
 /** Tries once to create the region. Sets *again if the directory changed concurrently, or if space was freed. */
@@ -198,7 +198,7 @@ static enum mcomp_status try_create(struct create_context *context, const struct
     const struct region_entry *first = context->first ? region_find(directory, context->first->name) : NULL;
     if (context->first && (!first || !region_is_same(&first->info, context->first))) {
         (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", context->first->name);
-        return region_fail(&context->call, &err);
+        return region_set_error(&context->call, &err);
     }
     if (existing)
         return open_existing(context, existing, region);
@@ -208,8 +208,8 @@ static enum mcomp_status try_create(struct create_context *context, const struct
     entry->place = region_find_free_slot(directory);
     if (entry->info.in_place) {
         if (check_in_place_range(context, directory, &err) != MCOMP_OK)
-            return region_fail(&context->call, &err);
-        found = !region_meets(directory, entry->info.address, entry->info.address + entry->info.bytes, NULL);
+            return region_set_error(&context->call, &err);
+        found = !region_find_overlap(directory, entry->info.address, entry->info.address + entry->info.bytes, NULL);
     } else if (entry->place < directory->header.places) {
         status = choose_address(context, directory, &found);
     }
@@ -240,12 +240,12 @@ enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint6
     struct create_context context = {.call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error}, .first = first};
     struct err err;
     if (apply_options(&context, name, bytes, options ? options : &defaults, &err) != MCOMP_OK)
-        return region_fail(&context.call, &err);
+        return region_set_error(&context.call, &err);
     enum mcomp_status status = MCOMP_OK;
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
-        status = region_load_or_make(&context.call, &directory);
+        status = region_load_or_create_directory(&context.call, &directory);
         if (status == MCOMP_OK) {
             status = try_create(&context, &directory, region, &again);
             region_directory_free(&directory);

@@ -13,13 +13,13 @@ struct region_call {
 };
 
 /** Copies an internal error into call->error. Returns its code. */
-enum mcomp_status region_fail(const struct region_call *call, const struct err *err);
+enum mcomp_status region_set_error(const struct region_call *call, const struct err *err);
 
 /** Reads the directory. Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
-MUST_CHECK enum mcomp_status region_load(const struct region_call *call, struct region_directory *directory);
+MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory);
 
-/** Like region_load(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range is in use or the nodes are too small. */
-MUST_CHECK enum mcomp_status region_load_or_make(const struct region_call *call, struct region_directory *directory);
+/** Like region_load_directory(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range is in use or the nodes are too small. */
+MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory);
 
 /** Writes an entry to its slot, or frees the slot if its state is REGION_FREE. If the directory has changed since it was read, does nothing
  *  and sets *raced; the caller should then reload and retry. */
@@ -39,7 +39,7 @@ MUST_CHECK enum mcomp_status region_create_part(struct mcomp *grid, const char *
 /** Call after the first `bytes` of the grid were loaded from a grid of another size: moves that grid's directory to the end of this one.
  *  Returns OK if the data has no directory, or if this grid already has one.
  *  Errors: FAILED_PRECONDITION if there is no space for it; DATA_LOSS if it is corrupt. */
-MUST_CHECK enum mcomp_status region_adopt(const struct region_call *call, uint64_t bytes);
+MUST_CHECK enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_t bytes);
 
 /** Completes unfinished drops: zeroes the memory of dropped regions and frees their slots. `id` selects one region, or 0 for all. */
 MUST_CHECK enum mcomp_status region_clear_dropped(const struct region_call *call, const struct region_directory *directory, uint64_t id);

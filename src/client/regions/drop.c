@@ -39,7 +39,7 @@ static enum mcomp_status clear_region(const struct region_call *call, const stru
     struct err err;
     if (!zeros) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory while the bytes of a dropped region are cleared");
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     }
     region_entry_encode(entry, bytes);
     enum mcomp_status status = region_find_used(call, at, end, &at);
@@ -59,7 +59,7 @@ static enum mcomp_status remove_entry(const struct region_call *call, uint64_t i
 {
     for (bool raced = true; raced;) {
         struct region_directory directory;
-        enum mcomp_status status = region_load(call, &directory);
+        enum mcomp_status status = region_load_directory(call, &directory);
         if (status != MCOMP_OK)
             return status;
         raced = false;
@@ -111,17 +111,17 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     char base_name[MCOMP_REGION_NAME_BYTES];
     const struct region_entry *found = region_find(directory, name);
     *count = 0;
-    if (found && region_part_of(&found->info, base_name) && region_find(directory, base_name))
+    if (found && region_part_number(&found->info, base_name) && region_find(directory, base_name))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name, base_name);
     for (size_t i = 0; i < directory->count && *count < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
         const char *entry_name = entry->info.name;
-        if (entry->state != REGION_IN_USE || (strcmp(entry_name, name) != 0 && !(region_part_of(&entry->info, base_name) && strcmp(base_name, name) == 0)))
+        if (entry->state != REGION_IN_USE || (strcmp(entry_name, name) != 0 && !(region_part_number(&entry->info, base_name) && strcmp(base_name, name) == 0)))
             continue;
         selected[(*count)++] = entry;
         entry->state = entry->info.in_place ? REGION_FREE : REGION_DROPPED;
     }
-    return *count ? MCOMP_OK : region_look_up(directory, name, &found, err);
+    return *count ? MCOMP_OK : region_lookup(directory, name, &found, err);
 }
 
 /** Zeroes the memory of the dropped regions. For in-place regions, only renews the epochs. */
@@ -152,12 +152,12 @@ enum mcomp_status mcomp_region_drop(struct mcomp *grid, const char *name, uint32
         size_t count;
         struct err err;
         bool raced = false;
-        enum mcomp_status status = region_load(&call, &directory);
+        enum mcomp_status status = region_load_directory(&call, &directory);
         if (status != MCOMP_OK)
             return status;
         if (select_entries(&directory, name, dropped, &count, &err) != MCOMP_OK) {
             region_directory_free(&directory);
-            return region_fail(&call, &err);
+            return region_set_error(&call, &err);
         }
         status = region_store_entries(&call, &directory, dropped, count, &raced);
         if (status == MCOMP_OK && !raced)

@@ -59,7 +59,7 @@ static enum mcomp_status report_dropped(const struct region_call *call, const st
     struct region_directory directory;
     struct err err;
     bool name_reused = false;
-    enum mcomp_status status = region_load(call, &directory);
+    enum mcomp_status status = region_load_directory(call, &directory);
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
         return status;
     if (status == MCOMP_OK) {
@@ -68,7 +68,7 @@ static enum mcomp_status report_dropped(const struct region_call *call, const st
     }
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped, or an older snapshot was restored%s", info->name,
                   name_reused ? "; there is another region of that name: open it" : "");
-    return region_fail(call, &err);
+    return region_set_error(call, &err);
 }
 
 /** Fetches the epochs of nodes `first` to `last`, then verifies that the region still exists. */
@@ -154,7 +154,7 @@ static enum mcomp_status transfer(struct mcomp_region *region, const struct tran
     for (uint32_t node = first; node <= last; node++)
         current &= region_io_is_current(region->grid, node, &region->epochs[node]);
     if (!current) {
-        const struct region_call call = {.grid = region->grid, .timeout_ms = region_io_left_ms(params->deadline_ns), .error = params->error};
+        const struct region_call call = {.grid = region->grid, .timeout_ms = region_io_remaining_ms(params->deadline_ns), .error = params->error};
         enum mcomp_status status = verify_region(region, &call, first, last);
         if (status == MCOMP_OK)
             status = mcomp_region_address(region, address - region->info.address, length, &address, params->error);
@@ -162,7 +162,7 @@ static enum mcomp_status transfer(struct mcomp_region *region, const struct tran
             return status;
     }
     enum mcomp_status status =
-        region_io_transfer(region->grid, params->write, address, data, length, region->epochs, region_io_left_ms(params->deadline_ns), params->error);
+        region_io_transfer(region->grid, params->write, address, data, length, region->epochs, region_io_remaining_ms(params->deadline_ns), params->error);
     return status == MCOMP_ABORTED ? retry_rejected_spans(region, params, address, data) : status;
 }
 
@@ -170,7 +170,8 @@ static enum mcomp_status transfer_with_timeout(struct mcomp_region *region, bool
                                     struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    const struct transfer_params params = {.write = write, .deadline_ns = region_io_end_ns(region->grid, timeout_ms), .error = error ? error : &local_error};
+    const struct transfer_params params = {
+        .write = write, .deadline_ns = region_io_deadline_ns(region->grid, timeout_ms), .error = error ? error : &local_error};
     return length == 0 ? MCOMP_OK : transfer(region, &params, address, data, length);
 }
 

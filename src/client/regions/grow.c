@@ -31,7 +31,7 @@ static bool holds_structure(const struct region_call *call, const struct mcomp_r
 {
     struct mcomp_error ignored;
     char magic[5];
-    return region_is_for_structure(info->name) && !info->type[0] && info->bytes >= sizeof magic &&
+    return region_is_structure_name(info->name) && !info->type[0] && info->bytes >= sizeof magic &&
            (mcomp_read(call->grid, info->address, magic, sizeof magic, call->timeout_ms, &ignored) != MCOMP_OK || memcmp(magic, "mcomp", sizeof magic) == 0);
 }
 
@@ -39,8 +39,8 @@ static bool holds_structure(const struct region_call *call, const struct mcomp_r
 static uint64_t growth_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
-    uint64_t limit = region_directory_begin(directory), node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
-    const struct region_entry *next = region_meets(directory, info->address + info->bytes, limit, entry);
+    uint64_t limit = region_directory_start(directory), node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
+    const struct region_entry *next = region_find_overlap(directory, info->address + info->bytes, limit, entry);
     if (next)
         limit = next->info.address;
     return node_end < limit && (info->one_node || (info->address + info->bytes <= node_end && holds_structure(call, info))) ? node_end : limit;
@@ -52,7 +52,7 @@ static enum mcomp_status report_no_space(const struct region_call *call, const s
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED,
                   "region %s cannot have more than %" PRIu64 " bytes where it is, since those behind it are in use or on another node: create a larger one "
                   "and copy", info->name, limit - info->address);
-    return region_fail(call, &err);
+    return region_set_error(call, &err);
 }
 
 enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
@@ -79,16 +79,16 @@ static enum mcomp_status try_grow(const struct region_call *call, const struct r
 {
     const struct region_entry *found;
     struct err err;
-    if (region_look_up(directory, name, &found, &err) != MCOMP_OK)
-        return region_fail(call, &err);
+    if (region_lookup(directory, name, &found, &err) != MCOMP_OK)
+        return region_set_error(call, &err);
     struct region_entry entry = *found;
     if (set_region_size(&entry.info, bytes, &err) != MCOMP_OK)
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     if (bytes == found->info.bytes)
         return finish_grow(call, &found->info);
     uint64_t old_end = found->info.address + found->info.bytes, limit = growth_limit(call, directory, found), used;
     if (bytes > limit - entry.info.address) {
-        const struct region_entry *next = region_meets(directory, old_end, limit + 1, found);
+        const struct region_entry *next = region_find_overlap(directory, old_end, limit + 1, found);
         *again = next && next->state == REGION_DROPPED;
         return *again ? region_clear_dropped(call, directory, next->info.id) : report_no_space(call, &found->info, limit);
     }
@@ -111,7 +111,7 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
-        status = region_load(&call, &directory);
+        status = region_load_directory(&call, &directory);
         if (status == MCOMP_OK) {
             status = try_grow(&call, &directory, name, bytes, &again);
             region_directory_free(&directory);

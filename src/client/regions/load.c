@@ -8,7 +8,7 @@
 #include "base/units.h"
 #include "mcomp_txn.h"
 
-enum mcomp_status region_fail(const struct region_call *call, const struct err *err)
+enum mcomp_status region_set_error(const struct region_call *call, const struct err *err)
 {
     struct mcomp_error *error = call->error;
     error->status = err->code;
@@ -33,7 +33,7 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
     return err_set(err, status, "%s", call->error->text);
 }
 
-enum mcomp_status region_load(const struct region_call *call, struct region_directory *directory)
+enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory)
 {
     struct region_call call_copy = *call;
     struct region_source source = {
@@ -50,7 +50,7 @@ enum mcomp_status region_load(const struct region_call *call, struct region_dire
         return status;
     struct mcomp_error *error = call->error;
     if (error->status != status) /* the reads succeeded, but the contents are invalid */
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     snprintf(error->text, sizeof error->text, "%s", err.text);
     return status;
 }
@@ -79,7 +79,7 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     struct err err;
     if (!bytes) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     }
     enum mcomp_status status = mcomp_txn_begin(call->grid, &txn, error);
     if (status != MCOMP_OK) {
@@ -129,7 +129,7 @@ static enum mcomp_status report_directory_range_in_use(const struct region_call 
                   "the directory of regions needs the last %s of the grid, from 0x%" PRIx64 " on, and the byte at 0x%" PRIx64
                   " there is not zero: move what is in use, and overwrite it with zeros",
                   units_format_bytes(mcomp_size(call->grid) - begin, size), begin, used);
-    return region_fail(call, &err);
+    return region_set_error(call, &err);
 }
 
 /** Creates an empty directory. It is harmless if another client does so at the same time. */
@@ -137,21 +137,21 @@ static enum mcomp_status create_directory(const struct region_call *call)
 {
     uint64_t segment_bytes = mcomp_segment_size(call->grid), grid_bytes = mcomp_size(call->grid), used;
     struct region_directory directory = {.grid_bytes = grid_bytes, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_places_for(segment_bytes), .generation = 1, .next_id = 1}};
+                                         .header = {.places = region_default_slots(segment_bytes), .generation = 1, .next_id = 1}};
     uint8_t zeros[REGION_HEADER_BYTES] = {0}, header[REGION_HEADER_BYTES];
     bool raced;
     struct err err;
     if (directory.header.places == 0) {
         (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     }
-    uint64_t begin = region_directory_begin(&directory);
+    uint64_t begin = region_directory_start(&directory);
     enum mcomp_status status = region_find_used(call, begin, grid_bytes, &used);
     if (status != MCOMP_OK)
         return status;
     if (used < grid_bytes) {
         struct region_directory existing;
-        status = region_load(call, &existing);
+        status = region_load_directory(call, &existing);
         if (status == MCOMP_OK)
             region_directory_free(&existing);
         return status == MCOMP_NOT_FOUND ? report_directory_range_in_use(call, begin, used) : status;
@@ -160,11 +160,11 @@ static enum mcomp_status create_directory(const struct region_call *call)
     return commit_update(call, zeros, header, NULL, 0, &raced);
 }
 
-enum mcomp_status region_load_or_make(const struct region_call *call, struct region_directory *directory)
+enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory)
 {
-    enum mcomp_status status = region_load(call, directory);
+    enum mcomp_status status = region_load_directory(call, directory);
     if (status != MCOMP_NOT_FOUND)
         return status;
     status = create_directory(call);
-    return status == MCOMP_OK ? region_load(call, directory) : status;
+    return status == MCOMP_OK ? region_load_directory(call, directory) : status;
 }

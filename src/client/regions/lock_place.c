@@ -51,7 +51,7 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     if (status == MCOMP_OK && offset % WORD_BYTES)
         status = err_set(&err, MCOMP_INVALID_ARGUMENT, "a lock cannot be at %s: its address must be a multiple of %u", location, WORD_BYTES);
     if (status != MCOMP_OK)
-        return region_fail(&call, &err);
+        return region_set_error(&call, &err);
     *address = offset;
     if (is_number)
         return MCOMP_OK;
@@ -60,7 +60,7 @@ enum mcomp_status mcomp_lock_find(struct mcomp *grid, const char *location, uint
     if (status != MCOMP_OK)
         return status;
     status = location[name_bytes] ? MCOMP_OK : check_is_lock_region(mcomp_region_info(region), &err);
-    status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error) : region_fail(&call, &err);
+    status = status == MCOMP_OK ? mcomp_region_address(region, offset, WORD_BYTES, address, error) : region_set_error(&call, &err);
     mcomp_region_close(region);
     return status;
 }

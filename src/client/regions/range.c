@@ -23,7 +23,7 @@ enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64
     if (!range) {
         struct err err;
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(&call, &err);
+        return region_set_error(&call, &err);
     }
     enum mcomp_status status = region_new_handle(&call, &entry, region);
     if (status != MCOMP_OK) {
@@ -52,7 +52,7 @@ static bool overlaps(const struct mcomp_region_info *region, const struct mcomp_
 /** Returns true if an in-place region covers the whole range. The directory's own bytes are ignored, since no region can cover them. */
 static bool covers_range(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
 {
-    uint64_t end = range->address + range->bytes, limit = region_directory_begin(directory);
+    uint64_t end = range->address + range->bytes, limit = region_directory_start(directory);
     return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
 }
 
@@ -88,7 +88,7 @@ enum mcomp_status region_range_check(struct region_range *range, const struct re
 {
     struct region_directory now = {0};
     struct err err;
-    enum mcomp_status status = region_load(call, &now);
+    enum mcomp_status status = region_load_directory(call, &now);
     pthread_mutex_lock(&range->lock);
     if (is_transient(status)) {
         status = range->has_known ? status : MCOMP_OK;
@@ -102,7 +102,7 @@ enum mcomp_status region_range_check(struct region_range *range, const struct re
         status = MCOMP_OK;
         if (intruder) {
             (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", intruder->name);
-            status = region_fail(call, &err);
+            status = region_set_error(call, &err);
         }
     }
     pthread_mutex_unlock(&range->lock);

@@ -23,7 +23,7 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     *region = calloc(1, sizeof **region + mcomp_nodes(call->grid) * sizeof *(*region)->epochs);
     if (!*region) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        return region_fail(call, &err);
+        return region_set_error(call, &err);
     }
     (*region)->grid = call->grid;
     (*region)->info = entry->info;
@@ -43,12 +43,12 @@ enum mcomp_status mcomp_region_open(struct mcomp *grid, const char *name, struct
     struct err err;
     enum mcomp_status status = region_check_name(name, &err);
     if (status != MCOMP_OK)
-        return region_fail(&call, &err);
-    status = region_load(&call, &directory);
+        return region_set_error(&call, &err);
+    status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
-    status = region_look_up(&directory, name, &entry, &err);
-    status = status == MCOMP_OK ? region_new_handle(&call, entry, region) : region_fail(&call, &err);
+    status = region_lookup(&directory, name, &entry, &err);
+    status = status == MCOMP_OK ? region_new_handle(&call, entry, region) : region_set_error(&call, &err);
     region_directory_free(&directory);
     return status;
 }
@@ -72,7 +72,7 @@ enum mcomp_status mcomp_region_list(struct mcomp *grid, struct mcomp_region_info
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_directory directory;
     *total = 0;
-    enum mcomp_status status = region_load(&call, &directory);
+    enum mcomp_status status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
     for (size_t i = 0; i < directory.count; i++) {
@@ -91,7 +91,7 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
     struct mcomp_error local_error;
     struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct region_directory directory;
-    enum mcomp_status status = region_load(&call, &directory);
+    enum mcomp_status status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *entry = region_find(&directory, region->info.name);
@@ -106,7 +106,7 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
         return MCOMP_OK;
     struct err err;
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }
 
 enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64_t offset, uint64_t length, uint64_t *address, struct mcomp_error *error)
@@ -122,5 +122,5 @@ enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64
     struct err err;
     (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not lie in region %s, which has %" PRIu64 " bytes", length, offset,
                   info->name, bytes);
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }

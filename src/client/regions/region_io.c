@@ -52,13 +52,13 @@ enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t
 
 /* ---- deadlines ---- */
 
-uint64_t region_io_end_ns(const struct mcomp *grid, uint32_t timeout_ms)
+uint64_t region_io_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms)
 {
     uint64_t ms = timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : timeout_ms;
     return ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + ms * 1000000u;
 }
 
-uint32_t region_io_left_ms(uint64_t deadline_ns)
+uint32_t region_io_remaining_ms(uint64_t deadline_ns)
 {
     uint64_t now_ns = clock_mono_ns();
     if (deadline_ns == NEVER)
@@ -151,7 +151,7 @@ static enum mcomp_status verify_epochs(const struct mcomp_txn *txn, uint64_t dea
     for (uint32_t i = 0; i < txn->share_count && status == MCOMP_OK; i++) {
         uint32_t node = txn->shares[i].node;
         if (spans_node(region, node) && !region_io_is_current(txn->grid, node, &region->epochs[node]))
-            status = region->confirm(region->region, node, region_io_left_ms(deadline_ns), error);
+            status = region->confirm(region->region, node, region_io_remaining_ms(deadline_ns), error);
     }
     uint64_t address; /* recheck the size, since the region may have shrunk */
     return status == MCOMP_OK ? region->address(region->region, 0, txn->region_bytes, &address, error) : status;
@@ -160,14 +160,14 @@ static enum mcomp_status verify_epochs(const struct mcomp_txn *txn, uint64_t dea
 enum mcomp_status region_io_commit(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct submission submission = {.kind = WIRE_OP_EXECUTE, .txn = txn};
-    uint64_t deadline_ns = region_io_end_ns(txn->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(txn->grid, timeout_ms);
     enum mcomp_status status;
     do { /* retry if a node's epoch has changed */
         txn_forget(txn);
         status = verify_epochs(txn, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
-        status = call_sync(txn->grid, &submission, region_io_left_ms(deadline_ns), NULL, error);
+        status = call_sync(txn->grid, &submission, region_io_remaining_ms(deadline_ns), NULL, error);
     } while (status == MCOMP_ABORTED && txn->result.outcome == MCOMP_TXN_NOT_DONE);
     return status;
 }

@@ -72,7 +72,7 @@ MUST_CHECK enum mcomp_status region_io_commit(struct mcomp_txn *txn, uint32_t ti
 uint64_t region_io_epoch_to_send(const struct mcomp_txn *txn, uint32_t node);
 
 /** Convert a timeout to a deadline on clock_mono_ns(), and a deadline to the remaining timeout, which is at least 1 ms. */
-uint64_t region_io_end_ns(const struct mcomp *grid, uint32_t timeout_ms);
-uint32_t region_io_left_ms(uint64_t deadline_ns);
+uint64_t region_io_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms);
+uint32_t region_io_remaining_ms(uint64_t deadline_ns);
 
 #endif

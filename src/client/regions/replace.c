@@ -18,10 +18,10 @@ static enum mcomp_status rename_entries(struct region_directory *directory, cons
     char base_name[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0, found = 0; i < directory->count && found < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
-        uint32_t part = region_part_of(&entry->info, base_name);
+        uint32_t part = region_part_number(&entry->info, base_name);
         if (entry->state != REGION_IN_USE || strcmp(part ? base_name : entry->info.name, from) != 0)
             continue;
-        if (region_name_part(to, part, name, err) != MCOMP_OK)
+        if (region_format_part_name(to, part, name, err) != MCOMP_OK)
             return err->code;
         if (region_find(directory, name))
             return err_set(err, MCOMP_ALREADY_EXISTS, "region %s is in the way: drop it", name);
@@ -42,15 +42,15 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
         struct renaming renaming = {0};
         const struct region_entry *entry;
         struct err err;
-        status = region_load(&call, &directory);
+        status = region_load_directory(&call, &directory);
         if (status != MCOMP_OK)
             break;
         *has_retired = region_find(&directory, name) != NULL;
-        if (region_look_up(&directory, replacement, &entry, &err) == MCOMP_OK && rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
+        if (region_lookup(&directory, replacement, &entry, &err) == MCOMP_OK && rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
             rename_entries(&directory, replacement, name, &renaming, &err) == MCOMP_OK)
             status = region_store_entries(&call, &directory, renaming.entry, renaming.count, &raced);
         else
-            status = region_fail(&call, &err);
+            status = region_set_error(&call, &err);
         region_directory_free(&directory);
     }
     return status;

@@ -14,7 +14,7 @@ static enum mcomp_status report_out_of_memory(const struct region_call *call)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %llu bytes are needed", (unsigned long long)READ_BYTES);
-    return region_fail(call, &err);
+    return region_set_error(call, &err);
 }
 
 static bool is_zero(const uint8_t *bytes, size_t length)

@@ -47,7 +47,7 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
 {
     uint8_t words[2][sizeof expected];
     struct mcomp_txn *txn;
-    uint64_t deadline_ns = region_io_end_ns(region->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(region->grid, timeout_ms);
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, error);
     if (status != MCOMP_OK)
         return status;
@@ -62,7 +62,7 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
     const void *other = NULL;
     while (status == MCOMP_OK && !other) {
         other = words[0];
-        status = commit_swap(txn, region_io_left_ms(deadline_ns), &other, error);
+        status = commit_swap(txn, region_io_remaining_ms(deadline_ns), &other, error);
     }
     if (status == MCOMP_OK)
         *found = le64_get(other);
@@ -77,7 +77,7 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
     const struct region_call call = {.grid = region->grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
     struct mcomp_txn *txn;
     struct err err;
-    uint64_t deadline_ns = region_io_end_ns(region->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(region->grid, timeout_ms);
     enum mcomp_status status = mcomp_region_txn_begin(region, &txn, call.error);
     if (status != MCOMP_OK)
         return status;
@@ -85,7 +85,7 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
     if (status == MCOMP_OK) {
         uint32_t left_ms, wait_ms;
         do {
-            left_ms = region_io_left_ms(deadline_ns);
+            left_ms = region_io_remaining_ms(deadline_ns);
             wait_ms = left_ms - (left_ms / 2 < MARGIN_MS ? left_ms / 2 : MARGIN_MS);
             mcomp_txn_wait(txn, wait_ms);
             status = mcomp_txn_commit(txn, left_ms, NULL, call.error);
@@ -96,5 +96,5 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
         return status;
     (void)err_set(&err, MCOMP_DEADLINE_EXCEEDED, "the %zu bytes from byte %" PRIu64 " of region %s on are not the expected ones yet", length, offset,
                   region->info.name);
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }

@@ -121,7 +121,7 @@ static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct 
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "what is added is no number: use mcomp_integer() or mcomp_real()");
     else if (step->kind != WIRE_STEP_PUT || dict_check_value(dict, value, &err) == MCOMP_OK)
         return MCOMP_OK;
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }
 
 /** Executes a step and waits for it. If the dictionary is full or has moved, refreshes its location and retries. */
@@ -131,12 +131,12 @@ static enum mcomp_status execute_sync(struct mcomp_dict *dict, struct wire_step 
     enum mcomp_status status = check_step(dict, &step, error);
     if (status != MCOMP_OK)
         return status;
-    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     for (;;) {
-        status = dict_execute_sync(dict->grid, &dict->location, &step, &outputs, region_io_left_ms(deadline_ns), error);
+        status = dict_execute_sync(dict->grid, &dict->location, &step, &outputs, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_ABORTED || !dict_has_moved(dict, &step.part))
             return status;
-        status = mcomp_dict_refresh(dict, region_io_left_ms(deadline_ns), error);
+        status = mcomp_dict_refresh(dict, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK)
             return status;
     }
@@ -281,16 +281,16 @@ enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict
 static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uint64_t from, bool only_keys, struct dict_page **page, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms);
-    struct dict_opening opening = {0};
+    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
+    struct open_part_args opening = {0};
     for (;;) {
         const struct wire_part part = location_get_part(&dict->location, number);
         *page = NULL;
         if (part.length == 0)
             return MCOMP_OK;
-        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_left_ms(deadline_ns), error);
+        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(dict, &opening, region_io_left_ms(deadline_ns), error);
+            status = structure_locate(dict, &opening, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }

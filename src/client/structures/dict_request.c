@@ -36,7 +36,7 @@ bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to)
     return true;
 }
 
-static void store_result(struct dict_request *request, const struct wire_dict_answer *decoded)
+static void store_result(struct dict_request *request, const struct wire_dict_result *decoded)
 {
     const struct dict_outputs *outputs = &request->outputs;
     request->found = decoded->found;
@@ -52,7 +52,7 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
 {
     const uint8_t *message = result->step.data;
     size_t bytes = result->step.bytes;
-    struct wire_dict_answer decoded;
+    struct wire_dict_result decoded;
     if (!committed) {
         request->refusal = result->refusal;
         return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
@@ -65,7 +65,7 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
     }
     if (request->is_job)
         return jobs_handle_step_result(request, message, bytes);
-    if (!wire_step_result_take(message, bytes, &decoded))
+    if (!wire_decode_step_result(message, bytes, &decoded))
         return false;
     store_result(request, &decoded);
     return true;
@@ -73,8 +73,8 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
 
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response)
 {
-    struct wire_dict_answer decoded;
-    if (!wire_dict_get_result_take(response->data, response->data_bytes, &decoded))
+    struct wire_dict_result decoded;
+    if (!wire_decode_dict_get_result(response->data, response->data_bytes, &decoded))
         return false;
     store_result(piece->op->dict, &decoded);
     return true;
@@ -138,7 +138,7 @@ enum mcomp_status dict_check_step(const struct mcomp *grid, struct submission *s
 /** Allocates and encodes a request, which the caller frees. Returns NULL if out of memory. */
 static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct wire_step *step, const struct dict_outputs *outputs)
 {
-    struct dict_request *request = malloc(sizeof *request + wire_step_bytes_most(step));
+    struct dict_request *request = malloc(sizeof *request + wire_step_max_bytes(step));
     if (!request)
         return NULL;
     step->part = location_part_for_key(location, step->key, step->key_bytes);
@@ -167,7 +167,7 @@ static struct submission build_submission(struct mcomp *grid, struct dict_reques
 
 static enum mcomp_status report_stale(const struct dict_request *request, bool full, struct mcomp_error *error)
 {
-    static const char *const kinds[][2] = {[LOCATION_DICT] = {"dictionary", "dict"}, [HOME_JOBS] = {"queue", "jobs"}, [LOCATION_LOG] = {"log", "log"}};
+    static const char *const kinds[][2] = {[LOCATION_DICT] = {"dictionary", "dict"}, [LOCATION_JOBS] = {"queue", "jobs"}, [LOCATION_LOG] = {"log", "log"}};
     const enum location_kind kind = request->location->kind;
     location_mark_stale(request->location, &request->part, full);
     return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the %s %s; nothing was done: call mcomp_%s_refresh(), and repeat the call",
@@ -225,8 +225,8 @@ static bool get_local(struct mcomp *grid, struct structure_location *location, c
                       enum mcomp_status *status, struct mcomp_error *error)
 {
     const struct wire_part part = location_part_for_key(location, step->key, step->key_bytes);
-    struct local_entry entry;
-    if (!dict_local_get(grid, &part, step->key, step->key_bytes, &entry))
+    struct direct_entry entry;
+    if (!direct_dict_get(grid, &part, step->key, step->key_bytes, &entry))
         return false;
     *status = entry.found ? MCOMP_OK : error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
     return !entry.found || !outputs->value || dict_copy_value(&entry.value, outputs->value);
@@ -286,7 +286,7 @@ enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure
 /* ---- opening and scanning ---- */
 
 struct open_result {
-    struct dict_opening *opening;
+    struct open_part_args *opening;
     uint64_t id;
 };
 
@@ -297,7 +297,7 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
     const Mcomp__V1__JobState *jobs = response->open_part->jobs;
     const Mcomp__V1__LogState *log = response->open_part->log;
     opened->id = response->open_part->id;
-    opened->opening->found = jobs ? HOME_JOBS : log ? LOCATION_LOG : LOCATION_DICT;
+    opened->opening->found = jobs ? LOCATION_JOBS : log ? LOCATION_LOG : LOCATION_DICT;
     if (jobs)
         opened->opening->jobs = (struct mcomp_jobs_counts){jobs->waiting, jobs->delayed, jobs->taken, jobs->failed};
     if (log)
@@ -317,7 +317,7 @@ Mcomp__V1__Part dict_part_message(const struct wire_part *part)
     return message;
 }
 
-enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
@@ -330,7 +330,7 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     jobs.attempts = opening->attempts;
     open.part = &message;
     open.dict = opening->create && opening->kind == LOCATION_DICT ? &options : NULL;
-    open.jobs = opening->create && opening->kind == HOME_JOBS ? &jobs : NULL;
+    open.jobs = opening->create && opening->kind == LOCATION_JOBS ? &jobs : NULL;
     open.log = opening->create && opening->kind == LOCATION_LOG ? &log : NULL;
     open.count = opening->count;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);

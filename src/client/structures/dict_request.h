@@ -10,7 +10,7 @@
 #include "mcomp_log.h"
 #include "net/wire/dict.h"
 
-enum location_kind { LOCATION_DICT, HOME_JOBS, LOCATION_LOG };
+enum location_kind { LOCATION_DICT, LOCATION_JOBS, LOCATION_LOG };
 
 /** Cached location of one part of a structure. */
 struct part_location {
@@ -81,7 +81,7 @@ MUST_CHECK enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struc
 MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct wire_step *step,
                                              const struct dict_outputs *outputs, struct mcomp_error *error);
 
-struct dict_opening {
+struct open_part_args {
     bool create;       /* initialize the structure if the region is empty */
     enum location_kind kind;
     bool cache;        /* for a new dictionary: evict entries when full */
@@ -97,11 +97,11 @@ struct dict_opening {
 
 /** Opens one part on its node, and sets part->id. On entry, the id is 0 for part 0, and that of part 0 for the others.
  *  Errors: NOT_FOUND if the region is empty; FAILED_PRECONDITION if it holds other data; ABORTED if the node's epoch has changed. */
-MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct dict_opening *opening, uint32_t timeout_ms,
+MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *opening, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 
 /** Returns the new length of a full region: 50% more, rounded up to 64 KiB. All clients use this formula. */
-static inline uint64_t dict_longer(uint64_t length)
+static inline uint64_t dict_grown_length(uint64_t length)
 {
     const uint64_t block = 65536;
     return (length + length / 2 + block - 1) / block * block;

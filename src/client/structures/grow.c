@@ -16,11 +16,11 @@ static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t numbe
     struct mcomp_error grow_error;
     struct mcomp_region *region;
     struct err err;
-    if (region_name_part(dict->region, number, name, &err) != MCOMP_OK)
-        return region_fail(&call, &err);
-    if (mcomp_region_grow(dict->grid, name, dict_longer(length), region_io_left_ms(deadline_ns), &grow_error) == MCOMP_OK)
+    if (region_format_part_name(dict->region, number, name, &err) != MCOMP_OK)
+        return region_set_error(&call, &err);
+    if (mcomp_region_grow(dict->grid, name, dict_grown_length(length), region_io_remaining_ms(deadline_ns), &grow_error) == MCOMP_OK)
         return MCOMP_OK;
-    enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_left_ms(deadline_ns), error);
+    enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_remaining_ms(deadline_ns), error);
     if (status != MCOMP_OK)
         return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
     uint64_t now = mcomp_region_info(region)->bytes;
@@ -30,13 +30,13 @@ static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t numbe
     bool is_transient = grow_error.status == MCOMP_DEADLINE_EXCEEDED || grow_error.status == MCOMP_UNAVAILABLE;
     (void)err_set(&err, is_transient ? grow_error.status : MCOMP_RESOURCE_EXHAUSTED, "%s is full, and its region %s of %s cannot grow: %.300s",
                   strchr(dict->region, '/') + 1, name, units_format_bytes(length, size), grow_error.text);
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }
 
 enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms), length;
-    struct dict_opening opening = {0};
+    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms), length;
+    struct open_part_args opening = {0};
     struct mcomp_error local_error;
     uint32_t number;
     error = error ? error : &local_error;
@@ -45,5 +45,5 @@ enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_m
     enum mcomp_status status = MCOMP_OK;
     while (status == MCOMP_OK && location_pop_full_part(&dict->location, &number, &length))
         status = grow_part(dict, number, length, deadline_ns, error);
-    return status == MCOMP_OK ? structure_locate(dict, &opening, region_io_left_ms(deadline_ns), error) : status;
+    return status == MCOMP_OK ? structure_locate(dict, &opening, region_io_remaining_ms(deadline_ns), error) : status;
 }

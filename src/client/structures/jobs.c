@@ -23,7 +23,7 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
-    return region_fail(&call, err);
+    return region_set_error(&call, err);
 }
 
 /* ---- opening ---- */
@@ -40,7 +40,7 @@ enum mcomp_status mcomp_jobs_open(struct mcomp *grid, const char *name, const st
         return set_error(error, &err);
     }
     created->structure.grid = grid;
-    created->structure.location.kind = HOME_JOBS;
+    created->structure.location.kind = LOCATION_JOBS;
     created->structure.attempts = options->attempts;
     created->structure.must_exist = options->must_exist;
     created->structure.bytes = options->bytes;
@@ -69,8 +69,8 @@ enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_m
 
 enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
 {
-    struct mcomp_dict probe = {.grid = jobs->structure.grid, .location = {.kind = HOME_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER}, .must_exist = true};
-    struct dict_opening opening = {0};
+    struct mcomp_dict probe = {.grid = jobs->structure.grid, .location = {.kind = LOCATION_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER}, .must_exist = true};
+    struct open_part_args opening = {0};
     struct mcomp_error error;
     memcpy(probe.region, jobs->structure.region, sizeof probe.region);
     enum mcomp_status status = structure_locate(&probe, &opening, timeout_ms, &error);
@@ -79,7 +79,7 @@ enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
 
 enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_counts *counts, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct dict_opening opening = {.count = true};
+    struct open_part_args opening = {.count = true};
     enum mcomp_status status = structure_locate(&jobs->structure, &opening, timeout_ms, error);
     *counts = opening.jobs;
     return status;
@@ -137,16 +137,16 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
     enum mcomp_status status = check_step(jobs, &step, error);
     if (status != MCOMP_OK)
         return status;
-    uint64_t deadline_ns = region_io_end_ns(grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);
     for (;;) {
         bool none = false;
         step.results.none = &none;
         step.wait_ms = step.kind == JOBS_TAKE ? dict_next_wait_ms(until_ns) : 0;
         if (until_ns > 0)
-            deadline_ns = region_io_end_ns(grid, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)));
-        status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_left_ms(deadline_ns), error);
+            deadline_ns = region_io_deadline_ns(grid, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)));
+        status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->structure, &step.part)) {
-            status = mcomp_jobs_refresh(jobs, region_io_left_ms(deadline_ns), error);
+            status = mcomp_jobs_refresh(jobs, region_io_remaining_ms(deadline_ns), error);
             if (status == MCOMP_OK)
                 continue;
         }
@@ -188,7 +188,7 @@ enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct err err;
     enum mcomp_status status = lease_renewer_prepare(&jobs->renewer, job, error);
     if (status == MCOMP_OK)
-        status = execute_sync(jobs, take_step(lease_ms, job), dict_wait_end_ns(wait_ms), timeout_ms, error);
+        status = execute_sync(jobs, take_step(lease_ms, job), dict_wait_deadline_ns(wait_ms), timeout_ms, error);
     if (status != MCOMP_OK || lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
         return status;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
@@ -248,7 +248,7 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     if (job->number == 0)
         return mcomp_jobs_take(jobs, wait_ms, lease_ms, job, timeout_ms, error);
     bool none = false;
-    uint64_t until_ns = dict_wait_end_ns(wait_ms);
+    uint64_t until_ns = dict_wait_deadline_ns(wait_ms);
     struct jobs_step steps[2] = {job_step(JOBS_DONE, job), take_step(lease_ms, &next)};
     steps[1].results.none = &none;
     steps[1].wait_ms = dict_next_wait_ms(until_ns);
@@ -340,13 +340,13 @@ enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs 
 /** Reads one page of a scan, following the queue if it has moved. */
 static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, struct jobs_page **page, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_end_ns(jobs->structure.grid, timeout_ms);
-    struct dict_opening opening = {0};
+    uint64_t deadline_ns = region_io_deadline_ns(jobs->structure.grid, timeout_ms);
+    struct open_part_args opening = {0};
     for (;;) {
         const struct wire_part part = dict_part(&jobs->structure);
-        enum mcomp_status status = jobs_read_page(jobs->structure.grid, &part, from, page, region_io_left_ms(deadline_ns), error);
+        enum mcomp_status status = jobs_read_page(jobs->structure.grid, &part, from, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&jobs->structure, &opening, region_io_left_ms(deadline_ns), error);
+            status = structure_locate(&jobs->structure, &opening, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }

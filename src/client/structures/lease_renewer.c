@@ -162,7 +162,7 @@ enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const str
     mcomp_queue_close(renewer->queue);
     renewer->queue = NULL;
     (void)err_sys(&err, rc, "start the thread that extends the leases of jobs");
-    return region_fail(&call, &err);
+    return region_set_error(&call, &err);
 }
 
 bool lease_renewer_add(struct lease_renewer *renewer, const struct mcomp_job *job, uint32_t lease_ms)

@@ -23,7 +23,7 @@ enum mcomp_status location_check_grid(const struct structure_location *location,
 
 uint32_t location_hash_key(const void *key, size_t key_bytes)
 {
-    return crc32_of(key, key_bytes);
+    return crc32_compute(key, key_bytes);
 }
 
 static struct part_location *part_at(struct structure_location *location, uint32_t number)
@@ -57,7 +57,7 @@ struct wire_part location_part_for_hash(struct structure_location *location, uin
 struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes)
 {
     pthread_mutex_lock(&location->lock);
-    struct wire_part part = location->later_count ? part_of_hash(location, crc32_of(key, key_bytes)) : location->first.part;
+    struct wire_part part = location->later_count ? part_of_hash(location, crc32_compute(key, key_bytes)) : location->first.part;
     pthread_mutex_unlock(&location->lock);
     return part;
 }

@@ -21,7 +21,7 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
-    return region_fail(&call, err);
+    return region_set_error(&call, err);
 }
 
 /* ---- opening ---- */
@@ -66,7 +66,7 @@ enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, 
 
 enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct dict_opening opening = {0};
+    struct open_part_args opening = {0};
     enum mcomp_status status = structure_locate(&log->structure, &opening, timeout_ms, error);
     *state = opening.log;
     return status;
@@ -98,12 +98,12 @@ enum mcomp_status mcomp_log_append(struct mcomp_log *log, struct mcomp_value val
     const struct dict_outputs outputs = {.number = number};
     struct wire_step step;
     enum mcomp_status status = build_append_step(log, &step, &value, error);
-    uint64_t deadline_ns = region_io_end_ns(grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);
     while (status == MCOMP_OK) {
-        status = dict_execute_sync(grid, &log->structure.location, &step, &outputs, region_io_left_ms(deadline_ns), error);
+        status = dict_execute_sync(grid, &log->structure.location, &step, &outputs, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_ABORTED || !dict_has_moved(&log->structure, &step.part))
             return status;
-        status = mcomp_log_refresh(log, region_io_left_ms(deadline_ns), error);
+        status = mcomp_log_refresh(log, region_io_remaining_ms(deadline_ns), error);
     }
     return status;
 }
@@ -132,13 +132,13 @@ static enum mcomp_status read_page(struct mcomp_log *log, struct log_position af
                                    struct mcomp_error *error)
 {
     struct mcomp *grid = log->structure.grid;
-    uint64_t deadline_ns = region_io_end_ns(grid, dict_add_wait(grid, timeout_ms, wait_ms));
-    struct dict_opening opening = {0};
+    uint64_t deadline_ns = region_io_deadline_ns(grid, dict_add_wait(grid, timeout_ms, wait_ms));
+    struct open_part_args opening = {0};
     for (;;) {
         const struct wire_part part = dict_part(&log->structure);
-        enum mcomp_status status = log_read_page(grid, &part, after, wait_ms, page, region_io_left_ms(deadline_ns), error);
+        enum mcomp_status status = log_read_page(grid, &part, after, wait_ms, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&log->structure, &opening, region_io_left_ms(deadline_ns), error);
+            status = structure_locate(&log->structure, &opening, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }
@@ -159,7 +159,7 @@ static void save_position(struct mcomp_log *log, struct log_position position)
 enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    uint64_t until_ns = dict_wait_end_ns(wait_ms);
+    uint64_t until_ns = dict_wait_deadline_ns(wait_ms);
     struct log_position at = recall_position(log, after);
     bool needs_time = after > 0 && at.time_ms == 0; /* only a request that does not wait returns the entry's time */
     bool stop = false, is_end = false;
@@ -180,7 +180,7 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
         }
         save_position(log, at);
         is_end = page->count == 0 && clock_mono_ns() >= until_ns;
-        until_ns = page->count > 0 ? dict_wait_end_ns(wait_ms) : until_ns;
+        until_ns = page->count > 0 ? dict_wait_deadline_ns(wait_ms) : until_ns;
         free(page);
     }
     return MCOMP_OK;

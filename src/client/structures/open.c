@@ -21,12 +21,13 @@
 
 static const struct {
     const char *name, *prefix; /* name for messages, and prefix of the region name */
-} kinds[] = {[LOCATION_DICT] = {"dictionary", REGION_DICT_PREFIX}, [HOME_JOBS] = {"queue", REGION_JOBS_PREFIX}, [LOCATION_LOG] = {"log", REGION_LOG_PREFIX}};
+} kinds[] = {
+    [LOCATION_DICT] = {"dictionary", REGION_DICT_PREFIX}, [LOCATION_JOBS] = {"queue", REGION_JOBS_PREFIX}, [LOCATION_LOG] = {"log", REGION_LOG_PREFIX}};
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
 {
     const struct region_call call = {.error = error};
-    return region_fail(&call, err);
+    return region_set_error(&call, err);
 }
 
 #define FAIL(error, ...) (err_set(&err, __VA_ARGS__), set_error(error, &err))
@@ -36,7 +37,7 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 /** Returns the number of bytes on a node that belong to no region. */
 static uint64_t free_bytes(const struct region_directory *directory, uint32_t node)
 {
-    uint64_t begin = node * directory->segment_bytes, end = begin + directory->segment_bytes, limit = region_directory_begin(directory);
+    uint64_t begin = node * directory->segment_bytes, end = begin + directory->segment_bytes, limit = region_directory_start(directory);
     end = end < limit ? end : limit;
     uint64_t left = end > begin ? end - begin : 0;
     for (size_t i = 0; i < directory->count; i++) {
@@ -59,7 +60,7 @@ static uint64_t default_length(uint64_t free)
 static uint32_t hash_name(const char *region)
 {
     const char *name = strchr(region, '/') + 1;
-    return crc32_of(name, strlen(name));
+    return crc32_compute(name, strlen(name));
 }
 
 /** Returns an alignment that leaves a new region space to grow, since its neighbours are aligned likewise. An explicitly sized region needs
@@ -100,8 +101,8 @@ static enum mcomp_status report_old_server(struct mcomp_error *error, uint64_t n
 static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node, uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct wire_part none = {.address = node * mcomp_segment_size(grid)};
-    struct dict_opening opening = {0};
-    enum mcomp_status status = dict_open_part(grid, &none, &opening, region_io_left_ms(deadline_ns), error);
+    struct open_part_args opening = {0};
+    enum mcomp_status status = dict_open_part(grid, &none, &opening, region_io_remaining_ms(deadline_ns), error);
     return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(error, node) : status;
 }
 
@@ -110,10 +111,10 @@ static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node,
 static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, uint32_t number,
                                        struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
 {
-    struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_left_ms(deadline_ns), .error = error};
+    struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     struct region_directory directory;
     const struct mcomp_region_info *first_region = first ? &first->region : NULL;
-    enum mcomp_status status = region_load_or_make(&call, &directory);
+    enum mcomp_status status = region_load_or_create_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
     uint32_t nodes = mcomp_nodes(dict->grid), preferred = (hash_name(dict->region) % nodes + number) % nodes;
@@ -125,14 +126,14 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)
             break;
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_left_ms(deadline_ns), error);
+        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_RESOURCE_EXHAUSTED || options.alignment == ALIGNMENT)
             continue;
         options.alignment = ALIGNMENT;
-        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_left_ms(deadline_ns), error);
+        status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
     }
     region_directory_free(&directory);
-    return status == MCOMP_ALREADY_EXISTS ? mcomp_region_open(dict->grid, name, region, region_io_left_ms(deadline_ns), error) : status;
+    return status == MCOMP_ALREADY_EXISTS ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error) : status;
 }
 
 /* ---- looking up the parts ---- */
@@ -144,9 +145,9 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region *region;
     struct err err;
-    if (region_name_part(dict->region, found->number, name, &err) != MCOMP_OK)
+    if (region_format_part_name(dict->region, found->number, name, &err) != MCOMP_OK)
         return set_error(error, &err);
-    enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_left_ms(deadline_ns), error);
+    enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && (first || !dict->must_exist))
         status = create_region(dict, name, first, found->number, &region, deadline_ns, error);
     if (status != MCOMP_OK)
@@ -154,7 +155,7 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     found->region = *mcomp_region_info(region);
     found->part = (struct wire_part){.address = found->region.address, .length = found->region.bytes, .id = first ? first->part.id : 0};
     uint64_t segment = mcomp_segment_size(dict->grid), node = found->part.address / segment;
-    status = region_confirm_node(region, (uint32_t)node, region_io_left_ms(deadline_ns), error);
+    status = region_confirm_node(region, (uint32_t)node, region_io_remaining_ms(deadline_ns), error);
     found->region_epoch = region_io_request_epoch(&region->epochs[node]);
     mcomp_region_close(region);
     if (status != MCOMP_OK)
@@ -167,27 +168,27 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
 
 /** Handles an empty part 0, whose node may have lost its memory. Parts whose regions are newer than part 0's still belong to the
  *  dictionary, so this copies their id, options and part count for recreating part 0. */
-static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first, struct dict_opening *opening, uint64_t deadline_ns,
+static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *opening, uint64_t deadline_ns,
                                    struct mcomp_error *error)
 {
-    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_left_ms(deadline_ns), .error = error};
+    const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
     struct region_directory directory;
     char base_name[MCOMP_REGION_NAME_BYTES];
     uint32_t parts = 1;
-    enum mcomp_status status = region_load(&call, &directory);
+    enum mcomp_status status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *now = region_find(&directory, dict->region);
     bool exists = now && region_is_same(&now->info, &first->region);
     for (size_t i = 0; i < directory.count && exists && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
-        struct dict_opening survivor = {.kind = dict->location.kind};
-        uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id ? region_part_of(info, base_name) : 0;
+        struct open_part_args survivor = {.kind = dict->location.kind};
+        uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id ? region_part_number(info, base_name) : 0;
         if (number == 0 || strcmp(base_name, dict->region) != 0)
             continue;
         parts = number >= parts ? number + 1 : parts;
         struct wire_part part = {.address = info->address, .length = info->bytes};
-        status = first->part.id ? MCOMP_OK : dict_open_part(dict->grid, &part, &survivor, region_io_left_ms(deadline_ns), error);
+        status = first->part.id ? MCOMP_OK : dict_open_part(dict->grid, &part, &survivor, region_io_remaining_ms(deadline_ns), error);
         opening->cache = part.id ? survivor.state.cache : opening->cache;
         first->part.id = part.id ? part.id : first->part.id;
         status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* this part was lost too */
@@ -199,7 +200,7 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
 
 /** Opens a part on its node, initializing it if it is empty and `may_create` is set. Errors: ABORTED if its memory may now belong to
  *  another region. */
-static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct dict_opening *opening,
+static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct open_part_args *opening,
                                    uint64_t deadline_ns, struct mcomp_error *error)
 {
     opening->create = false;
@@ -209,7 +210,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     opening->parts = found->number ? 1 : dict->nodes;
     opening->attempts = dict->attempts;
     uint64_t id = found->part.id;
-    enum mcomp_status status = dict_open_part(dict->grid, &found->part, opening, region_io_left_ms(deadline_ns), error);
+    enum mcomp_status status = dict_open_part(dict->grid, &found->part, opening, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && found->number == 0 && dict->location.kind == LOCATION_DICT) {
         status = adopt_surviving_parts(dict, found, opening, deadline_ns, error);
         if (status != MCOMP_OK)
@@ -221,7 +222,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     if (status == MCOMP_NOT_FOUND && may_create) {
         opening->create = true;
         found->part.id = id;
-        status = dict_open_part(dict->grid, &found->part, opening, region_io_left_ms(deadline_ns), error);
+        status = dict_open_part(dict->grid, &found->part, opening, region_io_remaining_ms(deadline_ns), error);
     }
     if (status == MCOMP_UNIMPLEMENTED)
         return report_old_server(error, found->part.address / mcomp_segment_size(dict->grid));
@@ -253,12 +254,12 @@ static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, co
 
 /** Looks up parts 1 and up of a multi-node dictionary. Creates missing ones, since their creator may not have finished. Errors: ABORTED if
  *  regions changed concurrently. */
-static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const struct part_lookup *first, struct dict_opening *all, struct part_location *later,
-                                    uint64_t deadline_ns, struct mcomp_error *error)
+static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const struct part_lookup *first, struct open_part_args *all,
+                                          struct part_location *later, uint64_t deadline_ns, struct mcomp_error *error)
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
         struct part_lookup found = {.number = number};
-        struct dict_opening opening = {.count = all->count};
+        struct open_part_args opening = {.count = all->count};
         enum mcomp_status status = find_region(dict, first, &found, deadline_ns, error);
         if (status == MCOMP_OK)
             status = open_part(dict, true, &found, &opening, deadline_ns, error);
@@ -275,7 +276,7 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
     return MCOMP_OK;
 }
 
-static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct part_lookup *first, struct dict_opening *opening, uint64_t deadline_ns,
+static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *opening, uint64_t deadline_ns,
                                     struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
@@ -297,12 +298,12 @@ static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct p
 }
 
 /** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
-static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct dict_opening *opening, uint64_t deadline_ns, struct mcomp_error *error)
+static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *opening, uint64_t deadline_ns, struct mcomp_error *error)
 {
     uint32_t stale_count = location_stale_count(&dict->location);
     struct part_lookup first = {0};
     struct err err;
-    *opening = (struct dict_opening){.count = opening->count};
+    *opening = (struct open_part_args){.count = opening->count};
     enum mcomp_status status = find_first_part(dict, &first, opening, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
@@ -318,9 +319,9 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct dict_ope
     return status;
 }
 
-enum mcomp_status structure_locate(struct mcomp_dict *dict, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_end_ns(dict->grid, timeout_ms);
+    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     struct mcomp_error local_error;
     struct err err;
     error = error ? error : &local_error;
@@ -351,7 +352,7 @@ static enum mcomp_status refresh_location(struct structure_location *location, u
 
 enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct dict_opening opening = {0};
+    struct open_part_args opening = {0};
     struct mcomp_error local_error;
     struct err err;
     error = error ? error : &local_error;
@@ -408,7 +409,7 @@ void mcomp_dict_close(struct mcomp_dict *dict)
 
 enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_state *state, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct dict_opening opening = {.count = true};
+    struct open_part_args opening = {.count = true};
     enum mcomp_status status = structure_locate(dict, &opening, timeout_ms, error);
     *state = opening.state;
     return status;

@@ -25,7 +25,7 @@ MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, cons
 void structure_handle_close(struct mcomp_dict *dict);
 
 /** Finds or creates the structure, and updates its cached location. Only `count` of *opening is an input. Errors: those of mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct dict_opening *opening, uint32_t timeout_ms, struct mcomp_error *error);
+MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);

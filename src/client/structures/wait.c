@@ -11,7 +11,7 @@
 #define RETRY_PAUSE_MS 200u
 #define OUTCOME_MS 250u /* must exceed the final part of a timeout, which a call reserves for resolving its outcome (txn_run.c) */
 
-uint64_t dict_wait_end_ns(uint32_t wait_ms)
+uint64_t dict_wait_deadline_ns(uint32_t wait_ms)
 {
     return wait_ms == MCOMP_NO_TIMEOUT ? UINT64_MAX : wait_ms > 0 ? clock_mono_ns() + wait_ms * NS_PER_MS : 0;
 }
@@ -34,7 +34,7 @@ uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t w
 {
     if (wait_ms == 0)
         return timeout_ms;
-    uint64_t all_ms = (uint64_t)region_io_left_ms(region_io_end_ns(grid, timeout_ms)) + wait_ms + OUTCOME_MS;
+    uint64_t all_ms = (uint64_t)region_io_remaining_ms(region_io_deadline_ns(grid, timeout_ms)) + wait_ms + OUTCOME_MS;
     return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
 }
 

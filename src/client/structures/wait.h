@@ -10,7 +10,7 @@
 #include "mcomp.h"
 
 /** Returns the deadline of a wait that starts now: 0 if wait_ms is 0, and UINT64_MAX if it is MCOMP_NO_TIMEOUT. */
-uint64_t dict_wait_end_ns(uint32_t wait_ms);
+uint64_t dict_wait_deadline_ns(uint32_t wait_ms);
 
 /** Returns the remaining time of a wait, rounded up, or MCOMP_NO_TIMEOUT. */
 uint32_t dict_wait_left_ms(uint64_t until_ns);

@@ -114,7 +114,7 @@ static void end_turn(struct attempt *attempt)
 {
     struct mcomp_queue *queue = attempt->op->queue;
     if (attempt->turn)
-        turn_end(&queue->grid->turns, attempt->turn, queue);
+        slice_end(&queue->grid->turns, attempt->turn, queue);
     attempt->turn = NULL;
 }
 

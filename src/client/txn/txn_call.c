@@ -21,11 +21,11 @@ static enum mcomp_status commit(struct mcomp_txn *txn, uint32_t timeout_ms, stru
 /** Dictionaries and queues that are elsewhere by now are found again, and full ones grow, if they can. */
 static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    uint64_t end_ns = region_io_end_ns(txn->grid, timeout_ms);
+    uint64_t end_ns = region_io_deadline_ns(txn->grid, timeout_ms);
     struct mcomp_error own;
     error = error ? error : &own;
     for (;;) {
-        enum mcomp_status status = commit(txn, region_io_left_ms(end_ns), error);
+        enum mcomp_status status = commit(txn, region_io_remaining_ms(end_ns), error);
         if (status == MCOMP_OK && txn->steps->out_of_memory)
             return error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "it was committed, but there is no memory for a result");
         bool is_gone = status == MCOMP_NOT_FOUND && error->node == MCOMP_NO_NODE; /* the transaction's own region */
@@ -33,7 +33,7 @@ static enum mcomp_status commit_steps(struct mcomp_txn *txn, uint32_t timeout_ms
             return status;
         status = MCOMP_OK;
         for (uint32_t i = 0; i < txn->steps->count && status == MCOMP_OK; i++)
-            status = txn->steps->step[i].location->refresh(txn->steps->step[i].location, region_io_left_ms(end_ns), error);
+            status = txn->steps->step[i].location->refresh(txn->steps->step[i].location, region_io_remaining_ms(end_ns), error);
         if (status != MCOMP_OK)
             return status;
     }

@@ -76,7 +76,7 @@ static void lines_intersect(struct line_set *lines, const struct line_set *with)
         lines->bits[i] &= with->bits[i];
 }
 
-void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)
+void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)
 {
     struct line_set all = {0}, changed = {0};
     for (uint32_t i = 0; i < txn->share_count; i++) {
@@ -84,7 +84,7 @@ void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, 
             add_share(&all, &changed, txn, &txn->shares[i]);
     }
     LOCK_GUARD(&turns->lock);
-    if (!txn_queueing_are_taken(turns, now_ns))
+    if (!txn_queueing_is_active(turns, now_ns))
         turns->hot = (struct line_set){0};
     lines_add(&turns->hot, &all);
     atomic_store_explicit(&turns->until_ns, now_ns + TURNS_HOT_NS, memory_order_relaxed);
@@ -133,7 +133,7 @@ static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *qu
     }
 }
 
-struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
+struct turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
 {
     struct turn *turn = calloc(1, sizeof *turn);
     if (!turn || !ensure_wake_fd(op->queue)) {
@@ -167,7 +167,7 @@ void turn_force(struct txn_queueing *turns, struct turn *turn)
     atomic_store_explicit(&turn->has_come, true, memory_order_relaxed);
 }
 
-void turn_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue)
+void slice_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue)
 {
     pthread_mutex_lock(&turns->lock);
     *(turn->prev ? &turn->prev->next : &turns->first) = turn->next;

@@ -46,19 +46,19 @@ struct txn_queueing {
 };
 
 /** Records that the transaction had a conflict on `node`. */
-void txn_queueing_note(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns);
+void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns);
 
 /** Queues a transaction behind all others that touch the same contended lines. Returns NULL if it need not queue, or if out of memory. When
  *  its turn is granted, the operation's deadline fires if its own queue granted it; otherwise the queue's wake_fd becomes readable. */
-struct turn *turn_take(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op);
+struct turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op);
 
 /** Grants a turn although others are ahead of it. */
 void turn_force(struct txn_queueing *turns, struct turn *turn);
 
 /** Ends and frees a turn, and grants the next ones. `queue` is the queue that the caller is running. */
-void turn_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue);
+void slice_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue);
 
-static inline bool txn_queueing_are_taken(const struct txn_queueing *turns, uint64_t now_ns)
+static inline bool txn_queueing_is_active(const struct txn_queueing *turns, uint64_t now_ns)
 {
     return now_ns < atomic_load_explicit(&turns->until_ns, memory_order_relaxed);
 }

@@ -157,8 +157,8 @@ static bool may_go(struct run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     struct txn_queueing *turns = &queue->grid->turns;
-    if (!run->turn && txn_queueing_are_taken(turns, queue->now_ns) && run->txn->attempts == 0)
-        run->turn = turn_take(turns, run->txn, run->op);
+    if (!run->turn && txn_queueing_is_active(turns, queue->now_ns) && run->txn->attempts == 0)
+        run->turn = turn_enqueue(turns, run->txn, run->op);
     if (!run->turn || atomic_load_explicit(&run->turn->has_come, memory_order_acquire))
         return true;
     uint64_t ended = atomic_load_explicit(&turns->ended, memory_order_relaxed);
@@ -375,7 +375,7 @@ static void finish(struct run *run, enum mcomp_txn_outcome outcome)
     struct op *op = run->op;
     struct mcomp_txn *txn = run->txn;
     if (run->turn)
-        turn_end(&op->queue->grid->turns, run->turn, op->queue);
+        slice_end(&op->queue->grid->turns, run->turn, op->queue);
     txn->result.outcome = outcome;
     txn->result.attempts = run->attempts;
     if (outcome != MCOMP_TXN_COMMITTED) {
@@ -522,7 +522,7 @@ void run_conclude(struct run *run)
         return;
     }
     if (run->reason == LANE_BUSY && txn->share_count > 1)
-        txn_queueing_note(&run->op->queue->grid->turns, txn, run->blamed, now_ns);
+        txn_queueing_record_conflict(&run->op->queue->grid->turns, txn, run->blamed, now_ns);
     pause_run(run);
 }
 

@@ -48,7 +48,7 @@ enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_locati
                               struct mcomp_error *error)
 {
     struct txn_step added = {.location = location, .hash = location_hash_key(step->key, step->key_bytes), .sum = outputs->value, .number = outputs->number,
-                            .message = malloc(wire_step_bytes_most(step))};
+                            .message = malloc(wire_step_max_bytes(step))};
     added.bytes = added.message ? (size_t)(wire_step_put(added.message, step) - added.message) : 0;
     return add_step(txn, &added, error);
 }

@@ -38,7 +38,7 @@ static enum council_side other_side(enum council_side side)
     return side == COUNCIL_HOME ? COUNCIL_SECOND : COUNCIL_HOME;
 }
 
-struct council_leader *council_leader_begin(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random)
+struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random)
 {
     struct council_leader *leader = calloc(1, sizeof *leader + nodes * sizeof *leader->state);
     if (!leader)
@@ -50,12 +50,12 @@ struct council_leader *council_leader_begin(uint32_t nodes, uint64_t tick_ns, ui
     return leader;
 }
 
-void council_leader_end(struct council_leader *leader)
+void council_leader_free(struct council_leader *leader)
 {
     free(leader);
 }
 
-uint64_t council_leader_word(struct council_leader *leader)
+uint64_t council_leader_next_token(struct council_leader *leader)
 {
     return leader->random + ++leader->token_count;
 }
@@ -67,7 +67,7 @@ static bool is_unresponsive(const struct council_leader *leader, const struct pr
     return process->idle_ticks >= leader->timeout_ticks;
 }
 
-bool council_leader_hear(struct council_leader *leader, const struct council_table *table, const struct council_ask *poll)
+bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table, const struct council_poll_request *poll)
 {
     if (poll->node >= leader->nodes)
         return true;
@@ -96,7 +96,7 @@ bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t
     return state->process[side].last_token < state->process[other_side(side)].required_token;
 }
 
-void council_leader_turn(struct council_leader *leader)
+void council_leader_tick(struct council_leader *leader)
 {
     for (struct node_state *state = leader->state; state < leader->state + leader->nodes; state++) {
         for (unsigned side = 0; side < 2; side++)
@@ -163,9 +163,10 @@ static enum council_kind decide_for_side(const struct council_leader *leader, st
 static enum council_kind choose_first_primary(const struct council_leader *leader, struct node_state *state, enum council_kind kind, enum council_side *side)
 {
     const struct process *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
-    if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == JUDGE_ONLY)
+    if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == COUNCIL_GENERATION_ONLY)
         return kind;
-    if (home->generation == JUDGE_NONE && second->generation <= JUDGE_NONE) /* a new grid, unless the second process has a copy and is just late */
+    /* a new grid, unless the second process has a copy and is just late */
+    if (home->generation == COUNCIL_GENERATION_NONE && second->generation <= COUNCIL_GENERATION_NONE)
         return second->last_token == 0 && !is_unresponsive(leader, second) ? COUNCIL_NOTHING : kind;
     if (second->last_token == 0 || is_unresponsive(leader, home) || is_unresponsive(leader, second)) {
         state->newer_since = 0;
@@ -186,7 +187,7 @@ static void clear_pending(struct node_state *state)
     state->process[0].required_token = state->process[1].required_token = 0;
 }
 
-void council_leader_forget(struct council_leader *leader, uint32_t node)
+void council_leader_cancel_entry(struct council_leader *leader, uint32_t node)
 {
     clear_pending(&leader->state[node]);
 }
@@ -210,7 +211,7 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
         entry->kind = COUNCIL_BACKUP;
     entry->start = entry->kind == COUNCIL_START ? state->process[entry->side].start : 0;
     entry->seen = row->entry;
-    if (!table_takes(table, entry)) /* Also rejects NOTHING, and keeps invalid entries from being proposed forever. */
+    if (!table_accepts(table, entry)) /* Also rejects NOTHING, and keeps invalid entries from being proposed forever. */
         return false;
     state->in_flight = true;
     state->last = row->last;
@@ -218,7 +219,7 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     return true;
 }
 
-bool council_leader_next(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry)
+bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry)
 {
     for (uint32_t node = 0; node < leader->nodes; node++) {
         *entry = (struct council_entry){.node = node, .reign = random != 0 ? random : 1};

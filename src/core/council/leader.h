@@ -11,11 +11,11 @@
 #include "core/council/table.h"
 
 /* Special values of council_ask.generation. 0 means unknown. */
-#define JUDGE_NONE UINT64_C(1) /* The process has no complete copy. */
-#define JUDGE_ONLY UINT64_MAX  /* No other process can have newer data. */
+#define COUNCIL_GENERATION_NONE UINT64_C(1) /* The process has no complete copy. */
+#define COUNCIL_GENERATION_ONLY UINT64_MAX  /* No other process can have newer data. */
 
 /** The poll that each process sends to the leader periodically. */
-struct council_ask {
+struct council_poll_request {
     uint32_t node;
     enum council_side side;
     uint64_t seen;            /* Last entry of its node's row that the process has read. */
@@ -31,32 +31,32 @@ struct council_leader;
 
 /** Creates the state of a newly elected leader. Returns NULL if out of memory.
  *
- *  `tick_ns` is the interval between calls to council_leader_turn(). Timeouts are counted in these ticks, so a leader that was stalled does
+ *  `tick_ns` is the interval between calls to council_leader_tick(). Timeouts are counted in these ticks, so a leader that was stalled does
  *  not declare processes dead. `random` must differ on each call, so that an earlier leader's tokens are not mistaken for this one's. */
-struct council_leader *council_leader_begin(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random);
-void council_leader_end(struct council_leader *leader);
+struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random);
+void council_leader_free(struct council_leader *leader);
 
 /** Returns a new, unique token for the next reply. */
-uint64_t council_leader_word(struct council_leader *leader);
+uint64_t council_leader_next_token(struct council_leader *leader);
 
 /** Records a poll. Returns false and ignores the poll if its token is stale or from another leader: reply at once, and the process will
  *  poll again. */
-bool council_leader_hear(struct council_leader *leader, const struct council_table *table, const struct council_ask *poll);
+bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table, const struct council_poll_request *poll);
 
 /** Returns true if a decision is waiting for this process's next poll. Any reply that is being held back for it should be sent now. */
 bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t node, enum council_side side);
 
 /** Advances the timeouts by one tick. */
-void council_leader_turn(struct council_leader *leader);
+void council_leader_tick(struct council_leader *leader);
 
 /** Gets the next entry to append. Returns false if there is none. `random` becomes the entry's primary epoch (`reign`). Call this after
- *  each council_leader_hear(), council_leader_turn() and table_apply().
+ *  each council_leader_record_poll(), council_leader_tick() and table_apply().
  *
  *  At most one entry per node is in flight. The next one follows once the table shows it as applied or void, after a timeout, or after
- *  council_leader_forget(). */
-bool council_leader_next(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry);
+ *  council_leader_cancel_entry(). */
+bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry);
 
 /** Reports that appending the node's entry failed, so that it may be retried. */
-void council_leader_forget(struct council_leader *leader, uint32_t node);
+void council_leader_cancel_entry(struct council_leader *leader, uint32_t node);
 
 #endif

@@ -114,7 +114,7 @@ bool table_apply(struct council_table *table, const struct council_entry *entry)
     return true;
 }
 
-bool table_takes(const struct council_table *table, const struct council_entry *entry)
+bool table_accepts(const struct council_table *table, const struct council_entry *entry)
 {
     if (!is_valid_entry(entry) || entry->node >= table->nodes)
         return false;
@@ -124,7 +124,7 @@ bool table_takes(const struct council_table *table, const struct council_entry *
 
 /* ---- serialization ---- */
 
-void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry)
+void council_entry_encode(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry)
 {
     le64_put(bytes, ENTRY_FORMAT | (uint64_t)entry->kind << 32 | (uint64_t)entry->side << 40);
     le64_put(bytes + 8, entry->node);
@@ -133,7 +133,7 @@ void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_
     le64_put(bytes + 32, entry->reign);
 }
 
-bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t count)
+bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, size_t count)
 {
     if (count != COUNCIL_ENTRY_BYTES)
         return false;
@@ -160,7 +160,7 @@ size_t table_bytes(const struct council_table *table)
     return TABLE_HEADER_BYTES + (size_t)table->nodes * ROW_BYTES;
 }
 
-void table_put(const struct council_table *table, uint8_t *bytes)
+void table_encode(const struct council_table *table, uint8_t *bytes)
 {
     le64_put(bytes, TABLE_FORMAT);
     le64_put(bytes + 8, table->nodes);
@@ -195,7 +195,7 @@ static bool decode_row(struct council_row *row, const uint8_t *bytes, uint64_t l
            (row->reign != 0 || is_new) && (row->entry != 0 || (row->reign == 0 && row->start[0] == 0 && row->start[1] == 0));
 }
 
-bool table_get(struct council_table *table, const uint8_t *bytes, size_t count)
+bool table_decode(struct council_table *table, const uint8_t *bytes, size_t count)
 {
     if (count != table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
         return false;

@@ -55,18 +55,18 @@ void table_close(struct council_table *table);
 bool table_apply(struct council_table *table, const struct council_entry *entry);
 
 /** Returns true if the entry would take effect if it were applied next. */
-bool table_takes(const struct council_table *table, const struct council_entry *entry);
+bool table_accepts(const struct council_table *table, const struct council_entry *entry);
 
 /* Serialization of log entries, and of the whole table for log compaction. Both are little endian, have a fixed length, and start with a
  * format version. */
 #define COUNCIL_ENTRY_BYTES 40u
-void council_entry_put(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry);
+void council_entry_encode(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry);
 /** Returns false if the bytes are not a valid entry. */
-MUST_CHECK bool council_entry_get(struct council_entry *entry, const uint8_t *bytes, size_t count);
+MUST_CHECK bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, size_t count);
 
 size_t table_bytes(const struct council_table *table);
-void table_put(const struct council_table *table, uint8_t *bytes);
+void table_encode(const struct council_table *table, uint8_t *bytes);
 /** Returns false, leaving the table unchanged, if the bytes are not a valid table with the same number of nodes. */
-MUST_CHECK bool table_get(struct council_table *table, const uint8_t *bytes, size_t count);
+MUST_CHECK bool table_decode(struct council_table *table, const uint8_t *bytes, size_t count);
 
 #endif

@@ -20,7 +20,7 @@ enum timer_kind { TIMER_OWNER, TIMER_TICKET, TIMER_OBSERVER, TIMER_LOCK, TIMER_G
 struct owner {
     struct link link; /* must be first */
     struct owners_id id;
-    struct owners_contact *contact; /* NULL after its connection has closed. */
+    struct owners_conn *contact; /* NULL after its connection has closed. */
     uint64_t reconnect_by_ns;               /* Deadline for reconnecting, while `contact` is NULL. */
     uint64_t connection;            /* Number of its latest connection. */
     LIST_ENTRY(owner) contact_link;        /* Link in the contact's list of owners. */
@@ -121,7 +121,7 @@ void *owners_alloc(struct owners *owners, size_t bytes);
 void owners_free(struct owners *owners, void *object, size_t bytes);
 
 /** Replies to the ticket's pending request, if any. */
-void ticket_reply(struct owners *owners, struct owners_ticket *ticket, enum owners_says result);
+void ticket_reply(struct owners *owners, struct owners_ticket *ticket, enum owners_result result);
 /** Releases or cancels the ticket, and frees it. */
 void ticket_drop(struct owners *owners, struct owners_ticket *ticket, uint64_t now_ns);
 
@@ -144,16 +144,16 @@ struct owner *owner_find(const struct owners *owners, const struct owners_id *id
 struct owner *owner_create(struct owners *owners, const struct owners_id *id);
 /** Renews the owner's lease after a request on `contact`. A `lease_ms` of 0 keeps the current duration. Returns false if the owner has a
  *  newer connection. */
-bool owner_renew(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns);
+bool owner_renew(struct owners *owners, struct owner *owner, struct owners_conn *contact, uint32_t lease_ms, uint64_t now_ns);
 /** Applies the rights of the owner's connection. Drops waiting requests for locks that it may not hold. Such a lock that it holds is revoked at its next
  *  KeepOwner, so that the client knows when others get it, and after one lease at the latest. */
 void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns);
-/** Detaches the owner from its closed connection. It has OWNERS_AWAY_NS to reconnect. */
+/** Detaches the owner from its closed connection. It has OWNERS_RECONNECT_NS to reconnect. */
 void owner_disconnect(struct owners *owners, struct owner *owner, uint64_t now_ns);
 /** Handles the owner's timer: removes the owner if its lease has expired. */
 void owner_on_timer(struct owners *owners, struct owner *owner, uint64_t now_ns);
 /** Releases all of the owner's locks and frees it. Waiting requests get `result`: OWNERS_DONE (not acquired) or OWNERS_LATER (retry). */
-void owner_remove(struct owners *owners, struct owner *owner, enum owners_says result, uint64_t now_ns);
+void owner_remove(struct owners *owners, struct owner *owner, enum owners_result result, uint64_t now_ns);
 
 /* ---- lock.c ---- */
 
@@ -189,6 +189,6 @@ void lock_remove_ticket(struct owners *owners, struct owners_ticket *ticket);
 uint64_t lock_version(const struct owners_lock *lock);
 /** Replies to the observer if the lock has changed or the wait has timed out. Otherwise rearms its timer. */
 void observer_check(struct owners *owners, struct observer *observer, uint64_t now_ns);
-void observer_finish(struct owners *owners, struct observer *observer, enum owners_says result);
+void observer_finish(struct owners *owners, struct observer *observer, enum owners_result result);
 
 #endif

@@ -29,7 +29,7 @@ static uint64_t owner_expiry_ns(const struct owner *owner)
 }
 
 /** Moves the owner to `contact`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
-static void owner_connect(struct owners *owners, struct owner *owner, struct owners_contact *contact, enum owners_says result)
+static void owner_connect(struct owners *owners, struct owner *owner, struct owners_conn *contact, enum owners_result result)
 {
     if (owner->contact) {
         LIST_REMOVE(owner, contact_link);
@@ -45,7 +45,7 @@ static void owner_connect(struct owners *owners, struct owner *owner, struct own
 
 void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
-    const struct owners_calls *calls = &owners->options.calls;
+    const struct owners_callbacks *calls = &owners->options.calls;
     for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
         next = LIST_NEXT(ticket, owner_link);
         bool allowed = calls->may_hold(calls->arg, owner->contact, ticket->address);
@@ -58,7 +58,7 @@ void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now
     }
 }
 
-bool owner_renew(struct owners *owners, struct owner *owner, struct owners_contact *contact, uint32_t lease_ms, uint64_t now_ns)
+bool owner_renew(struct owners *owners, struct owner *owner, struct owners_conn *contact, uint32_t lease_ms, uint64_t now_ns)
 {
     if (contact->number < owner->connection)
         return false;
@@ -84,7 +84,7 @@ struct owner *owner_create(struct owners *owners, const struct owners_id *id)
     return owner;
 }
 
-void owner_remove(struct owners *owners, struct owner *owner, enum owners_says result, uint64_t now_ns)
+void owner_remove(struct owners *owners, struct owner *owner, enum owners_result result, uint64_t now_ns)
 {
     for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
         ticket_reply(owners, ticket, result);
@@ -105,7 +105,7 @@ void owner_remove(struct owners *owners, struct owner *owner, enum owners_says r
 void owner_disconnect(struct owners *owners, struct owner *owner, uint64_t now_ns)
 {
     owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read this reply, and then retries on a new connection */
-    owner->reconnect_by_ns = now_ns + OWNERS_AWAY_NS;
+    owner->reconnect_by_ns = now_ns + OWNERS_RECONNECT_NS;
     timers_set(&owners->timers, &owner->timer, owner_expiry_ns(owner));
 }
 

@@ -2,7 +2,7 @@
 /** A single lock: its lock word, holders, wait queue and observers. */
 #include "core/locks/internal.h"
 
-#define SHARED_MAX (OWNERS_ALONE - 1)
+#define SHARED_MAX (OWNERS_EXCLUSIVE - 1)
 #define TRIES 8u                   /* Consecutive attempts to update a word that others keep overwriting. */
 #define RUNS 32u                   /* Runs in the merge sort; enough for any queue length. */
 #define NUMBERS (1u << 10)         /* Lock numbers reserved at a time. Small, so that restarts do not push them ahead of the clock. */
@@ -165,11 +165,11 @@ static void revoke_all(struct owners *owners, struct owners_lock *lock, uint64_t
 /** Caches the value read from the lock word. If another value was cached, the word was overwritten and the lock is lost. */
 static void cache_word(struct owners *owners, struct owners_lock *lock, uint64_t found, uint64_t now_ns)
 {
-    uint64_t low = found & OWNERS_ALONE;
+    uint64_t low = found & OWNERS_EXCLUSIVE;
     if (lock->known) {
         revoke_all(owners, lock, now_ns);
     } else if (owners->grace.place && low) {
-        lock->exclusive = low == OWNERS_ALONE;
+        lock->exclusive = low == OWNERS_EXCLUSIVE;
         lock->unclaimed = lock->exclusive ? 1 : (uint32_t)low;
         lock->was_held = owners->pause.place != 0;
     }
@@ -257,7 +257,7 @@ static bool try_advance(struct owners *owners, struct owners_lock *lock, bool *r
         return true; /* nothing to write, whatever the word contains */
     bool fresh = given && !holder_count(lock), exclusive = total && (fresh ? !lock->queue.oldest->shared : lock->exclusive);
     uint64_t number = fresh ? next_number(owners, word_lock_number(lock->value)) : word_lock_number(lock->value);
-    uint64_t desired = encode_word(number, exclusive ? OWNERS_ALONE : total), found = lock->value;
+    uint64_t desired = encode_word(number, exclusive ? OWNERS_EXCLUSIVE : total), found = lock->value;
     if (!lock->known || desired != lock->value) {
         *refused = !owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, desired);
         if (*refused)
@@ -299,7 +299,7 @@ void lock_advance(struct owners *owners, struct owners_lock *lock, uint64_t now_
 bool lock_reclaim(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t now_ns)
 {
     uint64_t before = lock->value, found = before, total = holder_count(lock) + (lock->unclaimed == 0);
-    uint64_t desired = encode_word(word_lock_number(before), ticket->shared ? total : OWNERS_ALONE);
+    uint64_t desired = encode_word(word_lock_number(before), ticket->shared ? total : OWNERS_EXCLUSIVE);
     if (desired != before && (!owners->options.calls.swap(owners->options.calls.arg, lock->address, &found, desired) || found != before))
         return false;
     lock->value = desired;
@@ -327,7 +327,7 @@ uint64_t lock_version(const struct owners_lock *lock)
     return lock->holders.count ? lock->version : 1 + lock->unclaimed; /* stable even if the lock is freed in between */
 }
 
-void observer_finish(struct owners *owners, struct observer *observer, enum owners_says result)
+void observer_finish(struct owners *owners, struct observer *observer, enum owners_result result)
 {
     struct owners_lock *lock = observer->lock;
     timers_stop(&owners->timers, &observer->timer);
@@ -348,10 +348,10 @@ void observer_check(struct owners *owners, struct observer *observer, uint64_t n
         timers_set(&owners->timers, &observer->timer, changed && from_ns < observer->until_ns ? from_ns : observer->until_ns);
 }
 
-void owners_look(const struct owners_lock *lock, struct owners_view *view, struct owners_holder *holders)
+void owners_describe_lock(const struct owners_lock *lock, struct owners_view *view, struct owners_holder *holders)
 {
     *view = (struct owners_view){.version = lock_version(lock), .value = lock->value, .total = lock->holders.count, .waiting = lock->queue.count,
                                  .unclaimed = lock->unclaimed};
-    for (const struct owners_ticket *ticket = lock->holders.oldest; ticket && view->count < OWNERS_TOLD_MAX; ticket = ticket->newer, view->count++)
+    for (const struct owners_ticket *ticket = lock->holders.oldest; ticket && view->count < OWNERS_REPLY_MAX; ticket = ticket->newer, view->count++)
         holders[view->count] = (struct owners_holder){.name = ticket->name, .id = ticket_holder_id(ticket), .since_ns = ticket->since_ns, .user = ticket->user};
 }

@@ -96,16 +96,16 @@ uint64_t ticket_holder_id(const struct owners_ticket *ticket)
     return mix(mix(le64_get(ticket->owner->id.bytes) ^ ticket->owner->id.user) ^ ticket->number);
 }
 
-static void fill_grant(const struct owners *owners, const struct owners_ticket *ticket, struct owners_taken *result)
+static void fill_grant(const struct owners *owners, const struct owners_ticket *ticket, struct owners_grant *result)
 {
     bool holds = ticket->state == TICKET_HELD;
-    *result = (struct owners_taken){.memory = owners->options.memory, .taken = holds, .value = holds ? ticket->lock->value : 0,
+    *result = (struct owners_grant){.memory = owners->options.memory, .taken = holds, .value = holds ? ticket->lock->value : 0,
                                     .lease_ms = ticket->owner->lease_ms, .holder = holds ? ticket_holder_id(ticket) : 0};
 }
 
-void ticket_reply(struct owners *owners, struct owners_ticket *ticket, enum owners_says result)
+void ticket_reply(struct owners *owners, struct owners_ticket *ticket, enum owners_result result)
 {
-    struct owners_taken answer;
+    struct owners_grant answer;
     void *request = ticket->request;
     if (!request)
         return;
@@ -159,8 +159,8 @@ static bool is_same_memory(const struct owners *owners, const struct owners_requ
 /** Returns true if a client's claim to hold the lock with this value can be valid. The lock word must be cached. */
 static bool is_valid_claim(const struct owners_lock *lock, uint64_t value)
 {
-    bool exclusive = (value & OWNERS_ALONE) == OWNERS_ALONE;
-    if ((lock->value ^ value) >> OWNERS_HOLDERS_BITS || (value & OWNERS_ALONE) == 0)
+    bool exclusive = (value & OWNERS_EXCLUSIVE) == OWNERS_EXCLUSIVE;
+    if ((lock->value ^ value) >> OWNERS_HOLDERS_BITS || (value & OWNERS_EXCLUSIVE) == 0)
         return false; /* the lock has been acquired again since */
     if (lock->holders.count == 0 && lock->unclaimed == 0)
         return lock->queue.count == 0;
@@ -168,11 +168,11 @@ static bool is_valid_claim(const struct owners_lock *lock, uint64_t value)
 }
 
 /** Reclaims a lock that an earlier server granted. */
-static enum owners_says claim(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t value, uint64_t now_ns)
+static enum owners_result claim(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, uint64_t value, uint64_t now_ns)
 {
     if (!lock_load_word(owners, lock))
         return OWNERS_LATER;
-    if (!is_valid_claim(lock, value) || ticket->shared == ((value & OWNERS_ALONE) == OWNERS_ALONE))
+    if (!is_valid_claim(lock, value) || ticket->shared == ((value & OWNERS_EXCLUSIVE) == OWNERS_EXCLUSIVE))
         return OWNERS_DONE;
     return lock_reclaim(owners, lock, ticket, now_ns) ? OWNERS_DONE : OWNERS_LATER;
 }
@@ -186,8 +186,8 @@ static void ticket_wait(struct owners *owners, struct owners_ticket *ticket, uin
 }
 
 /** Handles a repeated request for an existing ticket. */
-static enum owners_says acquire_again(struct owners *owners, struct owners_ticket *ticket, const struct owners_request *request, uint64_t now_ns,
-                                      struct owners_taken *taken, struct owners_ticket **out)
+static enum owners_result acquire_again(struct owners *owners, struct owners_ticket *ticket, const struct owners_request *request, uint64_t now_ns,
+                                      struct owners_grant *taken, struct owners_ticket **out)
 {
     if (ticket->address != request->address || ticket->shared != request->shared)
         return OWNERS_MISUSE;
@@ -201,15 +201,15 @@ static enum owners_says acquire_again(struct owners *owners, struct owners_ticke
     *out = ticket;
     if (ticket->state == TICKET_WAITING) {
         ticket_wait(owners, ticket, request->wait_ms, now_ns);
-        return OWNERS_WAITS;
+        return OWNERS_WAITING;
     }
     fill_grant(owners, ticket, taken);
     ticket_mark_reported(owners, ticket);
     return OWNERS_DONE;
 }
 
-/** Tries to acquire the lock for a new ticket. Returns OWNERS_WAITS if the ticket was queued. */
-static enum owners_says try_acquire(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, const struct owners_request *request,
+/** Tries to acquire the lock for a new ticket. Returns OWNERS_WAITING if the ticket was queued. */
+static enum owners_result try_acquire(struct owners *owners, struct owners_lock *lock, struct owners_ticket *ticket, const struct owners_request *request,
                                     uint64_t now_ns)
 {
     lock_check_word(owners, lock, now_ns); /* the word may have been overwritten since the current waiters were queued */
@@ -222,13 +222,13 @@ static enum owners_says try_acquire(struct owners *owners, struct owners_lock *l
     if (ticket->state != TICKET_WAITING)
         return OWNERS_DONE;
     if (request->wait_ms || lock_is_next(lock))
-        return OWNERS_WAITS;
+        return OWNERS_WAITING;
     lock_remove_ticket(owners, ticket);
     return OWNERS_DONE;
 }
 
-static enum owners_says acquire_new(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns,
-                                    struct owners_taken *taken, struct owners_ticket **out)
+static enum owners_result acquire_new(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns,
+                                    struct owners_grant *taken, struct owners_ticket **out)
 {
     if (owners->stopping)
         return OWNERS_LATER;
@@ -238,9 +238,9 @@ static enum owners_says acquire_new(struct owners *owners, struct owner *owner, 
         return OWNERS_TOO_MANY;
     struct owners_ticket *ticket = ticket_create(owners, owner, request, now_ns);
     struct owners_lock *lock = ticket ? lock_get(owners, request->address) : NULL;
-    enum owners_says result = lock ? try_acquire(owners, lock, ticket, request, now_ns) : OWNERS_FULL;
+    enum owners_result result = lock ? try_acquire(owners, lock, ticket, request, now_ns) : OWNERS_FULL;
     *out = ticket;
-    if (result == OWNERS_WAITS) {
+    if (result == OWNERS_WAITING) {
         ticket_wait(owners, ticket, request->wait_ms, now_ns);
         return result;
     }
@@ -253,8 +253,8 @@ static enum owners_says acquire_new(struct owners *owners, struct owner *owner, 
     return result;
 }
 
-enum owners_says owners_take(struct owners *owners, struct owners_contact *contact, const struct owners_request *request, uint64_t now_ns,
-                             struct owners_taken *taken, struct owners_ticket **ticket)
+enum owners_result owners_acquire(struct owners *owners, struct owners_conn *contact, const struct owners_request *request, uint64_t now_ns,
+                             struct owners_grant *taken, struct owners_ticket **ticket)
 {
     struct owner *owner = owner_find(owners, &request->id);
     if (!owner)
@@ -276,15 +276,15 @@ void owners_attach(struct owners_ticket *ticket, void *request)
 /* ---- releasing ---- */
 
 /** Releases a lock that an earlier server granted and that has not been reclaimed. */
-static enum owners_says release_unknown(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns, bool *held)
+static enum owners_result release_unknown(struct owners *owners, struct owner *owner, const struct owners_request *request, uint64_t now_ns, bool *held)
 {
-    bool exclusive = (request->value & OWNERS_ALONE) == OWNERS_ALONE;
+    bool exclusive = (request->value & OWNERS_EXCLUSIVE) == OWNERS_EXCLUSIVE;
     if (!request->value || !is_same_memory(owners, request))
         return OWNERS_DONE;
     struct owners_lock *lock = lock_get(owners, request->address);
     if (!lock)
         return OWNERS_FULL;
-    enum owners_says result = lock_load_word(owners, lock) ? OWNERS_DONE : OWNERS_LATER;
+    enum owners_result result = lock_load_word(owners, lock) ? OWNERS_DONE : OWNERS_LATER;
     *held = result == OWNERS_DONE && lock->unclaimed && lock->exclusive == exclusive && is_valid_claim(lock, request->value);
     struct owners_ticket *given = *held && !exclusive ? ticket_create(owners, owner, request, now_ns) : NULL;
     if (given)
@@ -298,7 +298,7 @@ static enum owners_says release_unknown(struct owners *owners, struct owner *own
     return result;
 }
 
-enum owners_says owners_release(struct owners *owners, struct owners_contact *contact, const struct owners_request *request, uint64_t now_ns, bool *held)
+enum owners_result owners_release(struct owners *owners, struct owners_conn *contact, const struct owners_request *request, uint64_t now_ns, bool *held)
 {
     struct owner *owner = owner_find(owners, &request->id);
     bool may_be_known = request->value && owners->grace.place; /* an earlier server may have granted it */
@@ -320,7 +320,7 @@ enum owners_says owners_release(struct owners *owners, struct owners_contact *co
     return OWNERS_DONE;
 }
 
-enum owners_says owners_keep(struct owners *owners, struct owners_contact *contact, const struct owners_id *id, bool end, uint64_t now_ns, bool *known,
+enum owners_result owners_renew(struct owners *owners, struct owners_conn *contact, const struct owners_id *id, bool end, uint64_t now_ns, bool *known,
                              uint64_t *lost, size_t *lost_count)
 {
     struct owner *owner = owner_find(owners, id);
@@ -338,7 +338,7 @@ enum owners_says owners_keep(struct owners *owners, struct owners_contact *conta
             lock_check_word(owners, lock, now_ns);
             lock_free_if_unused(owners, lock);
         }
-        if (ticket->state != TICKET_LOST || *lost_count == OWNERS_TOLD_MAX)
+        if (ticket->state != TICKET_LOST || *lost_count == OWNERS_REPLY_MAX)
             continue; /* the remaining ones are reported next time */
         lost[(*lost_count)++] = ticket->number;
         ticket_mark_reported(owners, ticket);
@@ -350,7 +350,7 @@ enum owners_says owners_keep(struct owners *owners, struct owners_contact *conta
 
 /* ---- watching ---- */
 
-enum owners_says owners_watch(struct owners *owners, struct owners_contact *contact, uint64_t address, uint64_t seen, uint32_t wait_ms, uint64_t now_ns,
+enum owners_result owners_watch(struct owners *owners, struct owners_conn *contact, uint64_t address, uint64_t seen, uint32_t wait_ms, uint64_t now_ns,
                               void *request)
 {
     struct owners_lock *lock = lock_get(owners, address);
@@ -367,10 +367,10 @@ enum owners_says owners_watch(struct owners *owners, struct owners_contact *cont
         observer_check(owners, observer, now_ns);
     }
     lock_free_if_unused(owners, lock);
-    return observer ? OWNERS_WAITS : can_wait ? OWNERS_FULL : OWNERS_LATER;
+    return observer ? OWNERS_WAITING : can_wait ? OWNERS_FULL : OWNERS_LATER;
 }
 
-static void finish_observers(struct owners *owners, struct owners_contact *contact, enum owners_says result)
+static void finish_observers(struct owners *owners, struct owners_conn *contact, enum owners_result result)
 {
     for (struct observer *observer; (observer = LIST_FIRST(&contact->observers));) {
         struct owners_lock *lock = observer->lock;
@@ -379,14 +379,14 @@ static void finish_observers(struct owners *owners, struct owners_contact *conta
     }
 }
 
-void owners_recheck_rights(struct owners *owners, struct owners_contact *contact, uint64_t now_ns)
+void owners_recheck_rights(struct owners *owners, struct owners_conn *contact, uint64_t now_ns)
 {
     for (struct owner *owner = LIST_FIRST(&contact->owners); owner; owner = LIST_NEXT(owner, contact_link)) {
         for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link)) {
             if (ticket->state != TICKET_WAITING)
                 continue;
             ticket_reply(owners, ticket, OWNERS_LATER);
-            timers_set(&owners->timers, &ticket->timer, now_ns + OWNERS_AWAY_NS);
+            timers_set(&owners->timers, &ticket->timer, now_ns + OWNERS_RECONNECT_NS);
         }
     }
     for (struct owner *owner = LIST_FIRST(&contact->owners); owner; owner = LIST_NEXT(owner, contact_link))
@@ -394,7 +394,7 @@ void owners_recheck_rights(struct owners *owners, struct owners_contact *contact
     finish_observers(owners, contact, OWNERS_LATER);
 }
 
-enum owners_need owners_need(const struct owners_contact *contact)
+enum owners_need owners_need(const struct owners_conn *contact)
 {
     enum owners_need need = OWNERS_NEED_NOTHING;
     for (const struct owner *owner = LIST_FIRST(&contact->owners); owner; owner = LIST_NEXT(owner, contact_link)) {
@@ -404,7 +404,7 @@ enum owners_need owners_need(const struct owners_contact *contact)
     return need;
 }
 
-void owners_disconnected(struct owners *owners, struct owners_contact *contact, uint64_t now_ns)
+void owners_disconnected(struct owners *owners, struct owners_conn *contact, uint64_t now_ns)
 {
     while (!LIST_EMPTY(&contact->owners))
         owner_disconnect(owners, LIST_FIRST(&contact->owners), now_ns);
@@ -489,9 +489,9 @@ void owners_tick(struct owners *owners, uint64_t now_ns)
 {
     uint64_t due_ns = owners_due_ns(owners);
     if (now_ns > due_ns && now_ns - due_ns > STALL_NS)
-        owners_extend_leases(owners, now_ns + OWNERS_AWAY_NS);
+        owners_extend_leases(owners, now_ns + OWNERS_RECONNECT_NS);
     struct timer *timer;
-    for (uint32_t i = 0; i < TICK_MAX && (timer = timers_take(&owners->timers, now_ns)) != NULL; i++) {
+    for (uint32_t i = 0; i < TICK_MAX && (timer = timers_pop_expired(&owners->timers, now_ns)) != NULL; i++) {
         switch ((enum timer_kind)timer->kind) {
         case TIMER_OWNER: owner_on_timer(owners, OF_TIMER(struct owner, timer), now_ns); break;
         case TIMER_TICKET: ticket_on_timer(owners, OF_TIMER(struct owners_ticket, timer), now_ns); break;
@@ -511,7 +511,7 @@ static void mark_replaced(struct owners *owners, uint64_t now_ns)
     owners->replaced_ns = now_ns;
     owners->pauses_all = true;
     timers_stop(&owners->timers, &owners->grace);
-    timers_set(&owners->timers, &owners->pause, now_ns + OWNERS_AWAY_NS);
+    timers_set(&owners->timers, &owners->pause, now_ns + OWNERS_RECONNECT_NS);
 }
 
 void owners_restored(struct owners *owners, uint64_t memory, uint64_t now_ns)
@@ -522,7 +522,7 @@ void owners_restored(struct owners *owners, uint64_t memory, uint64_t now_ns)
     for_each_lock(owners, lock_reset, now_ns);
 }
 
-void owners_end(struct owners *owners)
+void owners_shut_down(struct owners *owners)
 {
     owners->stopping = true;
     for (size_t i = 0; i < (size_t)1 << BUCKETS_SHIFT; i++) {
@@ -566,7 +566,7 @@ enum mcomp_status owners_open(struct owners **out, const struct owners_options *
         mark_replaced(owners, now_ns);
     if (options->grace_ns) {
         timers_set(&owners->timers, &owners->grace, now_ns + options->grace_ns);
-        timers_set(&owners->timers, &owners->pause, now_ns + OWNERS_AWAY_NS);
+        timers_set(&owners->timers, &owners->pause, now_ns + OWNERS_RECONNECT_NS);
     }
     *out = owners;
     return MCOMP_OK;

@@ -39,7 +39,7 @@ static enum mcomp_status decode_entries(struct region_directory *directory, cons
     for (uint32_t place = 0; place < used; place++) {
         struct region_entry *entry = &directory->entries[directory->count];
         entry->place = place;
-        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - place) * REGION_ENTRY_BYTES, region_directory_begin(directory), entry, err);
+        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - place) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, err);
         if (status != MCOMP_OK)
             return status;
         directory->count += entry->state != REGION_FREE;
@@ -86,7 +86,7 @@ void region_directory_free(struct region_directory *directory)
     directory->count = 0;
 }
 
-uint64_t region_directory_begin(const struct region_directory *directory)
+uint64_t region_directory_start(const struct region_directory *directory)
 {
     uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.places * REGION_ENTRY_BYTES;
     return begin / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
@@ -102,7 +102,7 @@ const struct region_entry *region_find(const struct region_directory *directory,
     return NULL;
 }
 
-enum mcomp_status region_look_up(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err)
+enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
     struct suggestion best = {0};

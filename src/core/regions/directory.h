@@ -28,13 +28,13 @@ MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *dire
 void region_directory_free(struct region_directory *directory);
 
 /** Returns the directory's start address, which is also the end of the space available for regions. */
-uint64_t region_directory_begin(const struct region_directory *directory);
+uint64_t region_directory_start(const struct region_directory *directory);
 
 /** Returns the region with this name, or NULL. */
 const struct region_entry *region_find(const struct region_directory *directory, const char *name);
 
 /** Like region_find(), but fails with NOT_FOUND and a message that suggests the closest name. */
-MUST_CHECK enum mcomp_status region_look_up(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err);
+MUST_CHECK enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err);
 
 /** Returns the index of a free directory slot, or header.places if the directory is full. */
 uint32_t region_find_free_slot(const struct region_directory *directory);

@@ -50,7 +50,7 @@ uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place)
     return region_header_address(grid_bytes) - (place + UINT64_C(1)) * REGION_ENTRY_BYTES;
 }
 
-uint32_t region_places_for(uint64_t segment_bytes)
+uint32_t region_default_slots(uint64_t segment_bytes)
 {
     uint64_t bytes = directory_bytes_for(segment_bytes);
     return bytes ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES : 0;
@@ -184,7 +184,7 @@ enum mcomp_status region_check_name(const char *name, struct err *err)
 
 #define PART_PREFIX "dict-"
 
-uint32_t region_later_part(const char *name, char base_name[MCOMP_REGION_NAME_BYTES])
+uint32_t region_parse_part_name(const char *name, char base_name[MCOMP_REGION_NAME_BYTES])
 {
     const char *at = name + sizeof PART_PREFIX - 1;
     uint32_t part = 0;
@@ -199,13 +199,13 @@ uint32_t region_later_part(const char *name, char base_name[MCOMP_REGION_NAME_BY
     return part;
 }
 
-uint32_t region_part_of(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES])
+uint32_t region_part_number(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES])
 {
     bool is_for_part = info->one_node && !info->in_place && !info->type[0] && info->alignment >= REGION_PART_ALIGNMENT;
-    return is_for_part ? region_later_part(info->name, base_name) : 0;
+    return is_for_part ? region_parse_part_name(info->name, base_name) : 0;
 }
 
-enum mcomp_status region_name_part(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
+enum mcomp_status region_format_part_name(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err)
 {
     const char *dict_name = base_name + sizeof REGION_DICT_PREFIX - 1;
     int length = part == 0 ? snprintf(name, MCOMP_REGION_NAME_BYTES, "%s", base_name) :

@@ -22,23 +22,23 @@
 #define REGION_LOG_PREFIX "log/"   /* name prefix of event log regions */
 #define REGION_DICT_PARTS_MAX 256u /* parts of a multi-node dictionary: "dict/NAME", "dict-1/NAME", "dict-2/NAME" … */
 #define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* minimum alignment that every client gives a part's region */
-#define REGION_PLACES_MAX 1008u /* slots in a new directory: 256 KiB including the header */
+#define REGION_SLOTS_MAX 1008u /* slots in a new directory: 256 KiB including the header */
 
 /** Parses a name of the form "dict-N/NAME". Returns the part number N, and stores the name of part 0 in `base_name` unless that is NULL.
  *  Returns 0 for other names. */
-uint32_t region_later_part(const char *name, char base_name[MCOMP_REGION_NAME_BYTES]);
+uint32_t region_parse_part_name(const char *name, char base_name[MCOMP_REGION_NAME_BYTES]);
 
-/** Like region_later_part(), but also checks the region's attributes, since an application may use such a name for its own data. */
-uint32_t region_part_of(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES]);
+/** Like region_parse_part_name(), but also checks the region's attributes, since an application may use such a name for its own data. */
+uint32_t region_part_number(const struct mcomp_region_info *info, char base_name[MCOMP_REGION_NAME_BYTES]);
 
 /** Builds the region name of a dictionary part, given the name of part 0. Errors: INVALID_ARGUMENT if the name is too long. */
-MUST_CHECK enum mcomp_status region_name_part(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err);
+MUST_CHECK enum mcomp_status region_format_part_name(const char *base_name, uint32_t part, char name[MCOMP_REGION_NAME_BYTES], struct err *err);
 
 /** Returns true if the name belongs to a dictionary, job queue or event log. Such a region is always on one node, even without `on_node`. */
-static inline bool region_is_for_structure(const char *name)
+static inline bool region_is_structure_name(const char *name)
 {
     return strncmp(name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 || strncmp(name, REGION_JOBS_PREFIX, sizeof REGION_JOBS_PREFIX - 1) == 0 ||
-           strncmp(name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0 || region_later_part(name, NULL) > 0;
+           strncmp(name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0 || region_parse_part_name(name, NULL) > 0;
 }
 
 struct region_header {
@@ -65,7 +65,7 @@ uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place);
 
 /** Returns the number of slots in a new directory, or 0 if the nodes are too small. The directory is stored on one node, and uses at most a
  *  sixteenth of it, or two pages. */
-uint32_t region_places_for(uint64_t segment_bytes);
+uint32_t region_default_slots(uint64_t segment_bytes);
 
 /** Decodes the header. Errors: NOT_FOUND if the grid has no directory, FAILED_PRECONDITION for a newer format, DATA_LOSS if it is inconsistent. */
 MUST_CHECK enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES], uint64_t segment_bytes, struct region_header *header,

@@ -12,8 +12,8 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
     struct region_directory usual = *moved;
     uint64_t fit = moved->segment_bytes < REGION_PAGE_BYTES ? 0 : (moved->segment_bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES;
     uint32_t places = old->header.places;
-    usual.header.places = region_places_for(moved->segment_bytes);
-    if (usual.header.places > places && region_directory_begin(&usual) >= region_directory_begin(old))
+    usual.header.places = region_default_slots(moved->segment_bytes);
+    if (usual.header.places > places && region_directory_start(&usual) >= region_directory_start(old))
         places = usual.header.places;
     return places < fit ? places : (uint32_t)fit;
 }
@@ -39,7 +39,7 @@ static enum mcomp_status detect_structure(const struct region_source *old, const
     static const uint8_t zeros[8];
     uint8_t magic[sizeof zeros];
     *result = false;
-    if (!region_is_for_structure(entry->info.name) || entry->state != REGION_IN_USE || entry->info.bytes < sizeof magic)
+    if (!region_is_structure_name(entry->info.name) || entry->state != REGION_IN_USE || entry->info.bytes < sizeof magic)
         return MCOMP_OK;
     enum mcomp_status status = old->read(old->self, entry->info.address, magic, sizeof magic, err);
     *result = status == MCOMP_OK && (memcmp(magic, "mcomp", 5) == 0 || memcmp(magic, zeros, sizeof zeros) == 0);
@@ -68,11 +68,11 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
                                             uint32_t node, const struct region_entry *self, bool *found, struct err *err)
 {
     struct region_relocation *shift = &move->shifts[move->shift_count - 1];
-    uint64_t limit = region_directory_begin(moved), at = align_up(node * moved->segment_bytes);
+    uint64_t limit = region_directory_start(moved), at = align_up(node * moved->segment_bytes);
     uint64_t end = (node + 1) * moved->segment_bytes < limit ? (node + 1) * moved->segment_bytes : limit;
     *found = false;
     while (!*found && at < end && end - at >= shift->bytes) {
-        const struct region_entry *other = region_meets(moved, at, at + shift->bytes, self);
+        const struct region_entry *other = region_find_overlap(moved, at, at + shift->bytes, self);
         uint64_t used = other ? region_end(other) - 1 : 0;
         enum mcomp_status status = other ? MCOMP_OK : find_used(move, old, at, at + shift->bytes, &used, err);
         if (status != MCOMP_OK)
@@ -147,9 +147,9 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
     enum mcomp_status status = source->find_used ? relocate_straddling_regions(move, source, moved, err) : MCOMP_OK;
     if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.places == old->header.places && move->shift_count == 0))
         return status;
-    move->old_begin = region_directory_begin(old);
+    move->old_begin = region_directory_start(old);
     move->old_end = source->grid_bytes;
-    move->begin = region_directory_begin(moved);
+    move->begin = region_directory_start(moved);
     move->end = moved->grid_bytes;
     return encode_directory(move, moved, err);
 }

@@ -2,7 +2,7 @@
 #include "core/regions/place.h"
 
 /** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
-static uint64_t first_fit(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count,
+static uint64_t first_fit(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                           uint64_t from, uint64_t to)
 {
     for (uint64_t at = from;;) {
@@ -25,10 +25,10 @@ static uint64_t first_fit(const struct region_directory *directory, const struct
     }
 }
 
-bool region_place(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count,
+bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                   uint64_t *address)
 {
-    uint64_t segment = directory->segment_bytes, end = region_directory_begin(directory);
+    uint64_t segment = directory->segment_bytes, end = region_directory_start(directory);
     *address = UINT64_MAX;
     for (uint64_t node = 0; node * segment < end && *address == UINT64_MAX && spec->bytes <= segment; node++) {
         uint64_t node_end = (node + 1) * segment;
@@ -40,7 +40,7 @@ bool region_place(const struct region_directory *directory, const struct region_
     return *address != UINT64_MAX;
 }
 
-const struct region_entry *region_meets(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self)
+const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self)
 {
     for (size_t i = 0; i < directory->count; i++) {
         const struct region_entry *entry = &directory->entries[i];

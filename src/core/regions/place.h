@@ -10,7 +10,7 @@ struct region_span {
     uint64_t from, to;
 };
 
-struct region_wish {
+struct region_spec {
     uint64_t bytes, alignment; /* the alignment is a power of 2 */
     uint32_t node;             /* required node, or MCOMP_NO_NODE for any (the region may then span nodes) */
 };
@@ -18,10 +18,10 @@ struct region_wish {
 /** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested, finds the lowest address
  *  overall. Avoids existing regions, dropped regions that are not yet zeroed, and the `used` ranges (in any order). Returns false if there
  *  is no space. */
-bool region_place(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, size_t used_count,
+bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                   uint64_t *address);
 
 /** Returns the first live or dropped region other than `self` that overlaps [from, to), or NULL. */
-const struct region_entry *region_meets(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self);
+const struct region_entry *region_find_overlap(const struct region_directory *directory, uint64_t from, uint64_t to, const struct region_entry *self);
 
 #endif

@@ -41,7 +41,7 @@ struct stored_header {
     uint64_t first;
     uint64_t unused;
 };
-_Static_assert(sizeof(struct stored_header) == DICT_HEAD_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
+_Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
                    offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
                    offsetof(struct stored_header, initial) == EVENTS_RING_AT, "format");
 
@@ -57,7 +57,7 @@ static uint64_t first_block(uint64_t offset, uint64_t end)
     return end + (DICT_BLOCK_BYTES - (offset + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
 }
 
-static bool init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, struct stored_header *header)
+static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, struct stored_header *header)
 {
     uint64_t slots = SLOTS_MIN;
     while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < UINT32_C(1) << 31)
@@ -76,40 +76,41 @@ static bool init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t 
     return blocks >= BLOCKS_MIN;
 }
 
-bool dict_init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options)
+bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options)
 {
     struct stored_header header = {.magic = MAGIC, .id = id, .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
     return init_header(head, bytes, offset, &header);
 }
 
-bool dict_init_queue_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts)
+bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts)
 {
     struct stored_header header = {.magic = QUEUE_MAGIC, .id = id, .options = attempts};
     return init_header(head, bytes, offset, &header);
 }
 
-bool dict_init_log_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
+bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
-    const struct stored_header header = {.magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(offset, DICT_HEAD_BYTES)};
+    const struct stored_header header = {
+        .magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(offset, DICT_HEADER_BYTES)};
     memcpy(head, &header, sizeof header);
     return blocks_in(bytes, header.first) >= BLOCKS_MIN;
 }
 
-/** Parses the header of an event log. Errors: as dict_read_head(). */
+/** Parses the header of an event log. Errors: as dict_parse_header(). */
 static enum mcomp_status parse_log_header(const struct stored_header *found, uint64_t bytes, struct dict *dict, struct err *err)
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
         return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
     *dict = (struct dict){.id = found->id, .first = found->first, .used = found->used, .blocks = blocks_in(bytes, found->first), .is_log = true,
                           .current = found->initial};
-    if (found->first < DICT_HEAD_BYTES || dict->current >= dict->used)
+    if (found->first < DICT_HEADER_BYTES || dict->current >= dict->used)
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, LONGER_TEXT);
 }
 
-enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
 {
-    static const uint8_t zeros[DICT_HEAD_BYTES];
+    static const uint8_t zeros[DICT_HEADER_BYTES];
     struct stored_header found;
     memcpy(&found, head, sizeof found);
     if (memcmp(head, zeros, sizeof zeros) == 0)
@@ -137,7 +138,7 @@ enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t b
     return MCOMP_OK;
 }
 
-void dict_set_used(uint8_t head[DICT_HEAD_BYTES], uint32_t block)
+void dict_set_used(uint8_t head[DICT_HEADER_BYTES], uint32_t block)
 {
     uint32_t used = le32_get(head + DICT_USED_AT);
     used = block < used ? used : block + 1;
@@ -229,7 +230,7 @@ void dict_prefetch_entry(const uint8_t *block, uint64_t hash)
         __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
 }
 
-enum dict_status dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
+enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
 {
     struct block_header head;
     if (!block_header_load(block, &head))
@@ -250,7 +251,7 @@ enum dict_status dict_each(const struct dict *dict, const uint8_t *block, uint64
     return left == 0 ? DICT_DONE : DICT_DAMAGED;
 }
 
-bool dict_count(const uint8_t bytes[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts)
+bool dict_count(const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
 {
     struct block_header head;
     if (!block_header_load(bytes, &head))
@@ -296,7 +297,7 @@ struct eval_context {
     struct search_result found;
     uint64_t now_us;
     struct dict_change *change;
-    struct dict_answer *answer;
+    struct dict_step_result *answer;
 };
 
 static void add_store(struct dict_change *change, uint32_t at, uint32_t bytes, const void *data)
@@ -318,7 +319,7 @@ static uint64_t expiry_after(const struct eval_context *eval, uint64_t ms)
 /** Copies the entry that was found, if any, into the step's result. */
 static void return_entry(struct eval_context *eval, uint64_t end_ms)
 {
-    struct dict_answer *answer = eval->answer;
+    struct dict_step_result *answer = eval->answer;
     struct dict_entry entry;
     if (!eval->found.live)
         return;
@@ -486,12 +487,13 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
     return DICT_DONE;
 }
 
-enum dict_status dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change, struct dict_answer *answer)
+enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+                                struct dict_step_result *answer)
 {
     struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .answer = answer};
     change->store_count = 0;
     change->refusal = 0;
-    *answer = (struct dict_answer){0};
+    *answer = (struct dict_step_result){0};
     if (!block_header_load(block, &eval.head) ||
         !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;

@@ -22,7 +22,7 @@
 #define DICT_STORED_BYTES_MAX (DICT_VALUE_BYTES_MAX + 16) /* Longest stored value. A queue adds a header to each job (jobs.h). */
 #define DICT_NUMBER_BYTES 8u
 #define DICT_BLOCK_BYTES 65536u /* One stripe of the segment, so steps on different blocks do not block each other. */
-#define DICT_HEAD_BYTES 64u
+#define DICT_HEADER_BYTES 64u
 #define DICT_TABLE_AT 4096u     /* Offset of the slot table in the region. Each word is 0, or the slot's block number + 1. */
 #define DICT_WORD_BYTES 4u      /* Size of a slot's word in the table. */
 #define DICT_EXPIRE_MS_MAX (UINT64_C(1) << 42) /* About 139 years. */
@@ -75,22 +75,22 @@ struct dict_options {
 
 /** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` should be random. Returns false if the
  *  region is too small. */
-MUST_CHECK bool dict_init_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
+MUST_CHECK bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
 /** Like dict_init_header(), for a job queue. `attempts` must not be 0. */
-MUST_CHECK bool dict_init_queue_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
+MUST_CHECK bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
 
 /** Like dict_init_header(), for an event log. */
-MUST_CHECK bool dict_init_log_header(uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, uint64_t offset, uint64_t id);
+MUST_CHECK bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id);
 
 /** Parses the header of a region of `bytes` bytes. Errors: NOT_FOUND if the header is all zeros or the region has grown; FAILED_PRECONDITION if the region
  *  holds something else or a newer format; DATA_LOSS. */
-MUST_CHECK enum mcomp_status dict_read_head(const uint8_t head[DICT_HEAD_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
+MUST_CHECK enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
 
 /** Offset and size of the header's count of used blocks. */
 #define DICT_USED_AT 44u
 #define DICT_USED_BYTES 4u
 /** Updates the header's count of used blocks after `block` has received its first entries. */
-void dict_set_used(uint8_t head[DICT_HEAD_BYTES], uint32_t block);
+void dict_set_used(uint8_t head[DICT_HEADER_BYTES], uint32_t block);
 
 /** Offset of the header's 4-byte mask of required features. A node refuses a region with bits that it does not know. */
 #define DICT_NEEDS_AT 12u
@@ -108,7 +108,7 @@ static inline uint32_t dict_slot(const struct dict *dict, uint64_t hash)
 }
 
 /** Returns the offset of a slot's word in the region. */
-static inline uint64_t dict_slot_at(uint32_t slot)
+static inline uint64_t dict_slot_offset(uint32_t slot)
 {
     return DICT_TABLE_AT + UINT64_C(4) * slot;
 }
@@ -117,13 +117,13 @@ static inline uint64_t dict_slot_at(uint32_t slot)
  *  none can. The due times follow the slot table, and there are as many as slots. */
 static inline uint64_t dict_due_offset(const struct dict *dict, uint32_t block)
 {
-    return dict_slot_at(dict->slots) + UINT64_C(8) * block;
+    return dict_slot_offset(dict->slots) + UINT64_C(8) * block;
 }
 
 /** Returns the region offset at which the slot table and a queue's due times end. */
 static inline uint64_t dict_table_end(const struct dict *dict)
 {
-    return dict->attempts ? dict_due_offset(dict, dict->slots) : dict_slot_at(dict->slots);
+    return dict->attempts ? dict_due_offset(dict, dict->slots) : dict_slot_offset(dict->slots);
 }
 
 /** Returns the block of a slot, given the slot's word. A result of dict->used or more means that the table is damaged or `dict` is out of date. */
@@ -133,14 +133,14 @@ static inline uint32_t dict_block_of(const struct dict *dict, uint32_t slot, uin
 }
 
 /** Returns the offset of a block in the region. */
-static inline uint64_t dict_block_at(const struct dict *dict, uint32_t block)
+static inline uint64_t dict_block_offset(const struct dict *dict, uint32_t block)
 {
     return dict->first + (uint64_t)block * DICT_BLOCK_BYTES;
 }
 
 /* ---- entries ---- */
 
-/** Value types. Except for DICT_LIMIT, the numbers match the protocol's Value. If the bit DICT_LONG is set, the data ends with a struct dict_long. */
+/** Value types. Except for DICT_LIMIT, the numbers match the protocol's Value. If the bit DICT_LONG is set, the data ends with a struct dict_long_ref. */
 enum dict_type { DICT_DATA = 1, DICT_TEXT, DICT_INTEGER, DICT_REAL, DICT_JSON, DICT_LIMIT };
 #define DICT_LONG 0x100u
 
@@ -156,7 +156,7 @@ static inline bool dict_is_long(const struct dict_value *value)
 }
 
 /** Reference to a long value, which is stored in pieces (dict_long.h). */
-struct dict_long {
+struct dict_long_ref {
     uint64_t id;    /* Random id, or 0 for no value. */
     uint32_t bytes; /* Length of the value. */
     uint32_t unused;
@@ -178,12 +178,12 @@ MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint64_t hash, const 
 void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
 void dict_prefetch_entry(const uint8_t *block, uint64_t hash);
 
-/** Callback for dict_each(), called for each unexpired entry of a block with the hash of its key. */
+/** Callback for dict_for_each(), called for each unexpired entry of a block with the hash of its key. */
 typedef void dict_visit(void *arg, uint64_t hash, const struct dict_entry *entry);
-MUST_CHECK enum dict_status dict_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
+MUST_CHECK enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
 
 /** Size of a block's header. */
-#define DICT_BLOCK_HEAD_BYTES 24u
+#define DICT_BLOCK_HEADER_BYTES 24u
 struct dict_counts {
     uint32_t entries;    /* Number of entries, including expired ones but not pieces. */
     uint32_t used_bytes; /* Space that entries and pieces occupy. */
@@ -191,7 +191,7 @@ struct dict_counts {
     uint64_t dropped;    /* Entries that the cache evicted before they expired. */
 };
 /** Parses a block's header. Returns false if it is damaged. */
-MUST_CHECK bool dict_count(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct dict_counts *counts);
+MUST_CHECK bool dict_count(const uint8_t head[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts);
 
 /** Entries that have expired, but still take space. */
 struct dict_expired {
@@ -230,7 +230,7 @@ struct dict_step {
     uint64_t period_ms;      /* ALLOW: 1 to DICT_EXPIRE_MS_MAX */
 };
 
-struct dict_answer {
+struct dict_step_result {
     bool found;              /* The key existed before the step. */
     bool has_value;          /* `value` holds the requested entry's value, or the sum of an ADD. */
     struct dict_value value; /* Points into the block or into the struct dict_change. */
@@ -240,7 +240,7 @@ struct dict_answer {
     uint32_t left;           /* ALLOW: how many more calls are allowed now. */
     uint64_t retry_ms;       /* ALLOW: if not allowed, the time until it will be. */
     uint64_t number;         /* APPEND: number of the new entry. */
-    struct dict_long gone;   /* The long value that the step has replaced or removed. */
+    struct dict_long_ref gone;   /* The long value that the step has replaced or removed. */
 };
 
 static inline bool dict_step_is_allow(const struct dict_step *step)
@@ -268,28 +268,28 @@ struct dict_store {
     uint32_t at, bytes;
     const void *data; /* Points into the struct dict_change. */
 };
-#define DICT_ENTRY_HEAD_BYTES 24u
+#define DICT_ENTRY_HEADER_BYTES 24u
 /** The writes to a block that a step produces. They must be applied atomically. */
 struct dict_change {
     enum dict_refusal refusal;
     uint32_t store_count;
     struct dict_store store[DICT_STORES_MAX];
-    uint64_t block_header[DICT_BLOCK_HEAD_BYTES / 8];
+    uint64_t block_header[DICT_BLOCK_HEADER_BYTES / 8];
     uint16_t link;
     uint8_t sum[DICT_NUMBER_BYTES];
-    uint8_t entry[DICT_ENTRY_HEAD_BYTES + DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX];
+    uint8_t entry[DICT_ENTRY_HEADER_BYTES + DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX];
 };
 
 /** Computes the changes and the result of a step, without modifying the block. */
-MUST_CHECK enum dict_status dict_do(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                  struct dict_answer *answer);
+MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+                                  struct dict_step_result *answer);
 
 /* ---- freeing space ---- */
 
 #define DICT_NO_BLOCK UINT32_MAX
 
 /** Callback that copies a block's header. Returns false if the header cannot be read now. */
-typedef bool dict_header_reader(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES]);
+typedef bool dict_header_reader(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES]);
 
 /** Chooses a block to receive entries from the full block `from`: an unused one, or else the emptiest of a sample. `seed`, such as a key's hash, selects the
  *  sample. Returns DICT_NO_BLOCK if there is no suitable block. */

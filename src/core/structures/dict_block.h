@@ -28,7 +28,7 @@ struct block_header {
     uint16_t pieces;
     uint64_t dropped;   /* Entries that the cache evicted before they expired. */
 };
-_Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEAD_BYTES && DICT_BLOCK_HEAD_BYTES <= CHAINS_AT, "format");
+_Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEADER_BYTES && DICT_BLOCK_HEADER_BYTES <= CHAINS_AT, "format");
 
 struct entry_header {
     uint16_t next;      /* Next entry in the chain, or 0. */
@@ -37,7 +37,7 @@ struct entry_header {
     uint64_t end;       /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
     uint64_t version;
 };
-_Static_assert(sizeof(struct entry_header) == DICT_ENTRY_HEAD_BYTES, "format");
+_Static_assert(sizeof(struct entry_header) == DICT_ENTRY_HEADER_BYTES, "format");
 _Static_assert((UNITS_END - UNITS_BEGIN) / 2 == DICT_BLOCK_ENTRIES_MAX, "an entry has two units or more");
 #define ENTRY_TYPE_SHIFT 48
 #define ENTRY_LONG ((uint64_t)DICT_LONG << ENTRY_TYPE_SHIFT)
@@ -52,7 +52,7 @@ static inline void load_once(void *to, const uint8_t *from, size_t bytes)
 
 static inline uint32_t units_for(uint32_t key_and_value_bytes)
 {
-    return (DICT_ENTRY_HEAD_BYTES + key_and_value_bytes + UNIT - 1) / UNIT;
+    return (DICT_ENTRY_HEADER_BYTES + key_and_value_bytes + UNIT - 1) / UNIT;
 }
 
 static inline uint32_t chain_at(uint64_t hash)
@@ -108,7 +108,7 @@ static inline bool entry_is_well_formed(const struct entry_header *entry)
     if (entry_is_piece(entry))
         return entry_type(entry) == DICT_DATA && entry->key_bytes == sizeof(struct dict_piece) && entry->value_bytes > 0;
     type ^= DICT_LONG;
-    return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) && entry->value_bytes >= sizeof(struct dict_long);
+    return (type == DICT_DATA || type == DICT_TEXT || type == DICT_JSON) && entry->value_bytes >= sizeof(struct dict_long_ref);
 }
 
 /** Loads the header of the entry at unit `at`. Returns false if it is invalid. */
@@ -132,9 +132,9 @@ static inline uint64_t entry_end_ms(const struct entry_header *entry)
 }
 
 /** Returns the reference stored in an entry with a long value. */
-static inline struct dict_long entry_long(const uint8_t *block, uint32_t at, const struct entry_header *entry)
+static inline struct dict_long_ref entry_long(const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
-    struct dict_long named;
+    struct dict_long_ref named;
     load_once(&named, entry_key(block, at) + entry->key_bytes + entry->value_bytes - sizeof named, sizeof named);
     return named;
 }

@@ -3,12 +3,12 @@
 
 #include "core/structures/dict_block.h"
 
-_Static_assert(sizeof(struct dict_piece) == 24 && sizeof(struct dict_long) == 16, "format");
+_Static_assert(sizeof(struct dict_piece) == 24 && sizeof(struct dict_long_ref) == 16, "format");
 _Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_PIECE_BYTES) % UNIT == 0, "no room is lost behind a piece");
 _Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
 
-enum dict_status dict_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg)
+enum dict_status dict_for_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg)
 {
     struct block_header head;
     if (!block_header_load(block, &head))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Long values of dictionaries and queues are split into pieces. Each piece is a separate entry, in any block. The key's entry holds a struct dict_long
+/** Long values of dictionaries and queues are split into pieces. Each piece is a separate entry, in any block. The key's entry holds a struct dict_long_ref
  *  instead of the value.
  *
  *  All pieces are stored before an entry refers to the value, and they never change. They may be removed only when no entry refers to the value. Ids are
@@ -27,9 +27,9 @@ static inline uint32_t dict_piece_bytes(uint32_t bytes, uint32_t number)
 /** Like dict_get(), for a piece. `hash` comes from dict_piece_hash(). */
 MUST_CHECK enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value);
 
-/** Callback for dict_each_piece(), called for each piece in a block. */
+/** Callback for dict_for_each_piece(), called for each piece in a block. */
 typedef void dict_visit_piece(void *arg, const struct dict_piece *piece);
-MUST_CHECK enum dict_status dict_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg);
+MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg);
 
 /** Finds the entry that refers to this piece's value, and sets *end_ms to its expiry time. `block` must be the block for the hash piece->owner. Returns
  *  DICT_REFUSED if there is no such entry. */

@@ -23,7 +23,7 @@ static inline void dict_reads_set(struct dict_reads *reads, uint32_t at)
 /** Records that an entry was read. `key` points to the entry's key in the block. */
 static inline void dict_reads_mark(struct dict_reads *reads, const uint8_t *block, const uint8_t *key)
 {
-    dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEAD_BYTES);
+    dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEADER_BYTES);
 }
 
 /** Replaces the bitmap of a rewritten block with the one that dict_free_space() computed. */

@@ -239,7 +239,7 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
     /* A step of 0 would sample the same block every time. */
     uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0;
     for (uint32_t i = 0; i < OTHERS && !dict->cache; i++) {
-        uint8_t head[DICT_BLOCK_HEAD_BYTES];
+        uint8_t head[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
         if (block == from || !read_header(arg, block, head) || !dict_count(head, &counts) || counts.used_bytes >= least)

@@ -19,7 +19,7 @@ static void load_once(void *to, const uint8_t *from, size_t bytes)
     atomic_signal_fence(memory_order_seq_cst);
 }
 
-bool events_look(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct events_block *block)
+bool events_parse_header(const uint8_t head[DICT_BLOCK_HEADER_BYTES], struct events_block *block)
 {
     load_once(block, head, sizeof *block);
     if (block->first == 0 && block->entries == 0 && block->end == 0)
@@ -33,7 +33,7 @@ bool events_look(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct events_block 
 enum dict_status events_append(const uint8_t *block, const struct dict_value *value, uint64_t now_ms, struct events_change *change)
 {
     struct events_block *head = &change->block;
-    if (!events_look(block, head))
+    if (!events_parse_header(block, head))
         return DICT_DAMAGED;
     if (head->is_closed)
         return DICT_REFUSED;
@@ -59,7 +59,7 @@ struct events_ring events_next_block(const struct dict *dict)
 
 enum dict_status events_advance(const uint8_t *full, struct events_block *closed, struct events_block *opened)
 {
-    if (!events_look(full, closed))
+    if (!events_parse_header(full, closed))
         return DICT_DAMAGED;
     if (closed->is_closed || closed->entries == 0)
         return DICT_REFUSED;
@@ -83,11 +83,11 @@ uint32_t events_find(const struct dict *dict, uint64_t number, dict_header_reade
     uint32_t low = 0, high = dict->used; /* Binary search by age, where 0 is the oldest block. Blocks from `high` on start after `number`. */
     while (high - low > 1) {
         uint32_t middle = low + (high - low) / 2;
-        uint8_t head[DICT_BLOCK_HEAD_BYTES];
+        uint8_t head[DICT_BLOCK_HEADER_BYTES];
         struct events_block block;
         if (!read_header(arg, (uint32_t)(((uint64_t)dict->current + 1 + middle) % dict->used), head))
             return DICT_NO_BLOCK;
-        if (events_look(head, &block) && block.first <= number)
+        if (events_parse_header(head, &block) && block.first <= number)
             low = middle;
         else
             high = middle;
@@ -109,7 +109,7 @@ static uint32_t entry_bytes(const uint8_t *block, uint32_t at, uint32_t end)
 bool events_select(const uint8_t *block, uint64_t number, uint32_t entries, uint32_t bytes, struct events_run *run)
 {
     struct events_block head;
-    if (!events_look(block, &head))
+    if (!events_parse_header(block, &head))
         return false;
     uint32_t at = sizeof head, length;
     uint64_t skipped = number > head.first ? number - head.first : 0;
@@ -128,7 +128,7 @@ bool events_select(const uint8_t *block, uint64_t number, uint32_t entries, uint
     return true;
 }
 
-const uint8_t *events_take(const uint8_t *at, const uint8_t *end, struct event *event)
+const uint8_t *events_parse_entry(const uint8_t *at, const uint8_t *end, struct event *event)
 {
     uint64_t entry;
     if ((size_t)(end - at) < HEAD_BYTES)

@@ -19,10 +19,10 @@ struct events_block {
     uint32_t is_closed; /* The log has continued in another block. */
     uint32_t unused;
 };
-_Static_assert(sizeof(struct events_block) == DICT_BLOCK_HEAD_BYTES, "format, and it can be seen through a dict_look");
+_Static_assert(sizeof(struct events_block) == DICT_BLOCK_HEADER_BYTES, "format, and it can be seen through a dict_look");
 
 /** Parses a block's header. Returns false if it is damaged. */
-MUST_CHECK bool events_look(const uint8_t head[DICT_BLOCK_HEAD_BYTES], struct events_block *block);
+MUST_CHECK bool events_parse_header(const uint8_t head[DICT_BLOCK_HEADER_BYTES], struct events_block *block);
 
 /* ---- appending ---- */
 
@@ -80,7 +80,7 @@ struct event {
 };
 
 /** Parses the entry at the start of [at, end), which must not change meanwhile. Returns a pointer past it, or NULL if it is damaged. */
-const uint8_t *events_take(const uint8_t *at, const uint8_t *end, struct event *event);
+const uint8_t *events_parse_entry(const uint8_t *at, const uint8_t *end, struct event *event);
 
 /** Bytes at the start of a block that events_first_ms() needs. */
 #define EVENTS_TIME_BYTES 32u

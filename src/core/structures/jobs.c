@@ -41,7 +41,7 @@ bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
                                      entry->value.data + sizeof head};
     bool is_number = head.type == DICT_INTEGER || head.type == DICT_REAL;
     return head.phase >= JOB_WAITING && head.phase <= JOB_FAILED && head.type >= DICT_DATA && head.type <= DICT_JSON &&
-           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long));
+           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
 }
 
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
@@ -96,7 +96,7 @@ static void count_job(void *arg, uint64_t hash UNUSED, const struct dict_entry *
 bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts)
 {
     struct count_context context = {.dict = dict, .now_us = now_us, .started_us = started_us, .counts = counts};
-    return dict_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* The time is 0 because jobs never expire. */
+    return dict_for_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* The time is 0 because jobs never expire. */
 }
 
 /* ---- the next job of a block ---- */
@@ -193,7 +193,7 @@ static enum dict_status eval_put(const struct jobs_view *view, const struct job_
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     uint8_t key[JOBS_KEY_BYTES];
     struct job_header head = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
-    struct dict_answer answer;
+    struct dict_step_result answer;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
         return DICT_NO_SPACE;
     now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
@@ -207,7 +207,7 @@ static enum dict_status eval_put(const struct jobs_view *view, const struct job_
     const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof head + step->value.bytes,
                                               change->value}};
-    enum dict_status status = dict_do(view->block, &entry, view->now_us, &change->block, &answer);
+    enum dict_status status = dict_eval_step(view->block, &entry, view->now_us, &change->block, &answer);
     announce_job(view, head.due_us, change);
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
@@ -250,7 +250,7 @@ static enum dict_status eval_by_number(const struct jobs_view *view, const struc
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct dict_entry entry;
-    struct dict_answer answer;
+    struct dict_step_result answer;
     struct job job;
     jobs_key(step->number, key);
     uint64_t hash = dict_hash(view->dict, key, sizeof key);
@@ -263,7 +263,7 @@ static enum dict_status eval_by_number(const struct jobs_view *view, const struc
         return refuse(change, DICT_JOB_LOST);
     if (step->kind == JOB_DONE) {
         const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
-        status = dict_do(view->block, &removal, view->now_us, &change->block, &answer);
+        status = dict_eval_step(view->block, &removal, view->now_us, &change->block, &answer);
         change->gone = answer.gone;
         return status;
     }
@@ -285,7 +285,7 @@ static void init_change(const struct jobs_view *view, struct jobs_change *change
     change->head = view->head;
     change->due_us = view->due_us;
     change->job = (struct job){0};
-    change->gone = (struct dict_long){0};
+    change->gone = (struct dict_long_ref){0};
 }
 
 enum dict_status jobs_eval_step(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)

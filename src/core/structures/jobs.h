@@ -19,7 +19,7 @@
 #define JOBS_KEY_BYTES 8u          /* The key is the job number, little-endian. */
 
 /** Offset of struct jobs_header in the region. Every change that makes a job due earlier writes it, so waiting requests need to watch only this place. */
-#define JOBS_HEADER_AT DICT_HEAD_BYTES
+#define JOBS_HEADER_AT DICT_HEADER_BYTES
 struct jobs_header {
     uint64_t last;    /* Number of the newest job, or 0 if there never was one. */
     uint64_t time_us; /* Lower bound for the queue's clock. */
@@ -64,7 +64,7 @@ struct jobs_change {
     struct jobs_header head;
     uint64_t due_us;       /* New due time of the block. */
     struct job job;        /* Out: the job that TAKE returns. PUT sets only the number. */
-    struct dict_long gone; /* Out: the long value of a job that DONE removed. */
+    struct dict_long_ref gone; /* Out: the long value of a job that DONE removed. */
     uint8_t value[DICT_STORED_BYTES_MAX];
 };
 

@@ -23,7 +23,7 @@ static uint64_t time_until_free(const struct dict_value *state, uint64_t now_us)
 
 /** Each count postpones the time at which the bucket is full again by its share of the period. That time may be at most one period ahead. */
 static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_answer *answer)
+                            struct dict_step_result *answer)
 {
     uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_free(before, now_us);
     uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
@@ -121,7 +121,7 @@ static uint64_t time_of_total(const struct window *window, uint64_t total)
 }
 
 static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_answer *answer)
+                            struct dict_step_result *answer)
 {
     struct window window;
     load_window(&window, step, before, now_us);
@@ -137,7 +137,7 @@ static void allow_by_window(const struct dict_step *step, const struct dict_valu
     answer->left = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
 }
 
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_answer *answer)
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_step_result *answer)
 {
     (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, answer);
 }

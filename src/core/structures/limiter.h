@@ -15,6 +15,7 @@ struct limiter_state {
 
 /** Decides whether the step is allowed, and sets answer->allowed, left and retry_ms. If it is allowed, *after is the state to store. `before` is the key's
  *  state, or NULL if it has none. Either algorithm accepts the state of the other one. */
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_answer *answer);
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
+                   struct dict_step_result *answer);
 
 #endif

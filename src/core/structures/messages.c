@@ -71,7 +71,7 @@ bool event_messages_init(struct event_message *messages, const uint8_t *at, cons
 {
     for (struct event_message *message = messages; result->n_entries < count; message++) {
         struct event event;
-        at = events_take(at, end, &event);
+        at = events_parse_entry(at, end, &event);
         if (!at)
             return false;
         message->entry = (Mcomp__V1__LogEntry)MCOMP__V1__LOG_ENTRY__INIT;

@@ -6,10 +6,10 @@ enum structure_status structure_count_block(struct structure_source source, cons
 {
     struct dict_expired expired = {0};
     struct dict_counts stored;
-    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, block), DICT_BLOCK_HEAD_BYTES, buffer);
+    const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_HEADER_BYTES, buffer);
     bool reads_entries = bytes && (dict->attempts || time->may_expire) && dict_count(bytes, &stored) && stored.entries > 0;
     if (reads_entries)
-        bytes = source.read(source.self, dict_block_at(dict, block), DICT_BLOCK_BYTES, buffer);
+        bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_BYTES, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
     bool is_valid = dict_count(bytes, &stored);
@@ -34,9 +34,9 @@ void structure_finish_count(const struct dict *dict, struct structure_usage *usa
 
 enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block *header)
 {
-    uint8_t buffer[DICT_BLOCK_HEAD_BYTES];
-    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, block), sizeof buffer, buffer);
-    return !bytes ? STRUCTURE_UNREADABLE : events_look(bytes, header) ? STRUCTURE_OK : STRUCTURE_DAMAGED;
+    uint8_t buffer[DICT_BLOCK_HEADER_BYTES];
+    const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), sizeof buffer, buffer);
+    return !bytes ? STRUCTURE_UNREADABLE : events_parse_header(bytes, header) ? STRUCTURE_OK : STRUCTURE_DAMAGED;
 }
 
 enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block *newest,
@@ -44,10 +44,10 @@ enum structure_status structure_count_log(struct structure_source source, const 
 {
     uint8_t buffer[EVENTS_TIME_BYTES];
     struct events_block oldest;
-    const uint8_t *bytes = source.read(source.self, dict_block_at(dict, events_oldest_block(dict)), sizeof buffer, buffer);
+    const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, events_oldest_block(dict)), sizeof buffer, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
-    if (!events_look(bytes, &oldest))
+    if (!events_parse_header(bytes, &oldest))
         return STRUCTURE_DAMAGED;
     *usage = (struct structure_usage){.first = oldest.first, .next = newest->first + newest->entries, .dropped = oldest.first - 1,
                                       .room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};

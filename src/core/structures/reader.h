@@ -28,7 +28,7 @@ static ALWAYS_INLINE enum structure_status structure_find_block(struct structure
 {
     uint8_t buffer[DICT_WORD_BYTES];
     uint32_t slot = dict_slot(dict, hash);
-    const uint8_t *word = source.read(source.self, dict_slot_at(slot), sizeof buffer, buffer);
+    const uint8_t *word = source.read(source.self, dict_slot_offset(slot), sizeof buffer, buffer);
     if (!word)
         return STRUCTURE_UNREADABLE;
     *block = dict_block_of(dict, slot, le32_get(word));
@@ -39,7 +39,7 @@ static ALWAYS_INLINE enum structure_status structure_find_block(struct structure
 /** Returns the block that holds the entries with this hash and sets *block to its number, or returns NULL. The source must return bytes in place. */
 static ALWAYS_INLINE const uint8_t *structure_map_block(struct structure_source source, const struct dict *dict, uint64_t hash, uint32_t *block)
 {
-    return structure_find_block(source, dict, hash, block) == STRUCTURE_OK ? source.read(source.self, dict_block_at(dict, *block), DICT_BLOCK_BYTES, NULL)
+    return structure_find_block(source, dict, hash, block) == STRUCTURE_OK ? source.read(source.self, dict_block_offset(dict, *block), DICT_BLOCK_BYTES, NULL)
                                                                            : NULL;
 }
 

@@ -195,7 +195,7 @@ static void look_at_key(const char *op)
 {
     struct stat info;
     struct context_files files;
-    context_files(context_own(), &files);
+    context_files(context_get_default(), &files);
     if (stat(files.key, &info) == 0 && info.st_mode & S_IROTH)
         log_line(LOG_WARN, "secure", op, "", "every user of this machine can read %s, and so pass for this node: run 'chmod o= %s'", files.key, files.key);
 }
@@ -207,8 +207,8 @@ static void log_certificate(const char *op)
     struct err err;
     char text[IDENTITY_TEXT_BYTES], end[CLOCK_TEXT_BYTES];
     look_at_key(op);
-    context_self(context_own(), &self);
-    if (context_check_dates(context_own(), &err) != MCOMP_OK)
+    context_get_identity(context_get_default(), &self);
+    if (context_check_dates(context_get_default(), &err) != MCOMP_OK)
         log_err(LOG_ERROR, "secure", op, "", &err);
     else
         log_line(LOG_INFO, "secure", op, "", "every connection has TLS; the certificate of %s expires at %s", identity_text(&self, text),
@@ -220,7 +220,7 @@ static void log_certificate(const char *op)
 static enum mcomp_status tell_client(struct err *err)
 {
     struct context_files files;
-    context_files(context_own(), &files);
+    context_files(context_get_default(), &files);
     const char *const told[][2] = {{"MCOMP_CA", files.ca}, {"MCOMP_CERT", files.cert}, {"MCOMP_KEY", files.key}};
     for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
         const char *before = getenv(told[i][0]);
@@ -245,7 +245,7 @@ enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
         log_err(LOG_ERROR, "secure", "start", "", &err);
         return code;
     }
-    context_set_own(context);
+    context_set_default(context);
     secured.config = config;
     secured.node = node;
     if (!context)
@@ -262,7 +262,7 @@ static enum mcomp_status find_files(struct context_files *files, struct err *err
 {
     struct config config;
     enum mcomp_status code = MCOMP_OK;
-    context_files(context_own(), files);
+    context_files(context_get_default(), files);
     if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
         return code;
     if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
@@ -275,9 +275,9 @@ static void reload_certificate(void)
 {
     struct context_files files;
     struct err err;
-    if (!context_own())
+    if (!context_get_default())
         return;
-    if (find_files(&files, &err) == MCOMP_OK && context_move(context_own(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
+    if (find_files(&files, &err) == MCOMP_OK && context_reload(context_get_default(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
         log_certificate("reload");
         return;
     }

@@ -60,7 +60,7 @@ static bool forward_data(struct direction *direction, struct channel *from, stru
     }
     if (direction->at == direction->end && direction->eof && !direction->eof_sent) {
         direction->eof_sent = true;
-        return channel_finish(to) == 0;
+        return channel_shutdown(to) == 0;
     }
     return true;
 }
@@ -84,7 +84,7 @@ static void relay_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
     }
     update_watcher(relay, &relay->remote_io, relay->remote.fd, &relay->in, &relay->out);
     update_watcher(relay, &relay->local_io, relay->local.fd, &relay->out, &relay->in);
-    if (channel_has_more(&relay->remote) && relay->in.at == relay->in.end)
+    if (channel_has_buffered_input(&relay->remote) && relay->in.at == relay->in.end)
         ev_feed_event(loop, &relay->remote_io, EV_READ);
     if (relay->out.eof_sent && !ev_is_active(&relay->linger))
         ev_timer_start(loop, &relay->linger);

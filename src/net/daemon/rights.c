@@ -23,7 +23,7 @@ static struct {
     struct stat file;            /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-void rights_start(const struct config *config)
+void rights_init(const struct config *config)
 {
     rules.config = rules.started = config;
     (void)stat(config->path, &rules.file);
@@ -94,7 +94,7 @@ static bool grant_role_rights(struct rights *rights)
     return true;
 }
 
-enum mcomp_status rights_make(struct rights **out, const struct identity *who, struct err *err)
+enum mcomp_status rights_create(struct rights **out, const struct identity *who, struct err *err)
 {
     const struct config_user *user = NULL;
     struct rights *rights = calloc(1, sizeof *rights);
@@ -131,7 +131,7 @@ void rights_free(struct rights *rights)
 bool rights_admit(void *unused UNUSED, const struct identity *who, struct err *err)
 {
     struct rights *rights;
-    if (rights_make(&rights, who, err) != MCOMP_OK)
+    if (rights_create(&rights, who, err) != MCOMP_OK)
         return false;
     rights_free(rights);
     return true;
@@ -140,9 +140,9 @@ bool rights_admit(void *unused UNUSED, const struct identity *who, struct err *e
 bool rights_admit_monitor(void *unused UNUSED, const struct identity *who, struct err *err)
 {
     struct rights *rights;
-    if (rights_make(&rights, who, err) != MCOMP_OK)
+    if (rights_create(&rights, who, err) != MCOMP_OK)
         return false;
-    bool may = rights_check_may(rights, MAY_MONITOR, "see metrics", err) == MCOMP_OK;
+    bool may = rights_check_privilege(rights, MAY_MONITOR, "see metrics", err) == MCOMP_OK;
     rights_free(rights);
     return may;
 }
@@ -185,7 +185,7 @@ static bool update_file_status(void)
     return !same;
 }
 
-void rights_follow(void)
+void rights_reload_if_changed(void)
 {
     if (rules.started && rules.started->security.on && update_file_status())
         (void)rights_reload();
@@ -323,7 +323,7 @@ enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t
 }
 
 /** Returns the setting that grants a privilege. If any of several would do, returns the first. */
-static const char *setting_for_privilege(enum rights_may may)
+static const char *setting_for_privilege(enum privilege may)
 {
     if (may & MAY_SNAPSHOT)
         return "snapshots = true";
@@ -332,7 +332,7 @@ static const char *setting_for_privilege(enum rights_may may)
     return may & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
 }
 
-enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *action, struct err *err)
+enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege may, const char *action, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
     if (rights->may & may)

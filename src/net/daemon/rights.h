@@ -13,9 +13,9 @@
 #include "config/config.h"
 #include "net/tls/identity.h"
 
-#define RIGHTS_ENDED_S 60 /* seconds after its certificate expires at which a client is disconnected, even if it is busy */
+#define RIGHTS_EXPIRY_GRACE_S 60 /* seconds after its certificate expires at which a client is disconnected, even if it is busy */
 
-enum rights_may {
+enum privilege {
     MAY_MONITOR = 1 << 0,   /* view counters, latencies, diagnostics and connected clients */
     MAY_SNAPSHOT = 1 << 1,  /* take and list snapshots */
     MAY_FETCH = 1 << 2,     /* download snapshot files */
@@ -26,25 +26,25 @@ enum rights_may {
 /** The rights of one connection. */
 struct rights {
     struct identity who;
-    unsigned may;                     /* enum rights_may */
+    unsigned may;                     /* enum privilege */
     struct config_ranges read, write; /* owned */
     uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
     uint32_t version;                 /* value of rights_version when these rights were computed */
 };
 
 /** Initializes the module. Call before starting other threads. `config` is borrowed for the life of the process. */
-void rights_start(const struct config *config);
+void rights_init(const struct config *config);
 
 /** Reloads the `user` sections. If the file has errors, logs them and keeps the old rights. Blocks on file I/O. Returns true if it was reloaded. */
 bool rights_reload(void);
 
 /** Calls rights_reload() if the file has changed since it was last read, at the cost of one stat(2). This lets a process with few requests
  *  notice revoked rights even if only the servers were sent SIGHUP. Thread-safe. */
-void rights_follow(void);
+void rights_reload_if_changed(void);
 
 /** Computes the rights of an authenticated peer. Owns: on OK the caller calls rights_free(). Thread-safe.
  *  Errors: UNAUTHENTICATED if the peer has no rights at all (the message names what mcomp.cfg lacks); RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status rights_make(struct rights **rights, const struct identity *who, struct err *err);
+MUST_CHECK enum mcomp_status rights_create(struct rights **rights, const struct identity *who, struct err *err);
 void rights_free(struct rights *rights); /* NULL is allowed */
 
 /** Listener callback: returns true if the certificate's user may connect. */
@@ -55,7 +55,7 @@ bool rights_admit_monitor(void *unused, const struct identity *who, struct err *
 extern _Atomic uint32_t rights_version;
 
 /** Returns true if mcomp.cfg has been reloaded since these rights were computed. */
-static inline bool rights_are_old(const struct rights *rights)
+static inline bool rights_are_stale(const struct rights *rights)
 {
     return rights->version != atomic_load_explicit(&rights_version, memory_order_relaxed);
 }
@@ -67,8 +67,8 @@ MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool writ
 /** Returns true if `rights` allow everything that `others` allow. */
 bool rights_include(const struct rights *rights, const struct rights *others);
 
-/** Checks for a privilege from enum rights_may. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
-MUST_CHECK enum mcomp_status rights_check_may(const struct rights *rights, enum rights_may may, const char *action, struct err *err);
+/** Checks for a privilege from enum privilege. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
+MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege may, const char *action, struct err *err);
 
 /** CRC-32C of the settings in effect, as `mcomp config check` prints them. */
 uint32_t rights_config_hash(const struct config *config);

@@ -62,13 +62,13 @@ struct tls_accept {
     ev_timer tick;    /* runs while there are handshakes */
 
     pthread_mutex_t lock; /* guards the fields from `incoming` to `stop` */
-    struct accepted_socket incoming[DOOR_GUESTS_MAX]; /* ring buffer of new sockets, which it owns */
+    struct accepted_socket incoming[TLS_ACCEPT_PENDING_MAX]; /* ring buffer of new sockets, which it owns */
     uint32_t first, count;
     struct handshake_list completed; /* authenticated, waiting for the main loop */
     bool stop;
 
     struct handshake_list handshakes; /* this and the fields below belong to the acceptor thread */
-    struct source_count sources[DOOR_GUESTS_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
+    struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
     uint64_t ticked_ns; /* time of the last tick */
     struct log_limit log_limit;
 };
@@ -121,7 +121,7 @@ static struct source_count *count_source(struct tls_accept *acceptor, const stru
 {
     struct in6_addr from = source_address(peer);
     struct source_count *found = NULL;
-    for (struct source_count *source = acceptor->sources; source < acceptor->sources + DOOR_GUESTS_MAX + 1; source++) {
+    for (struct source_count *source = acceptor->sources; source < acceptor->sources + TLS_ACCEPT_PENDING_MAX + 1; source++) {
         if (source->count > 0 && memcmp(&source->from, &from, sizeof from) == 0) {
             found = source;
             break;
@@ -151,7 +151,7 @@ static void log_rejection(struct tls_accept *acceptor, const struct handshake *h
 {
     const struct accepted_socket *peer = &handshake->peer;
     char host[64] = "?", port[16] = "?", keys[128];
-    if (!log_limit_take(&acceptor->log_limit, "door"))
+    if (!log_limit_allow(&acceptor->log_limit, "door"))
         return;
     if (peer->bytes > 0)
         (void)getnameinfo((const struct sockaddr *)&peer->from, peer->bytes, host, sizeof host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV);
@@ -195,7 +195,7 @@ static void watch_events(struct handshake *handshake, int events)
 /** Half-closes the connection after our last message, and waits briefly for the peer to close. */
 static void start_lingering(struct handshake *handshake)
 {
-    (void)channel_finish(&handshake->channel); /* if this fails, so does the next receive */
+    (void)channel_shutdown(&handshake->channel); /* if this fails, so does the next receive */
     handshake->lingering = true;
     handshake->deadline_ns = clock_mono_ns() + LINGER_NS;
     watch_events(handshake, EV_READ);
@@ -311,7 +311,7 @@ static void start_handshake(struct tls_accept *acceptor, const struct accepted_s
         return;
     }
     handshake->source = count_source(acceptor, peer);
-    if (acceptor->handshakes.count >= DOOR_GUESTS_MAX)
+    if (acceptor->handshakes.count >= TLS_ACCEPT_PENDING_MAX)
         close_handshake(pick_eviction_victim(acceptor));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     handshake->acceptor = acceptor;
@@ -360,7 +360,7 @@ static void drain_incoming(struct tls_accept *acceptor)
         bool any = acceptor->count > 0;
         if (any) {
             peer = acceptor->incoming[acceptor->first];
-            acceptor->first = (acceptor->first + 1) % DOOR_GUESTS_MAX;
+            acceptor->first = (acceptor->first + 1) % TLS_ACCEPT_PENDING_MAX;
             acceptor->count--;
         }
         pthread_mutex_unlock(&acceptor->lock);
@@ -414,12 +414,12 @@ void tls_accept_submit(struct tls_accept *acceptor, int fd)
     if (getpeername(fd, (struct sockaddr *)&peer.from, &peer.bytes) != 0)
         peer.bytes = 0;
     pthread_mutex_lock(&acceptor->lock);
-    if (acceptor->count == DOOR_GUESTS_MAX) {
+    if (acceptor->count == TLS_ACCEPT_PENDING_MAX) {
         oldest = acceptor->incoming[acceptor->first].fd;
-        acceptor->first = (acceptor->first + 1) % DOOR_GUESTS_MAX;
+        acceptor->first = (acceptor->first + 1) % TLS_ACCEPT_PENDING_MAX;
         acceptor->count--;
     }
-    acceptor->incoming[(acceptor->first + acceptor->count++) % DOOR_GUESTS_MAX] = peer;
+    acceptor->incoming[(acceptor->first + acceptor->count++) % TLS_ACCEPT_PENDING_MAX] = peer;
     pthread_mutex_unlock(&acceptor->lock);
     if (oldest >= 0)
         close(oldest);
@@ -433,7 +433,7 @@ static void free_acceptor(struct tls_accept *acceptor)
     list_close_all(&acceptor->handshakes);
     list_close_all(&acceptor->completed);
     for (; acceptor->count > 0; acceptor->count--)
-        close(acceptor->incoming[(acceptor->first + acceptor->count - 1) % DOOR_GUESTS_MAX].fd);
+        close(acceptor->incoming[(acceptor->first + acceptor->count - 1) % TLS_ACCEPT_PENDING_MAX].fd);
     if (acceptor->loop)
         ev_loop_destroy(acceptor->loop);
     pthread_mutex_destroy(&acceptor->lock);

@@ -11,7 +11,7 @@
 
 #include "net/tls/channel.h"
 
-#define DOOR_GUESTS_MAX 512u /* maximum number of concurrent handshakes */
+#define TLS_ACCEPT_PENDING_MAX 512u /* maximum number of concurrent handshakes */
 
 struct tls_accept_callbacks {
     /** Hands over an authenticated connection; the callee owns the channel. Called on the main loop. */

@@ -16,7 +16,7 @@
 
 /* ---- failures ---- */
 
-void dialler_forget(struct dialler *dialler, uint32_t node)
+void dialler_discard_queued(struct dialler *dialler, uint32_t node)
 {
     struct dial *dial = &dialler->dial[node];
     while (dial->queued) {
@@ -44,7 +44,7 @@ static void report_lost(struct dial *dial, const struct err *err)
     struct err reported = *err;
     uint64_t max_ns = dial->resolved.twofold ? BACKOFF_MAX_FAILOVER_NS : BACKOFF_MAX_NS;
     disconnect(dial);
-    dialler_forget(dialler, dial->node);
+    dialler_discard_queued(dialler, dial->node);
     dial->reuse_addresses = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->answered);
     dial->state = DIAL_CLOSED;
     dial->failures++;
@@ -153,7 +153,7 @@ static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSE
     ev_io_stop(loop, watcher);
     if (!dial->connect_ns)
         dial->connect_ns = clock_mono_ns() - dial->started_ns + 1;
-    enum channel_step step = connector_step(&dial->channel, context_own(), dial->node, &dial->err);
+    enum channel_step step = connector_step(&dial->channel, context_get_default(), dial->node, &dial->err);
     if (step == CHANNEL_READY) {
         send_greeting(dial);
     } else if (step == CHANNEL_FAILED) {
@@ -249,7 +249,7 @@ void dialler_drop(struct dialler *dialler, uint32_t node, const struct err *err)
         report_lost(&dialler->dial[node], err);
 }
 
-bool dialler_is_news(struct dialler *dialler, uint32_t node, const struct err *err)
+bool dialler_should_log(struct dialler *dialler, uint32_t node, const struct err *err)
 {
     uint32_t reported = dialler->dial[node].reported;
     dialler->dial[node].reported |= UINT32_C(1) << err->code;
@@ -258,7 +258,7 @@ bool dialler_is_news(struct dialler *dialler, uint32_t node, const struct err *e
 
 /* ---- queries and maintenance ---- */
 
-bool dialler_rests(const struct dialler *dialler, uint32_t node, uint64_t now_ns)
+bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64_t now_ns)
 {
     const struct dial *dial = &dialler->dial[node];
     return dial->state == DIAL_CLOSED && now_ns < dial->backoff_until_ns;
@@ -281,7 +281,7 @@ void dialler_trim(struct dialler *dialler)
 /* ---- setup and teardown ---- */
 
 enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
-                               const struct dialler_calls *calls, struct err *err)
+                               const struct dialler_callbacks *calls, struct err *err)
 {
     *dialler = (struct dialler){.config = config, .loop = loop, .calls = *calls, .frame_limit = frame_limit};
     dialler->dial = calloc(config->nodes, sizeof *dialler->dial);
@@ -311,7 +311,7 @@ void dialler_close(struct dialler *dialler)
         return;
     for (uint32_t i = 0; i < dialler->config->nodes; i++) {
         disconnect(&dialler->dial[i]);
-        dialler_forget(dialler, i);
+        dialler_discard_queued(dialler, i);
     }
     lookup_stop(dialler->lookup);
     free(dialler->dial);

@@ -21,7 +21,7 @@
 enum dial_state { DIAL_CLOSED, DIAL_LOOKING_UP, DIAL_CONNECTING, DIAL_GREETING, DIAL_OPEN };
 
 /** Callbacks of a dialler. They run on the loop's thread, and never from within dialler_send(). */
-struct dialler_calls {
+struct dialler_callbacks {
     /** Builds the first frame to send on a new connection. Returns NULL if out of memory. */
     struct outgoing *(*greet)(void *arg, uint32_t node);
     /** Handles a received frame. While dialler_is_greeting() is true, it must call dialler_accept() or dialler_refuse(). */
@@ -58,7 +58,7 @@ struct dial {
 struct dialler {
     const struct config *config; /* borrowed */
     struct ev_loop *loop;        /* borrowed */
-    struct dialler_calls calls;
+    struct dialler_callbacks calls;
     size_t frame_limit;          /* maximum size of an incoming message */
     double address_timeout_s;    /* may be set after dialler_open(): time to connect and handshake at one address; 0 selects the defaults */
     struct lookup *lookup;       /* owned */
@@ -67,7 +67,7 @@ struct dialler {
 
 /** Initializes the dialler, without connecting yet. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
 MUST_CHECK enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
-                                          const struct dialler_calls *calls, struct err *err);
+                                          const struct dialler_callbacks *calls, struct err *err);
 /** Closes all connections without calling `lost`. Waits for a name lookup in progress. Does nothing if already closed. */
 void dialler_close(struct dialler *dialler);
 
@@ -79,7 +79,7 @@ void dialler_connect(struct dialler *dialler, uint32_t node);
 
 /** Returns true during the backoff after a lost connection, which grows from 50 ms to 2 s with repeated failures. Callers with no urgent
  *  need should not send then. */
-bool dialler_rests(const struct dialler *dialler, uint32_t node, uint64_t now_ns);
+bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64_t now_ns);
 
 static inline enum dial_state dialler_state(const struct dialler *dialler, uint32_t node)
 {
@@ -114,11 +114,11 @@ void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *er
 void dialler_drop(struct dialler *dialler, uint32_t node, const struct err *err);
 
 /** Discards the frames that are queued for a node. The connection attempt continues. */
-void dialler_forget(struct dialler *dialler, uint32_t node);
+void dialler_discard_queued(struct dialler *dialler, uint32_t node);
 
 /** Returns true if the error is worth logging: once per status code since the node was last accepted. A node that was down at first may
  *  later turn out to be the wrong one. */
-bool dialler_is_news(struct dialler *dialler, uint32_t node, const struct err *err);
+bool dialler_should_log(struct dialler *dialler, uint32_t node, const struct err *err);
 
 /** Returns true if no open connection has unsent data. */
 bool dialler_is_drained(const struct dialler *dialler);

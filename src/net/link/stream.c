@@ -117,7 +117,7 @@ static bool receive(struct stream *stream, struct err *err)
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
         return true;
     if (n < 0)
-        channel_explain(&stream->channel, errno, "receive", err);
+        channel_describe_error(&stream->channel, errno, "receive", err);
     else
         err_set(err, MCOMP_UNAVAILABLE, "the other side closed the connection");
     return false;
@@ -126,8 +126,8 @@ static bool receive(struct stream *stream, struct err *err)
 /** Returns false if the peer's certificate was revoked. */
 static bool check_peer(struct stream *stream, struct err *err)
 {
-    const struct identity *peer = context_own() ? channel_peer(&stream->channel) : NULL;
-    return !peer || context_recheck_peer(context_own(), peer, &stream->revocations_version, err) == MCOMP_OK;
+    const struct identity *peer = context_get_default() ? channel_peer(&stream->channel) : NULL;
+    return !peer || context_recheck_peer(context_get_default(), peer, &stream->revocations_version, err) == MCOMP_OK;
 }
 
 void stream_look(struct stream *stream)
@@ -138,7 +138,7 @@ void stream_look(struct stream *stream)
         ok = receive(stream, &err) && deliver(stream, &err);
     if (!ok)
         end(stream, &err);
-    else if (stream_is_open(stream) && !stream->paused && channel_has_more(&stream->channel))
+    else if (stream_is_open(stream) && !stream->paused && channel_has_buffered_input(&stream->channel))
         ev_feed_event(stream->loop, &stream->reader, EV_READ);
 }
 
@@ -183,7 +183,7 @@ void stream_pause(struct stream *stream, bool paused)
         return;
     }
     ev_io_start(stream->loop, &stream->reader);
-    if (stream->in_used || channel_has_more(&stream->channel))
+    if (stream->in_used || channel_has_buffered_input(&stream->channel))
         ev_feed_event(stream->loop, &stream->reader, EV_READ); /* no byte need come for what is here already */
 }
 
@@ -194,7 +194,7 @@ void stream_finish(struct stream *stream)
     stream_pause(stream, false);
     stream->finishing = true;
     if (!stream->out)
-        (void)channel_finish(&stream->channel); /* a failure shows in the next receive */
+        (void)channel_shutdown(&stream->channel); /* a failure shows in the next receive */
 }
 
 void stream_trim(struct stream *stream)
@@ -258,7 +258,7 @@ static void note_sent(struct stream *stream, ssize_t n)
         return;
     ev_io_stop(stream->loop, &stream->writer);
     if (stream->finishing)
-        (void)channel_finish(&stream->channel);
+        (void)channel_shutdown(&stream->channel);
 }
 
 static void writer_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
@@ -268,7 +268,7 @@ static void writer_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UN
     ssize_t n = channel_send(&stream->channel, parts, (size_t)gather(stream, parts));
     if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK) {
         struct err err;
-        channel_explain(&stream->channel, errno, "send", &err);
+        channel_describe_error(&stream->channel, errno, "send", &err);
         end(stream, &err);
         return;
     }
@@ -334,7 +334,7 @@ bool stream_open(struct stream *stream, const struct stream_calls *calls, void *
     ev_io_init(&stream->writer, writer_cb, fd, EV_WRITE);
     stream->reader.data = stream->writer.data = stream;
     ev_io_start(loop, &stream->reader);
-    if (channel_has_more(channel))
+    if (channel_has_buffered_input(channel))
         ev_feed_event(loop, &stream->reader, EV_READ);
     return true;
 }

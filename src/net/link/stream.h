@@ -93,7 +93,7 @@ void stream_trim(struct stream *stream);
 /** Is the beginning of a frame there, of which the rest does not come? */
 static inline bool stream_has_part(const struct stream *stream)
 {
-    return (stream->in_used > 0 || channel_has_part(&stream->channel)) && !stream->paused && !stream->finishing;
+    return (stream->in_used > 0 || channel_has_partial_record(&stream->channel)) && !stream->paused && !stream->finishing;
 }
 
 #endif

@@ -18,7 +18,7 @@
 #include "net/tls/records.h"
 
 #define BATCH_BYTES 131072u     /* bytes encrypted and sent at a time, while they are still in the CPU cache */
-#define IN_BYTES (2u * (RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)) /* initial size of the receive buffer */
+#define IN_BYTES (2u * (TLS_HEADER_BYTES + RECORD_SEALED_BYTES)) /* initial size of the receive buffer */
 #define IN_LARGE_BYTES (4u * IN_BYTES)                             /* size of the receive buffer once a read has filled it */
 #define SESSION_WRITE_BYTES 17408u     /* size of OpenSSL's write buffer */
 #define OUT_RETAINED_BYTES 16384u        /* size of the output buffer that is kept between batches */
@@ -218,7 +218,7 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
 void channel_keylog_cb(const SSL *session, const char *line)
 {
     struct channel_tls *tls = SSL_get_app_data(session);
-    keys_take_line(&tls->secrets, line);
+    keys_parse_keylog_line(&tls->secrets, line);
 }
 
 /** Switches to our record layer after the handshake, provided that OpenSSL has buffered no further input. */
@@ -244,7 +244,7 @@ static bool start_tls(struct channel *channel, struct context *context, bool acc
         free(tls);
         return false;
     }
-    tls->session = context_session(context, &tls->policy.self);
+    tls->session = context_new_session(context, &tls->policy.self);
     if (!tls->session) {
         BIO_free(bio);
         free(tls);
@@ -374,7 +374,7 @@ static void flush_control_messages(struct channel_tls *tls)
 
 static void queue_alert(struct channel_tls *tls, uint8_t alert)
 {
-    if (reserve_output(tls, RECORD_MORE_BYTES))
+    if (reserve_output(tls, RECORD_OVERHEAD_BYTES))
         tls->out_end += records_seal_alert(tls->records, alert, tls->out + tls->out_end);
 }
 
@@ -438,8 +438,8 @@ static bool read_ciphertext(struct channel_tls *tls)
 /** Decrypts the next complete record: into `to` if it fits, otherwise in place. Returns the number of bytes written to `to`. */
 static size_t decrypt_record(struct channel_tls *tls, size_t bytes, uint8_t *to, size_t capacity)
 {
-    uint8_t *at = tls->in + tls->in_at, *data = at + RECORD_HEAD_BYTES;
-    bool direct = records_room(bytes) <= capacity;
+    uint8_t *at = tls->in + tls->in_at, *data = at + TLS_HEADER_BYTES;
+    bool direct = records_plaintext_size(bytes) <= capacity;
     size_t count;
     enum record_kind kind = records_unseal(tls->records, at, bytes, direct ? to : data, &count);
     if (kind == RECORD_FAILED) {
@@ -469,7 +469,7 @@ static size_t receive_records(struct channel_tls *tls, uint8_t *to, size_t capac
 {
     size_t got = 0, bytes = 0;
     for (unsigned reads = 0; !tls->eof; ) {
-        bytes = !tls->in || tls->data_at < tls->data_end ? 0 : records_measure(tls->in + tls->in_at, tls->in_end - tls->in_at);
+        bytes = !tls->in || tls->data_at < tls->data_end ? 0 : records_peek_length(tls->in + tls->in_at, tls->in_end - tls->in_at);
         if (got == capacity)
             break;
         if (tls->data_at < tls->data_end)
@@ -579,13 +579,13 @@ static const uint8_t *cursor_peek(struct send_cursor *cursor, size_t bytes)
 static bool encrypt_record(struct channel_tls *tls, struct send_cursor *cursor)
 {
     size_t bytes = cursor->left < RECORD_BYTES ? cursor->left : RECORD_BYTES;
-    if (records_are_due(tls->records)) {
-        size_t more = records_renew(tls->records, tls->out + tls->out_end);
+    if (records_need_key_update(tls->records)) {
+        size_t more = records_update_key(tls->records, tls->out + tls->out_end);
         if (more == 0)
             return false;
         tls->out_end += more;
     }
-    uint8_t *to = tls->out + tls->out_end, *payload = to + RECORD_HEAD_BYTES;
+    uint8_t *to = tls->out + tls->out_end, *payload = to + TLS_HEADER_BYTES;
     const uint8_t *from = cursor_peek(cursor, bytes);
     cursor_advance(cursor, from ? NULL : payload, bytes);
     size_t sealed = records_seal(tls->records, from ? from : payload, bytes, to);
@@ -616,7 +616,7 @@ static ssize_t fail_send(struct channel_tls *tls, int error)
 static bool encrypt_batch(struct channel_tls *tls, struct send_cursor *cursor, size_t bytes)
 {
     size_t end = cursor->left - bytes;
-    bool ok = reserve_output(tls, bytes + (bytes / RECORD_BYTES + 1) * RECORD_MORE_BYTES);
+    bool ok = reserve_output(tls, bytes + (bytes / RECORD_BYTES + 1) * RECORD_OVERHEAD_BYTES);
     while (ok && cursor->left > end)
         ok = tls->records ? encrypt_record(tls, cursor) : encrypt_with_openssl(tls, cursor);
     if (!ok)
@@ -661,12 +661,12 @@ ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, siz
     return -1;
 }
 
-size_t channel_unsent(const struct channel *channel)
+size_t channel_unsent_bytes(const struct channel *channel)
 {
     return channel->tls && channel->tls->out_end > 0 ? channel->tls->out_capacity : 0;
 }
 
-bool channel_has_part(const struct channel *channel)
+bool channel_has_partial_record(const struct channel *channel)
 {
     const struct channel_tls *tls = channel->tls;
     const SSL *session = tls ? tls->session : NULL;
@@ -676,7 +676,7 @@ bool channel_has_part(const struct channel *channel)
     return session && (SSL_has_pending(session) || strcmp(SSL_rstate_string(session), "RB") == 0);
 }
 
-size_t channel_buffers(const struct channel *channel)
+size_t channel_buffer_bytes(const struct channel *channel)
 {
     const struct channel_tls *tls = channel->tls;
     if (!tls)
@@ -690,7 +690,7 @@ void channel_trim(struct channel *channel)
     if (!tls)
         return;
     release_output(tls, 0);
-    if (channel_has_part(channel)) /* OpenSSL before 3.0.14 would free the partial record and then use it */
+    if (channel_has_partial_record(channel)) /* OpenSSL before 3.0.14 would free the partial record and then use it */
         return;
     free(tls->in);
     tls->in = NULL;
@@ -701,7 +701,7 @@ void channel_trim(struct channel *channel)
 
 /* ---- closing ---- */
 
-int channel_finish(struct channel *channel)
+int channel_shutdown(struct channel *channel)
 {
     struct channel_tls *tls = channel->tls;
     if (tls && tls->records) {
@@ -716,7 +716,7 @@ int channel_finish(struct channel *channel)
     return shutdown(channel->fd, SHUT_WR);
 }
 
-void channel_explain(const struct channel *channel, int error, const char *action, struct err *err)
+void channel_describe_error(const struct channel *channel, int error, const char *action, struct err *err)
 {
     if (channel->tls && channel->tls->failure.code != MCOMP_OK)
         *err = channel->tls->failure;

@@ -4,7 +4,7 @@
  *
  *  channel_recv() and channel_send() behave like recv(2) and sendmsg(2), including errno. With TLS there are two differences:
  *  - Data may be buffered although the socket is not readable. A caller that stops reading before EAGAIN must read again while
- *    channel_has_more().
+ *    channel_has_buffered_input().
  *  - Bytes that were not accepted must be passed again, unchanged, at the start of the next call. The last byte may already be encrypted;
  *    it is reported as accepted only once the socket has taken everything, so the caller needs no separate flush.
  *
@@ -26,7 +26,7 @@ struct channel_tls;
 /** One connection. Not thread-safe. */
 struct channel {
     int fd;                  /* owned; -1 if closed */
-    bool more;               /* see channel_has_more() */
+    bool more;               /* see channel_has_buffered_input() */
     struct channel_tls *tls; /* owned; NULL for a plaintext connection */
 };
 
@@ -44,7 +44,7 @@ enum channel_step {
     "the client speaks TLS, and this node does not: add the section security to the servers' mcomp.cfg, or remove it from the client's"
 
 /** Returns true if the first message on a plaintext connection is really a TLS ClientHello, whose first byte was misread as a frame length. */
-static inline bool channel_is_tls(const uint8_t *message, size_t bytes)
+static inline bool is_tls_client_hello(const uint8_t *message, size_t bytes)
 {
     return bytes == CHANNEL_TLS_BYTE && message[0] == 3 && message[1] <= 4 && message[4] == 1;
 }
@@ -105,28 +105,28 @@ static inline ssize_t channel_send(struct channel *channel, const struct iovec *
 bool channel_tls_wait(struct channel *channel);
 
 /** Returns true if channel_recv() may return buffered input even though the socket is not readable. */
-static inline bool channel_has_more(const struct channel *channel)
+static inline bool channel_has_buffered_input(const struct channel *channel)
 {
     return channel->more;
 }
 
 /** Returns the size of the buffer that holds encrypted output not yet taken by the socket, or 0 if there is none. */
-size_t channel_unsent(const struct channel *channel);
+size_t channel_unsent_bytes(const struct channel *channel);
 
 /** Returns true if a partial record is buffered, so that the input buffer cannot be freed. */
-bool channel_has_part(const struct channel *channel);
+bool channel_has_partial_record(const struct channel *channel);
 
-/** Returns the size of the TLS buffers, excluding channel_unsent(). channel_trim() frees them unless channel_has_part(). */
-size_t channel_buffers(const struct channel *channel);
+/** Returns the size of the TLS buffers, excluding channel_unsent_bytes(). channel_trim() frees them unless channel_has_partial_record(). */
+size_t channel_buffer_bytes(const struct channel *channel);
 
 /** Frees the buffers of an idle connection. They are reallocated on next use. */
 void channel_trim(struct channel *channel);
 
 /** Shuts down the sending side; the peer may still send. Returns 0, or -1 and errno as shutdown(2) does. */
-int channel_finish(struct channel *channel);
+int channel_shutdown(struct channel *channel);
 
 /** Fills `err` for the last failed call: with the TLS reason if there is one (errno is then just EPROTO), otherwise like err_sys() for `action`. */
-void channel_explain(const struct channel *channel, int error, const char *action, struct err *err);
+void channel_describe_error(const struct channel *channel, int error, const char *action, struct err *err);
 
 /** Closes the channel immediately. Does nothing if it is already closed. */
 void channel_close(struct channel *channel);

@@ -201,7 +201,7 @@ enum mcomp_status context_open(struct context **out, const struct context_files 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
     memcpy(context->grid, grid, strnlen(grid, GRID_NAME_BYTES_MAX));
     pthread_mutex_init(&context->lock, NULL);
-    enum mcomp_status code = context_move(context, files, err);
+    enum mcomp_status code = context_reload(context, files, err);
     if (code == MCOMP_OK)
         *out = context;
     else
@@ -219,7 +219,7 @@ static enum mcomp_status check_same_node(const struct identity *before, const st
                    identity_text(now, text), before->node, before->node);
 }
 
-enum mcomp_status context_move(struct context *context, const struct context_files *files, struct err *err)
+enum mcomp_status context_reload(struct context *context, const struct context_files *files, struct err *err)
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
@@ -228,7 +228,7 @@ enum mcomp_status context_move(struct context *context, const struct context_fil
     enum mcomp_status code = create_ssl_ctx(files, context->grid, &tls, &self, err);
     if (code != MCOMP_OK)
         return code;
-    context_self(context, &before);
+    context_get_identity(context, &before);
     code = check_same_node(&before, &self, files->cert, err);
     if (code != MCOMP_OK) {
         SSL_CTX_free(tls);
@@ -255,7 +255,7 @@ enum mcomp_status context_refresh(struct context *context, struct err *err)
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
-    return same ? MCOMP_OK : context_move(context, &files, err);
+    return same ? MCOMP_OK : context_reload(context, &files, err);
 }
 
 void context_close(struct context *context)
@@ -271,12 +271,12 @@ void context_close(struct context *context)
 
 static struct context *process_context;
 
-void context_set_own(struct context *context)
+void context_set_default(struct context *context)
 {
     process_context = context;
 }
 
-struct context *context_own(void)
+struct context *context_get_default(void)
 {
     return process_context;
 }
@@ -288,7 +288,7 @@ void context_files(struct context *context, struct context_files *files)
     pthread_mutex_unlock(&context->lock);
 }
 
-void context_self(struct context *context, struct identity *self)
+void context_get_identity(struct context *context, struct identity *self)
 {
     pthread_mutex_lock(&context->lock);
     *self = context->self;
@@ -320,7 +320,7 @@ enum mcomp_status context_check_dates(struct context *context, struct err *err)
     return code == MCOMP_OK ? code : err_wrap(err, code, "%s", files.cert);
 }
 
-SSL *context_session(struct context *context, struct identity *self)
+SSL *context_new_session(struct context *context, struct identity *self)
 {
     pthread_mutex_lock(&context->lock);
     SSL *session = SSL_new(context->tls);

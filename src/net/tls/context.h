@@ -27,15 +27,15 @@ MUST_CHECK enum mcomp_status context_open(struct context **context, const struct
 /** Reloads the context from `files`. Existing connections are unaffected; new ones use the new certificates. On failure the context is
  *  unchanged.
  *  Errors: those of context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another identity's. */
-MUST_CHECK enum mcomp_status context_move(struct context *context, const struct context_files *files, struct err *err);
+MUST_CHECK enum mcomp_status context_reload(struct context *context, const struct context_files *files, struct err *err);
 
 /** Reloads the files if any of them has changed. Otherwise costs three stat(2) calls. */
 MUST_CHECK enum mcomp_status context_refresh(struct context *context, struct err *err);
 
 /** Sets and gets the process-wide context, which all connections of a daemon use. Set it before starting other threads. NULL, the default,
  *  disables TLS. */
-void context_set_own(struct context *context);
-struct context *context_own(void);
+void context_set_default(struct context *context);
+struct context *context_get_default(void);
 
 /** Frees the context. Accepts NULL. */
 void context_close(struct context *context);
@@ -44,7 +44,7 @@ void context_close(struct context *context);
 void context_files(struct context *context, struct context_files *files);
 
 /** Copies the identity in our own certificate. */
-void context_self(struct context *context, struct identity *self);
+void context_get_identity(struct context *context, struct identity *self);
 
 /** Checks that the certificate of a connected peer has not been revoked since the handshake. `*version` starts at 0 and records which list was checked, so
  *  that further calls cost one load. Errors: UNAUTHENTICATED. */

@@ -38,7 +38,7 @@ enum mcomp_status files_open_node(struct context **context, const struct config 
         code = context_open(context, &files, config->grid, err);
     if (code != MCOMP_OK)
         return code;
-    context_self(*context, &self);
+    context_get_identity(*context, &self);
     if (self.role == IDENTITY_NODE && self.node == node)
         return MCOMP_OK;
     char text[IDENTITY_TEXT_BYTES];

@@ -70,7 +70,7 @@ static enum mcomp_status verify_chain(X509 *cert, STACK_OF(X509) *intermediates,
 }
 
 /** Checks whether the grid would accept the certificate for the identity that it names. */
-static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path, const char *grid, struct issue_facts *info,
+static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path, const char *grid, struct certificate_info *info,
                                          struct err *err)
 {
     struct peer_policy policy = {.node = CERTIFICATE_ANYBODY};
@@ -93,12 +93,12 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
     return code == MCOMP_OK ? certificate_check_identity(&policy, &info->identity, err) : code;
 }
 
-enum mcomp_status issue_look(const char *path, const char *ca_path, const char *grid, struct issue_facts *info, struct err *err)
+enum mcomp_status certificate_inspect(const char *path, const char *ca_path, const char *grid, struct certificate_info *info, struct err *err)
 {
     X509 *cert = NULL;
     STACK_OF(X509) *intermediates = NULL;
     struct err reason = {0};
-    *info = (struct issue_facts){0};
+    *info = (struct certificate_info){0};
     enum mcomp_status code = certificate_read(path, &cert, &intermediates, err);
     if (code == MCOMP_OK) {
         info->authority = X509_check_ca(cert) != 0;

@@ -13,7 +13,7 @@
 #define SESSION_READ_BYTES (2u * 16406u + 16u)
 
 /** Creates a session with the current certificates, and stores our identity in *self. Returns NULL if out of memory. */
-SSL *context_session(struct context *context, struct identity *self);
+SSL *context_new_session(struct context *context, struct identity *self);
 
 /** Checks the peer's certificate against security.revoked. Errors: UNAUTHENTICATED if it is listed. */
 MUST_CHECK enum mcomp_status context_check_revoked(const SSL *session, const struct identity *who, struct err *err);

@@ -194,7 +194,7 @@ static bool add_alt_name(GENERAL_NAMES *names, int kind, const char *text, size_
 }
 
 /** Adds the subject alternative names: the identity URI, and the host names that other tools check. */
-static bool add_alt_names(X509 *cert, const struct issue_wish *spec)
+static bool add_alt_names(X509 *cert, const struct certificate_spec *spec)
 {
     const struct identity *who = &spec->identity;
     char text[GRID_NAME_BYTES_MAX + IDENTITY_NAME_BYTES_MAX + 32], role[IDENTITY_TEXT_BYTES];
@@ -239,7 +239,7 @@ static enum mcomp_status check_ca_not_expired(const struct issuer *issuer, struc
                    "to all machines");
 }
 
-enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish *spec, struct issue_pem *cert_pem, struct issue_pem *key_pem,
+enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct issue_pem *cert_pem, struct issue_pem *key_pem,
                             struct err *err)
 {
     enum mcomp_status code = check_hosts(spec->hosts, err);
@@ -330,7 +330,7 @@ static bool drop_extension(X509 *cert, int kind)
     return at >= 0;
 }
 
-enum mcomp_status issue_again(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert_pem, struct err *err)
+enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert_pem, struct err *err)
 {
     X509 *cert = NULL;
     *cert_pem = (struct issue_pem){0};

@@ -22,7 +22,7 @@ void issue_pem_free(struct issue_pem *pem);
 struct issuer;
 
 /** Parameters of a new certificate. */
-struct issue_wish {
+struct certificate_spec {
     struct identity identity; /* role, grid, and node or name */
     const char *hosts;        /* comma-separated host names and IP addresses, for tools that check them; may be NULL */
     uint32_t days;            /* lifetime, capped at the CA's expiry */
@@ -38,16 +38,16 @@ void issuer_close(struct issuer *issuer); /* accepts NULL */
 
 /** Generates a key and issues a certificate for it. Owns: on OK the caller frees `cert` and `key`.
  *  Errors: INVALID_ARGUMENT for invalid hosts; FAILED_PRECONDITION if the CA has expired; RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status issue_new(const struct issuer *issuer, const struct issue_wish *spec, struct issue_pem *cert, struct issue_pem *key,
+MUST_CHECK enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct issue_pem *cert, struct issue_pem *key,
                                        struct err *err);
 
 /** Renews a certificate: same names and public key, new serial number and dates. The private key is not needed. Also works for the CA's own
  *  certificate.
  *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate from this CA; FAILED_PRECONDITION if the CA has expired,
  *  unless it is the one being renewed. */
-MUST_CHECK enum mcomp_status issue_again(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert, struct err *err);
+MUST_CHECK enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert, struct err *err);
 
-struct issue_facts {
+struct certificate_info {
     struct identity identity;      /* the role is NONE for a CA or a foreign certificate; serial and not_after_s are always set */
     bool authority;
     int64_t not_before_s;
@@ -59,6 +59,6 @@ struct issue_facts {
 
 /** Describes the first certificate in a file, and checks whether `grid`, with the CA in `ca_path`, would accept it.
  *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate. */
-MUST_CHECK enum mcomp_status issue_look(const char *path, const char *ca_path, const char *grid, struct issue_facts *info, struct err *err);
+MUST_CHECK enum mcomp_status certificate_inspect(const char *path, const char *ca_path, const char *grid, struct certificate_info *info, struct err *err);
 
 #endif

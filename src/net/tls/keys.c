@@ -16,7 +16,7 @@ static uint8_t hex_value(char c)
     return (uint8_t)((c & 15) + 9 * (c >> 6 & 1));
 }
 
-void keys_take_line(struct keys_secrets *secrets, const char *line)
+void keys_parse_keylog_line(struct keys_secrets *secrets, const char *line)
 {
     static const char client[] = "CLIENT_TRAFFIC_SECRET_0 ", server[] = "SERVER_TRAFFIC_SECRET_0 ";
     const char *hex = strrchr(line, ' '); /* the secret follows the label and the client random */

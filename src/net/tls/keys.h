@@ -34,7 +34,7 @@ struct keys {
 };
 
 /** Extracts a traffic secret from a line in SSLKEYLOGFILE format, as passed to the keylog callback. Ignores other lines. */
-void keys_take_line(struct keys_secrets *secrets, const char *line);
+void keys_parse_keylog_line(struct keys_secrets *secrets, const char *line);
 
 /** Returns true if keys_open() supports the cipher. */
 bool keys_supports_cipher(const SSL_CIPHER *cipher);

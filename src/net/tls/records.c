@@ -47,7 +47,7 @@ static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
     /* the outer content type is always application data */
-    const uint8_t header[RECORD_HEAD_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
+    const uint8_t header[TLS_HEADER_BYTES] = {KIND_DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
     memcpy(to, header, sizeof header);
     if (keys_seal(&records->out, header, sizeof header, from, bytes, kind, to + sizeof header))
         return sizeof header + sealed;
@@ -55,7 +55,7 @@ static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *
     return 0;
 }
 
-size_t records_renew(struct records *records, uint8_t *to)
+size_t records_update_key(struct records *records, uint8_t *to)
 {
     bool ask = records->in.records >= records->key_max && !records->asked;
     const uint8_t message[] = {KEY_UPDATE, 0, 0, 1, ask};
@@ -162,10 +162,10 @@ enum record_kind records_unseal(struct records *records, const uint8_t *at, size
     *data = 0;
     if (at[0] != KIND_DATA)
         return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
-    if (bytes > RECORD_HEAD_BYTES + RECORD_SEALED_BYTES)
+    if (bytes > TLS_HEADER_BYTES + RECORD_SEALED_BYTES)
         return fail_with_alert(records, SSL_AD_RECORD_OVERFLOW);
-    size_t count = records_room(bytes);
-    if (count == 0 || !keys_unseal(&records->in, at, RECORD_HEAD_BYTES, at + RECORD_HEAD_BYTES, count, to)) {
+    size_t count = records_plaintext_size(bytes);
+    if (count == 0 || !keys_unseal(&records->in, at, TLS_HEADER_BYTES, at + TLS_HEADER_BYTES, count, to)) {
         ERR_clear_error();
         return fail_with_alert(records, SSL_AD_BAD_RECORD_MAC);
     }

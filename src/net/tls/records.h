@@ -6,10 +6,10 @@
 
 #include "net/tls/keys.h"
 
-#define RECORD_HEAD_BYTES 5u
+#define TLS_HEADER_BYTES 5u
 #define RECORD_BYTES 16384u                    /* maximum plaintext per record */
 #define RECORD_SEALED_BYTES (RECORD_BYTES + 256u) /* maximum ciphertext per record, excluding the header */
-#define RECORD_MORE_BYTES 64u                      /* maximum overhead per record, including a preceding key update */
+#define RECORD_OVERHEAD_BYTES 64u                      /* maximum overhead per record, including a preceding key update */
 #define RECORD_IDLE_MAX 32u                    /* maximum consecutive records without application data */
 #define RECORD_KEY_MAX (1u << 24)              /* records per key; the limit for AES-GCM is 2^24.5 */
 
@@ -41,39 +41,39 @@ struct records *records_open(const SSL *session, const struct keys_secrets *secr
 /** Wipes the keys and frees the record layer. Accepts NULL. */
 void records_close(struct records *records);
 
-/** Returns true if records_renew() must be called before more data is sent. */
-static inline bool records_are_due(const struct records *records)
+/** Returns true if records_update_key() must be called before more data is sent. */
+static inline bool records_need_key_update(const struct records *records)
 {
     return records->renew || records->out.records >= records->key_max || (records->in.records >= records->key_max && !records->asked);
 }
 
-/** Writes a KeyUpdate record to `to`, which needs RECORD_MORE_BYTES of space, and switches to the next sending key. Returns the record's
+/** Writes a KeyUpdate record to `to`, which needs RECORD_OVERHEAD_BYTES of space, and switches to the next sending key. Returns the record's
  *  length. This and the functions below return 0 on failure, after which nothing more can be sent. */
-MUST_CHECK size_t records_renew(struct records *records, uint8_t *to);
+MUST_CHECK size_t records_update_key(struct records *records, uint8_t *to);
 
-/** Encrypts up to RECORD_BYTES into one record at `to`, which needs space for `bytes` + RECORD_MORE_BYTES. `from` must either equal `to` +
- *  RECORD_HEAD_BYTES or not overlap the output. Returns the record's length. */
+/** Encrypts up to RECORD_BYTES into one record at `to`, which needs space for `bytes` + RECORD_OVERHEAD_BYTES. `from` must either equal `to` +
+ *  TLS_HEADER_BYTES or not overlap the output. Returns the record's length. */
 MUST_CHECK size_t records_seal(struct records *records, const uint8_t *from, size_t bytes, uint8_t *to);
 
 /** Like records_seal(), for an alert (SSL_AD_…). */
 MUST_CHECK size_t records_seal_alert(struct records *records, uint8_t alert, uint8_t *to);
 
-/** Returns the length of the record at `at`, including its header, or 0 if it is incomplete. A result above RECORD_HEAD_BYTES +
+/** Returns the length of the record at `at`, including its header, or 0 if it is incomplete. A result above TLS_HEADER_BYTES +
  *  RECORD_SEALED_BYTES means that the record is invalid. */
-static inline size_t records_measure(const uint8_t *at, size_t bytes)
+static inline size_t records_peek_length(const uint8_t *at, size_t bytes)
 {
-    size_t length = bytes < RECORD_HEAD_BYTES ? 0 : RECORD_HEAD_BYTES + ((size_t)at[3] << 8 | at[4]);
-    return length > bytes && length <= RECORD_HEAD_BYTES + RECORD_SEALED_BYTES ? 0 : length;
+    size_t length = bytes < TLS_HEADER_BYTES ? 0 : TLS_HEADER_BYTES + ((size_t)at[3] << 8 | at[4]);
+    return length > bytes && length <= TLS_HEADER_BYTES + RECORD_SEALED_BYTES ? 0 : length;
 }
 
 /** Returns the output space that records_unseal() needs for a record of this length: the data, its content type and padding. */
-static inline size_t records_room(size_t bytes)
+static inline size_t records_plaintext_size(size_t bytes)
 {
-    return bytes > RECORD_HEAD_BYTES + KEYS_TAG_BYTES ? bytes - RECORD_HEAD_BYTES - KEYS_TAG_BYTES : 0;
+    return bytes > TLS_HEADER_BYTES + KEYS_TAG_BYTES ? bytes - TLS_HEADER_BYTES - KEYS_TAG_BYTES : 0;
 }
 
-/** Decrypts a record of `bytes` bytes, and sets *data to the length of its application data. `to` is either `at` + RECORD_HEAD_BYTES, or a
- *  separate buffer of records_room() bytes. */
+/** Decrypts a record of `bytes` bytes, and sets *data to the length of its application data. `to` is either `at` + TLS_HEADER_BYTES, or a
+ *  separate buffer of records_plaintext_size() bytes. */
 MUST_CHECK enum record_kind records_unseal(struct records *records, const uint8_t *at, size_t bytes, uint8_t *to, size_t *data);
 
 #endif

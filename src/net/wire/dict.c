@@ -66,7 +66,7 @@ static uint8_t *part_put(uint8_t *out, const struct wire_part *part)
     return length_fill(out + 1, begin, fixed_put(end, TAG_FIXED64(3), part->id), 0);
 }
 
-size_t wire_step_bytes_most(const struct wire_step *step)
+size_t wire_step_max_bytes(const struct wire_step *step)
 {
     return STEP_OVERHEAD_MAX + step->key_bytes + step->value.bytes;
 }
@@ -178,7 +178,7 @@ static bool decode_value(struct field_cursor in, struct wire_value *value)
     return in.at == in.end;
 }
 
-static bool decode_entry(struct field_cursor in, struct wire_dict_answer *result)
+static bool decode_entry(struct field_cursor in, struct wire_dict_result *result)
 {
     struct field field;
     bool ok = true;
@@ -187,7 +187,7 @@ static bool decode_entry(struct field_cursor in, struct wire_dict_answer *result
     return ok && in.at == in.end;
 }
 
-static bool decode_allowance(struct field_cursor in, struct wire_dict_answer *result)
+static bool decode_allowance(struct field_cursor in, struct wire_dict_result *result)
 {
     struct field field;
     while (next_field(&in, &field)) {
@@ -201,12 +201,12 @@ static bool decode_allowance(struct field_cursor in, struct wire_dict_answer *re
     return in.at == in.end;
 }
 
-bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result)
+bool wire_decode_dict_get_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result)
 {
     struct field_cursor in = {message, message + bytes};
     struct field field;
     bool ok = true;
-    *result = (struct wire_dict_answer){0};
+    *result = (struct wire_dict_result){0};
     while (ok && next_field(&in, &field)) {
         if (field.number != 1)
             continue;
@@ -216,12 +216,12 @@ bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire
     return ok && in.at == in.end;
 }
 
-bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result)
+bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result)
 {
     struct field_cursor in = {message, message + bytes};
     struct field field;
     bool ok = true;
-    *result = (struct wire_dict_answer){0};
+    *result = (struct wire_dict_result){0};
     while (ok && next_field(&in, &field)) {
         if (field.number == 1)
             result->found = field.value != 0;

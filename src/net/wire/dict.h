@@ -56,8 +56,8 @@ struct wire_step {
     uint64_t period_ms;
 };
 
-/** wire_step_put() encodes a Step, without a length prefix, and returns its end. `out` needs wire_step_bytes_most() bytes of space. */
-size_t wire_step_bytes_most(const struct wire_step *step);
+/** wire_step_put() encodes a Step, without a length prefix, and returns its end. `out` needs wire_step_max_bytes() bytes of space. */
+size_t wire_step_max_bytes(const struct wire_step *step);
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step);
 
 /** Encodes a DictGet message and returns its end. `out` needs space for WIRE_HEADER_BYTES plus the key. */
@@ -70,7 +70,7 @@ uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const str
                        uint32_t wait_ms);
 
 /** A decoded DictGetResult or StepResult. Points into the message. */
-struct wire_dict_answer {
+struct wire_dict_result {
     bool found;
     struct wire_value value; /* the entry's value, or the sum after an ADD */
     bool allowed;            /* this and the next two fields are the result of ALLOW */
@@ -80,8 +80,8 @@ struct wire_dict_answer {
 };
 
 /** Decode a DictGetResult or a StepResult. Both return false if the message is malformed. */
-bool wire_dict_get_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result);
-bool wire_step_result_take(const uint8_t *message, size_t bytes, struct wire_dict_answer *result);
+bool wire_decode_dict_get_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result);
+bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result);
 
 /** Strips the length prefix from the StepResult in a Resolve response. Returns false if there is none. */
 bool wire_step_result_find(const uint8_t **message, size_t *bytes);

@@ -247,7 +247,7 @@ static uint8_t *put_value(uint8_t *out, const Mcomp__V1__Value *value)
     }
 }
 
-uint8_t *wire_put_step_answer(uint8_t *out, const Mcomp__V1__StepResult *result)
+uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result)
 {
     uint8_t *begin = out + 1, *end = field_put(field_put(begin, TAG_VARINT_1, (uint64_t)result->found), TAG_VARINT_2, result->version);
     end = field_put(end, WIRE_TAG_VARINT(6), result->number);

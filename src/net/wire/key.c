@@ -70,7 +70,7 @@ static ALWAYS_INLINE const uint8_t *parse_lane(const uint8_t *at, const uint8_t 
     return at == inner && session <= UINT32_MAX && number <= UINT32_MAX ? at : NULL;
 }
 
-static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key *key)
+static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *end, uint8_t tag, struct wire_key_request *key)
 {
     const uint8_t *inner;
     if (*at != tag || !(at = enter_field(at + 1, end, &inner)))
@@ -80,7 +80,7 @@ static ALWAYS_INLINE const uint8_t *parse_key(const uint8_t *at, const uint8_t *
     return inner;
 }
 
-static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire_key *key)
+static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire_key_request *key)
 {
     uint64_t number;
     at = word_varint(at, &number);
@@ -92,7 +92,7 @@ static ALWAYS_INLINE const uint8_t *parse_integer(const uint8_t *at, struct wire
 }
 
 /** Parses a Value in the field with tag `field`, and returns the position after it. */
-static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key *key)
+static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t *end, uint8_t field, struct wire_key_request *key)
 {
     const uint8_t *inner;
     if (*at != field || !(at = enter_field(at + 1, end, &inner)) || at == inner)
@@ -120,7 +120,7 @@ static ALWAYS_INLINE const uint8_t *parse_value(const uint8_t *at, const uint8_t
     }
 }
 
-static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key *key)
+static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, struct wire_key_request *key)
 {
     if (!(at = parse_lane(at, end, &key->lane)) || *at != TAG_BYTES_2 || !(at = enter_last_field(at + 1, end)) || *at != TAG_BYTES_5 ||
         !(at = enter_last_field(at + 1, end)) || !(at = parse_part(at, end, &key->part)))
@@ -145,7 +145,7 @@ static ALWAYS_INLINE bool parse_step(const uint8_t *at, const uint8_t *end, stru
     return at && parse_optional_varint(at, end, TAG_VARINT_4, &key->expire_ms) == end;
 }
 
-bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key)
+bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wire_key_request *key)
 {
     const uint8_t *at = *body == TAG_ID ? skip_varint(body + 1) : NULL;
     if (!at || at >= end)
@@ -186,7 +186,7 @@ static inline uint64_t zigzag(const uint8_t *number)
     return value << 1 ^ (value >> 63 ? UINT64_MAX : 0);
 }
 
-static inline uint32_t value_size(const struct wire_found *found)
+static inline uint32_t value_size(const struct wire_dict_entry *found)
 {
     return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag(found->data))
            : found->type == WIRE_VALUE_REAL  ? 1 + FIXED64_BYTES
@@ -209,7 +209,7 @@ static inline uint8_t *value_put(uint8_t *out, enum wire_value_type type, uint32
     return out + bytes;
 }
 
-uint8_t *wire_put_key_found(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_found *found)
+uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found)
 {
     uint32_t value = found ? value_size(found) : 0;
     uint32_t entry = found ? delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms)) : 0;
@@ -243,7 +243,7 @@ void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t numb
     *record = (uint8_t)(field_put(record + 1, WIRE_TAG_VARINT(6), number) - record - 1);
 }
 
-uint8_t *wire_put_key_done(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES])
+uint8_t *wire_put_step_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES])
 {
     uint8_t bytes = *record, *end = put_response_header(out + 1, id, id_bytes);
     const uint8_t header[] = {TAG_TXN_RESULT_LOW, TAG_TXN_HIGH, (uint8_t)(bytes + 4), TAG_VARINT_1, COMMITTED, TAG_BYTES_7};

@@ -8,7 +8,7 @@
 #include "net/wire/wire.h"
 
 /** A decoded fast-path request. Points into the frame. */
-struct wire_key {
+struct wire_key_request {
     enum wire_step_kind kind; /* GET, PUT, ADD or APPEND */
     uint32_t id_bytes;        /* encoded length of the field `id`, which starts the message */
     struct wire_part part;
@@ -24,13 +24,13 @@ struct wire_key {
 
 /** Decodes a fast-path request. Returns false for other requests or encodings. WIRE_SHORT_REQUEST_BYTES past `end` must be readable.
  *  Numeric fields are not range-checked. */
-bool wire_key_take(const uint8_t *body, const uint8_t *end, struct wire_key *key);
+bool wire_decode_key_request(const uint8_t *body, const uint8_t *end, struct wire_key_request *key);
 
 /* The encoders below write a complete response frame. `id` points to the request's encoded id field, where 16 bytes must be readable. They
  * may overwrite up to 16 bytes past the end of the frame. */
 
 /** A dictionary entry to return to the client: DictEntry without its key. */
-struct wire_found {
+struct wire_dict_entry {
     enum wire_value_type type;
     uint32_t bytes;
     const uint8_t *data; /* a number is given as its eight bytes */
@@ -38,7 +38,7 @@ struct wire_found {
 };
 
 /** Encodes the response to a get. `found` is NULL if the key does not exist. `out` needs space for WIRE_HEADER_BYTES plus the value. */
-uint8_t *wire_put_key_found(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_found *found);
+uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found);
 
 /** The stored result of a committed put or add is a length-prefixed StepResult, padded with zeros to this size. For wire_put_key_record(),
  *  `sum` is the eight bytes of an add's result, or NULL for a put. */
@@ -49,6 +49,6 @@ void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint
 void wire_put_append_record(uint8_t record[WIRE_KEY_RECORD_BYTES], uint64_t number);
 
 /** Encodes the response to a committed step from its stored result. `out` needs space for WIRE_HEADER_BYTES plus the record. */
-uint8_t *wire_put_key_done(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES]);
+uint8_t *wire_put_step_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const uint8_t record[WIRE_KEY_RECORD_BYTES]);
 
 #endif

@@ -90,7 +90,7 @@ static ALWAYS_INLINE const uint8_t *skip_varint(const uint8_t *at)
 /** Decodes a complete frame if it is a canonical Read or Write of 1 to WIRE_SHORT_DATA_BYTES. For speed, it sets only op, address, length,
  *  data, region_epoch (0) and txn (NULL), to the same values as wire_request_decode(). Returns the length of the id field, which starts the
  *  message and is all that the reply needs. Returns 0 if the caller must fall back to wire_request_decode(). */
-static ALWAYS_INLINE uint32_t wire_take_short_request(const uint8_t *frame, struct wire_request *request)
+static ALWAYS_INLINE uint32_t wire_decode_short_request(const uint8_t *frame, struct wire_request *request)
 {
     const uint8_t *end = frame + 1 + *frame, *at = frame[1] == TAG_ID ? skip_varint(frame + 2) : NULL;
     if (*frame >= 0x80 || !at)
@@ -139,9 +139,9 @@ static ALWAYS_INLINE uint8_t *wire_put_short_result(uint8_t *out, const uint8_t 
     return out + 1 + id_bytes + header_bytes;
 }
 
-#define WIRE_SHORT_ANSWER_BYTES 16u /* bytes that must be readable at a short response, regardless of its length */
+#define WIRE_SHORT_RESPONSE_BYTES 16u /* bytes that must be readable at a short response, regardless of its length */
 
-struct wire_short_answer {
+struct wire_short_response {
     uint32_t id;
     uint32_t data_bytes;
     const uint8_t *data; /* NULL for a Write */
@@ -149,7 +149,7 @@ struct wire_short_answer {
 
 /** Decodes a canonical OK response to a Read or Write, in a frame shorter than 128 bytes. Returns the frame's length; the frame may not
  *  have arrived completely. Returns 0 if the caller must fall back to wire_frame_peek() and wire_response_decode(). */
-static ALWAYS_INLINE size_t wire_take_short_answer(const uint8_t *at, struct wire_short_answer *response)
+static ALWAYS_INLINE size_t wire_decode_short_response(const uint8_t *at, struct wire_short_response *response)
 {
     const uint64_t header = TAG_STATUS | STATUS_OK_ON_WIRE << 8;
     uint64_t body = at[0];

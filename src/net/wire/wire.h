@@ -190,7 +190,7 @@ uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint
 /** The message StepResult of a put or an add that tells no entry, behind its length: `found`, `version`, and `sum`, if that is not NULL. Room:
  *  WIRE_STEP_ANSWER_BYTES. */
 #define WIRE_STEP_ANSWER_BYTES 32u
-uint8_t *wire_put_step_answer(uint8_t *out, const Mcomp__V1__StepResult *result);
+uint8_t *wire_put_step_record(uint8_t *out, const Mcomp__V1__StepResult *result);
 
 /** One decoded response. message, data and full are borrowed from the frame and the arena. */
 struct wire_response {

@@ -98,7 +98,7 @@ struct conn {
     size_t tls_bytes; /* what the channel works with, as counted in server->buffers.tls */
     size_t unsent; /* as counted in server->buffers.out: of `out`, and encrypted bytes that the channel holds for a client that does not take them */
 
-    struct owners_contact contact; /* of lock_service.h; number 0: there is none */
+    struct owners_conn contact; /* of lock_service.h; number 0: there is none */
     struct watch *watches; /* owned list, see watch.h */
     uint32_t watch_count, watched_pages;
 };
@@ -113,7 +113,7 @@ void conn_displace_surplus(struct io_thread *io);
 void conn_run_slice(struct conn *conn);
 
 /** A kept request is back: take its reply, or let it wait. */
-void conn_complete_request(struct conn *conn, struct kept *kept);
+void conn_complete_request(struct conn *conn, struct retained_request *kept);
 
 /** mcomp.cfg was read again: the client has to repeat what it has waiting, and is cut off if it has no rights any more. May free conn. */
 void conn_renew_rights(struct conn *conn);
@@ -238,6 +238,6 @@ void conn_expect_vote(struct conn *conn, const struct lane_id *vote);
 bool conn_execute(struct conn *conn, const struct request *request, uint8_t **frame);
 
 /** Let a kept request wait for waiter.wait. */
-void conn_wait(struct conn *conn, struct kept *kept);
+void conn_wait(struct conn *conn, struct retained_request *kept);
 
 #endif

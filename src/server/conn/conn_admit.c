@@ -43,7 +43,7 @@ static bool admit_first_request(struct conn *conn, const struct request *request
 {
     const struct server *server = conn->io->server;
     struct err err;
-    if (!request->is_valid && channel_is_tls(request->body, (size_t)(request->end - request->body))) {
+    if (!request->is_valid && is_tls_client_hello(request->body, (size_t)(request->end - request->body))) {
         conn_log(conn, MCOMP_UNAUTHENTICATED, "hello", CHANNEL_NO_TLS_TEXT);
         return close_with_error(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
     }
@@ -88,9 +88,9 @@ bool conn_refresh_rights(struct conn *conn)
 {
     struct rights *rights;
     struct err err;
-    if (!rights_are_old(conn->rights))
+    if (!rights_are_stale(conn->rights))
         return true;
-    if (rights_make(&rights, &conn->rights->who, &err) != MCOMP_OK) {
+    if (rights_create(&rights, &conn->rights->who, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         atomic_fetch_add(&conn->revocations, 1);
         conn->broken = true;

@@ -94,21 +94,21 @@ static void save_pending(struct conn *conn, const uint8_t *bytes, size_t count)
 /** A batch of requests decoded ahead of execution. */
 struct decoded_batch {
     struct request request[DECODE_AHEAD];
-    struct wire_key key[DECODE_AHEAD]; /* Valid for requests with `has_key`. */
+    struct wire_key_request key[DECODE_AHEAD]; /* Valid for requests with `has_key`. */
 };
 
 /** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
 static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit,
                                                              struct decoded_batch *window, struct request *request)
 {
-    struct wire_key *key = &window->key[request - window->request];
+    struct wire_key_request *key = &window->key[request - window->request];
     size_t header;
     uint64_t body;
     if (wire_frame_peek(bytes, count, limit, &header, &body) != WIRE_FRAME_WHOLE)
         return NULL;
     request->body = bytes + header;
     request->end = request->body + body;
-    request->has_key = wire_key_take(request->body, request->end, key);
+    request->has_key = wire_decode_key_request(request->body, request->end, key);
     if (request->has_key) {
         request->message.op = key->kind == WIRE_STEP_GET ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
         return request->end;
@@ -124,7 +124,7 @@ static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, 
 static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct decoded_batch *window,
                                                  struct request *request)
 {
-    request->id_bytes = *bytes < count ? wire_take_short_request(bytes, &request->message) : 0;
+    request->id_bytes = *bytes < count ? wire_decode_short_request(bytes, &request->message) : 0;
     request->is_valid = true;
     request->has_key = false;
     if (!request->id_bytes)
@@ -195,7 +195,7 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
     unsigned done = run_plain(conn, requests, count);
     for (unsigned i = 0; i < done && position != UINT64_MAX; i++) {
         const struct wire_request *message = &requests[i].message;
-        uint64_t seen = i < reads ? segment_journal_seen(node->segment, message->address - node->base, message->length) : UINT64_MAX;
+        uint64_t seen = i < reads ? segment_journal_horizon(node->segment, message->address - node->base, message->length) : UINT64_MAX;
         position = seen > position ? seen : position;
     }
     conn_set_reply_position(conn, conn->io->out_used - before, position);
@@ -205,7 +205,7 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
 /** Executes the short reads and writes at the front of `requests`. Returns the number executed. */
 static unsigned run_short(struct conn *conn, const struct request *requests, unsigned count)
 {
-    if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_old(conn->rights)))
+    if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
         return 0;
     if (__builtin_expect(conn->io->with.node->journal != NULL, 0))
         return run_journaled(conn, requests, count);
@@ -213,11 +213,11 @@ static unsigned run_short(struct conn *conn, const struct request *requests, uns
 }
 
 /** Executes the leading dictionary gets, puts and adds that qualify for the fast path. Returns the number executed. */
-static unsigned run_keys(struct conn *conn, const struct request *requests, const struct wire_key *keys, unsigned count)
+static unsigned run_keys(struct conn *conn, const struct request *requests, const struct wire_key_request *keys, unsigned count)
 {
     struct io_thread *io = conn->io;
     struct reply reply; /* the other fields are unused */
-    if (conn->unusual || (conn->rights && rights_are_old(conn->rights)) || time_slice_is_over(io))
+    if (conn->unusual || (conn->rights && rights_are_stale(conn->rights)) || time_slice_is_over(io))
         return 0;
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;

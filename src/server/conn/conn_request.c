@@ -27,7 +27,7 @@ void conn_expect_vote(struct conn *conn, const struct lane_id *vote)
     conn_note_unusual(conn);
 }
 
-void conn_wait(struct conn *conn, struct kept *kept)
+void conn_wait(struct conn *conn, struct retained_request *kept)
 {
     struct server *server = conn->io->server;
     if (kept->waiter.wait.kind != WAIT_THAW)
@@ -51,7 +51,7 @@ static bool keep(struct conn *conn, const struct request *request, const struct 
         throttle_park(conn, true);
         return false;
     }
-    struct kept *kept = request_retain(conn, request, frame, in_flight);
+    struct retained_request *kept = request_retain(conn, request, frame, in_flight);
     if (!kept) {
         conn_answer_error(conn, message, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return true;
@@ -75,7 +75,7 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
 {
     conn->caller.greeted = true;
     conn->takes_farewell |= hello->takes_farewell;
-    connected_users_introduce(&conn->user, hello);
+    connected_users_set_hello(&conn->user, hello);
     conn_note_unusual(conn);
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], name[TEXT_QUOTE_BYTES];
     snprintf(keys, sizeof keys, "client=%s", oplog_client_text(&conn->caller.client, client));
@@ -134,7 +134,7 @@ static bool execute_one(struct conn *conn, const struct request *request, uint8_
     if (!conn->has_sessions)
         conn->has_sessions = server_operations[message->op].is & OP_CLIENT;
     const uint8_t *begin = reply.at;
-    enum executed executed = execute(with, message, &reply);
+    enum execute_result executed = execute(with, message, &reply);
     if (executed == EXECUTED_DONE) {
         take_reply(conn, message, &reply, begin);
         return true;

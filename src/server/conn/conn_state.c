@@ -93,7 +93,7 @@ void conn_run_slice(struct conn *conn)
 /** Schedules another read if TLS holds decrypted bytes, which the socket does not signal. */
 static void schedule_tls_read(struct conn *conn)
 {
-    if (__builtin_expect(channel_has_more(&conn->channel), 0) && ev_is_active(&conn->reader))
+    if (__builtin_expect(channel_has_buffered_input(&conn->channel), 0) && ev_is_active(&conn->reader))
         ev_feed_event(conn->io->loop, &conn->reader, EV_READ);
 }
 
@@ -101,12 +101,12 @@ static void schedule_tls_read(struct conn *conn)
 static void count_tls(struct conn *conn)
 {
     struct buffers *buffers = &conn->io->server->buffers;
-    size_t now = channel_buffers(&conn->channel);
+    size_t now = channel_buffer_bytes(&conn->channel);
     if (__builtin_expect(now == 0 && conn->tls_bytes == 0, 1))
         return;
     if (buffers_get(&buffers->tls) + now - conn->tls_bytes > buffers_tls_share(buffers)) {
         channel_trim(&conn->channel);
-        now = channel_buffers(&conn->channel);
+        now = channel_buffer_bytes(&conn->channel);
     }
     if (now != conn->tls_bytes)
         buffers_account(&buffers->tls, conn->tls_bytes, now);
@@ -130,7 +130,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     const struct identity *identity = channel_peer(&conn->channel);
     struct rights *rights = NULL;
     int fd = conn->channel.fd, on = 1;
-    if (identity && rights_make(&rights, identity, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
+    if (identity && rights_create(&rights, identity, NULL) != MCOMP_OK) { /* rights were revoked since the handshake */
         channel_close(&conn->channel);
         release_slot(io, conn->caller.tenant, false);
         tenants_release(&io->server->tenants, conn->caller.tenant);
@@ -147,7 +147,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     oplog_client_set(&conn->caller.client, fd);
     conn->unproven = conn->caller.client.family == AF_UNIX;
     if (conn->unproven)
-        unix_widen(fd);
+        unix_enlarge_send_buffer(fd);
     conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
     conn_note_unusual(conn);
     if (conn->rights) {
@@ -155,7 +155,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
         if (io->server->node.oplog)
             oplog_event(io->server->node.oplog, OPLOG_LOG_IN, &conn->caller.client, MCOMP_OK);
     }
-    connected_users_enter(&conn->user, &conn->caller.client);
+    connected_users_add(&conn->user, &conn->caller.client);
     conn->caller.connection = conn->user.connection;
     conn->caller.traffic = &conn->user.traffic;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP, and do not matter on other sockets */
@@ -171,7 +171,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
 
 /* ---- completed requests ---- */
 
-void conn_complete_request(struct conn *conn, struct kept *kept)
+void conn_complete_request(struct conn *conn, struct retained_request *kept)
 {
     if (kept->waits) {
         conn_wait(conn, kept);
@@ -199,7 +199,7 @@ void conn_flush_confirmed(struct conn *conn)
 {
     const struct feed *feed = conn->io->server->node.feed;
     if (!feed_has_confirmed(feed, &conn->awaiting.ticket)) {
-        if (feed_is_over(feed))
+        if (feed_is_deposed(feed))
             conn_cut(conn);
         return;
     }
@@ -248,7 +248,7 @@ static void close_socket(struct conn *conn)
     ev_io_stop(io->loop, &conn->writer);
     channel_close(&conn->channel);
     count_tls(conn);
-    connected_users_leave(&conn->user);
+    connected_users_remove(&conn->user);
     conn->state = CONN_DEAD;
     restore_gate_unclaim(io->server->node.gate, &conn->claim);
     if (conn->has_sessions)
@@ -260,7 +260,7 @@ static void close_socket(struct conn *conn)
     conn_drop_out(conn);
     watch_drop(conn);
     lock_service_disconnect(conn);
-    waiting_end(&io->server->waiting, conn, &conn->caller.tenant->waiting);
+    waiting_disconnect(&io->server->waiting, conn, &conn->caller.tenant->waiting);
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
@@ -270,7 +270,7 @@ static void hand_to_council(struct conn *conn)
     struct channel channel = conn->channel;
     ev_io_stop(conn->io->loop, &conn->reader);
     conn->channel = channel_plain(-1);
-    council_member_take(conn->io->server->council, &channel, conn->pending, conn->pending_used);
+    council_member_accept(conn->io->server->council, &channel, conn->pending, conn->pending_used);
     close_socket(conn);
 }
 
@@ -287,7 +287,7 @@ static void start_linger(struct conn *conn)
     conn->state = CONN_LINGER;
     conn->active_ns = clock_mono_ns();
     conn->channel.more = false; /* further input is discarded undecrypted */
-    if (can_skip_linger(conn) || channel_finish(&conn->channel) < 0)
+    if (can_skip_linger(conn) || channel_shutdown(&conn->channel) < 0)
         conn->broken = true;
 }
 
@@ -349,7 +349,7 @@ void conn_settle(struct conn *conn)
         throttle_unpark(conn);
         watch_finish_all(conn);
         lock_service_disconnect(conn);
-        waiting_end(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
+        waiting_disconnect(&conn->io->server->waiting, conn, &conn->caller.tenant->waiting);
         if (conn->kept == 0 && !conn_has_unsent(conn))
             send_shutdown_notice(conn);
         if (conn->kept == 0 && !conn_has_unsent(conn) && !conn->broken)
@@ -421,14 +421,14 @@ static const char *timeout_reason(const struct conn *conn, uint64_t now_ns)
         return inactive_ns > LINGER_NS || can_skip_linger(conn) ? "" : NULL;
     if (conn->state == CONN_CLOSING)
         return conn->kept == 0 && inactive_ns > CLOSING_NS ? "the client did not read its last responses" : NULL;
-    if (inactive_ns > TRIM_NS && channel_has_part(&conn->channel) && conn_may_execute(conn) &&
+    if (inactive_ns > TRIM_NS && channel_has_partial_record(&conn->channel) && conn_may_execute(conn) &&
         buffers_get(&server->buffers.tls) > 2 * buffers_tls_share(&server->buffers))
         return "the client sent half a record of TLS, then nothing, and the node needs its memory";
     if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses(server->node.journal))
         return "the node cannot write its journal: what became of the client's last requests is unknown";
     uint64_t stall_ns = server->config.server.stall_timeout_ns;
     if (stall_ns && inactive_ns > stall_ns) {
-        if ((conn->pending || conn->discard_left || channel_has_part(&conn->channel)) && conn_may_execute(conn))
+        if ((conn->pending || conn->discard_left || channel_has_partial_record(&conn->channel)) && conn_may_execute(conn))
             return "the client sent half a frame, then nothing for stall_timeout";
         if (conn_has_unsent(conn) && buffers_are_low(&server->buffers))
             return "the client does not read its responses, and the node needs their memory";
@@ -462,7 +462,7 @@ static void check_certificate_expiry(struct conn *conn)
     int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->who.not_after_s;
     if (over_s <= 0 || conn->state != CONN_OPEN)
         return;
-    if (over_s > RIGHTS_ENDED_S) {
+    if (over_s > RIGHTS_EXPIRY_GRACE_S) {
         conn_log(conn, MCOMP_UNAUTHENTICATED, "close", "the client's certificate has expired");
         conn->broken = true;
     } else if (conn->kept == 0 && !conn->pending && !conn->watches && clock_mono_ns() > conn->active_ns + QUIET_NS) {

@@ -18,7 +18,7 @@
 /** Updates the buffer accounting. Call it after each change to the unsent output. */
 static void count_unsent(struct conn *conn)
 {
-    size_t now = conn->out_end - conn->out_at + channel_unsent(&conn->channel);
+    size_t now = conn->out_end - conn->out_at + channel_unsent_bytes(&conn->channel);
     if (now == conn->unsent)
         return;
     buffers_account(&conn->io->server->buffers.out, conn->unsent, now);
@@ -62,7 +62,7 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
         return true;
     if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
-        awaiting->ticket = (awaiting->binds ? feed_ask_all : feed_ask)(feed, position, spin_for_backup_start(conn->io));
+        awaiting->ticket = (awaiting->binds ? feed_request_all : feed_request)(feed, position, spin_for_backup_start(conn->io));
         awaiting->asked = bytes;
     }
     conn_start_awaiting(conn);
@@ -253,7 +253,7 @@ void conn_answer_error(struct conn *conn, const struct wire_request *request, en
 
 void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const char *what)
 {
-    if (!log_limit_take(&conn->io->log_limit, "conn"))
+    if (!log_limit_allow(&conn->io->log_limit, "conn"))
         return;
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 64];
     snprintf(keys, sizeof keys, "client=%s code=%s", oplog_client_text(&conn->caller.client, client), status_name(code));

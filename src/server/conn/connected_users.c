@@ -65,7 +65,7 @@ const char *connected_users_name(uint16_t number)
 
 /* ---- connections ---- */
 
-void connected_users_enter(struct connected_user *user, const struct oplog_client *client)
+void connected_users_add(struct connected_user *user, const struct oplog_client *client)
 {
     user->client = *client;
     user->since_ns = clock_mono_ns();
@@ -83,7 +83,7 @@ static void count_closed_locked(const struct connected_user *user, const struct 
         known->closed[i] += stat_get(&traffic->count[i]);
 }
 
-void connected_users_leave(struct connected_user *user)
+void connected_users_remove(struct connected_user *user)
 {
     if (user->connection == 0)
         return;
@@ -93,7 +93,7 @@ void connected_users_leave(struct connected_user *user)
     count_closed_locked(user, &user->traffic);
 }
 
-void connected_users_introduce(struct connected_user *user, const Mcomp__V1__Hello *hello)
+void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hello *hello)
 {
     const char *library = hello->library[0] ? hello->library : hello->client;
     LOCK_GUARD(&lock);
@@ -112,7 +112,7 @@ void connected_users_count(struct connected_user *user, const struct traffic *tr
     count_closed_locked(user, traffic);
 }
 
-void connected_users_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg)
+void connected_users_for_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg)
 {
     struct connected_user *user;
     LOCK_GUARD(&lock);

@@ -34,17 +34,17 @@ struct connected_user {
 };
 
 /** Registers a connection and assigns its number. */
-void connected_users_enter(struct connected_user *user, const struct oplog_client *client);
-void connected_users_leave(struct connected_user *user); /* Safe on a zeroed entry. */
+void connected_users_add(struct connected_user *user, const struct oplog_client *client);
+void connected_users_remove(struct connected_user *user); /* Safe on a zeroed entry. */
 
 /** Records the client's self-description from Hello. */
-void connected_users_introduce(struct connected_user *user, const Mcomp__V1__Hello *hello);
+void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hello *hello);
 
 /** Adds the traffic of a completed request. The connection may already be unregistered. */
 void connected_users_count(struct connected_user *user, const struct traffic *traffic);
 
 /** Calls `visit` for each connection numbered above `after`, in order, until it returns false. The registry is locked meanwhile. */
-void connected_users_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg);
+void connected_users_for_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg);
 
 /** Incremented when connections are marked with `must_end`. I/O threads scan their connections when it changes. */
 extern _Atomic uint32_t connected_users_close_requests;

@@ -11,17 +11,17 @@ struct fair_item {
 };
 
 /** One tenant's FIFO. Zero-initialize it, and keep it alive while it has items. */
-struct fair_line {
+struct fair_fifo {
     struct fair_item *first, *last;
-    struct fair_line *next; /* Next nonempty line in the queue. */
+    struct fair_fifo *next; /* Next nonempty line in the queue. */
 };
 
 /** The nonempty lines, in serving order. A zeroed queue is empty. */
 struct fair_queue {
-    struct fair_line *first, *last;
+    struct fair_fifo *first, *last;
 };
 
-static inline void fair_queue_append_line(struct fair_queue *queue, struct fair_line *line)
+static inline void fair_queue_append_line(struct fair_queue *queue, struct fair_fifo *line)
 {
     line->next = NULL;
     *(queue->first ? &queue->last->next : &queue->first) = line;
@@ -29,7 +29,7 @@ static inline void fair_queue_append_line(struct fair_queue *queue, struct fair_
 }
 
 /** Appends an item to a line. Each line must be used with only one queue. */
-static inline void fair_put(struct fair_queue *queue, struct fair_line *line, struct fair_item *item)
+static inline void fair_queue_push(struct fair_queue *queue, struct fair_fifo *line, struct fair_item *item)
 {
     item->next = NULL;
     if (!line->first)
@@ -39,9 +39,9 @@ static inline void fair_put(struct fair_queue *queue, struct fair_line *line, st
 }
 
 /** Removes and returns the next item, or NULL if the queue is empty. */
-static inline struct fair_item *fair_take(struct fair_queue *queue)
+static inline struct fair_item *fair_queue_pop(struct fair_queue *queue)
 {
-    struct fair_line *line = queue->first;
+    struct fair_fifo *line = queue->first;
     if (!line)
         return NULL;
     struct fair_item *item = line->first;

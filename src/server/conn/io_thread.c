@@ -67,9 +67,9 @@ static void deliver_completed(struct task *task)
 {
     while (task) {
         struct task *next = task->next;
-        struct conn *conn = ((struct kept *)task)->conn;
-        bool more = next && ((struct kept *)next)->conn == conn;
-        conn_complete_request(conn, (struct kept *)task);
+        struct conn *conn = ((struct retained_request *)task)->conn;
+        bool more = next && ((struct retained_request *)next)->conn == conn;
+        conn_complete_request(conn, (struct retained_request *)task);
         if (!more) {
             if (conn->state != CONN_DEAD && !time_slice_defer(conn->io, conn)) {
                 conn_flush(conn);
@@ -161,7 +161,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 static void beat_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    delay_note(&io->delay, &io->beat_due_ns, clock_mono_ns(), (uint64_t)(BEAT_S * 1e9));
+    delay_record(&io->delay, &io->beat_due_ns, clock_mono_ns(), (uint64_t)(BEAT_S * 1e9));
     ev_timer_again(loop, watcher); /* restart from now, not from when it was due */
 }
 
@@ -172,7 +172,7 @@ static void measure_delay(struct io_thread *io, uint64_t now_ns)
     bool has_requests = bytes != io->seen_bytes;
     io->seen_bytes = bytes;
     if (!io->draining)
-        delay_note(&io->delay, &io->tick_due_ns, now_ns, (uint64_t)(TICK_S * 1e9));
+        delay_record(&io->delay, &io->tick_due_ns, now_ns, (uint64_t)(TICK_S * 1e9));
     if (has_requests == !!ev_is_active(&io->beat))
         return;
     io->beat_due_ns = 0;
@@ -191,7 +191,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     (void)log_limit_tick(&io->log_limit, "conn");
     segment_set_time(io->server->node.segment, (time_t)ev_now(loop));
     if (io->server->journal.writer)
-        journal_writer_look(io->server->journal.writer);
+        journal_writer_check_disk(io->server->journal.writer);
     if (io->index == 0 && !io->draining)
         structure_clock_sync_all(&io->with);
     for_each_conn(io, conn_tick);
@@ -226,9 +226,9 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
 {
     struct io_thread *io = timer->data;
     struct restore_gate *gate = io->server->node.gate;
-    char text[RESTORING_TEXT_BYTES];
+    char text[RESTORE_REASON_BYTES];
     uint32_t ticket = restore_gate_enter(gate, io->index);
-    const char *closed = ticket ? NULL : restore_gate_text(gate, text);
+    const char *closed = ticket ? NULL : restore_gate_reason(gate, text);
     uint64_t now_ns = clock_mono_ns();
     io->watch_polls++;
     time_slice_start(io);

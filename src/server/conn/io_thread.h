@@ -50,7 +50,7 @@ struct io_thread {
     void (*serve_queued)(struct conn *conn);
     ev_prepare queue_watcher;  /* Serves that queue while it is not empty. */
     ev_idle stay_awake;      /* Keeps the loop from sleeping meanwhile. */
-    uint64_t turn_end;       /* Value of time_slice_bytes_moved() at which the current time slice ends. */
+    uint64_t slice_end;       /* Value of time_slice_bytes_moved() at which the current time slice ends. */
     unsigned slice_iteration;      /* ev_iteration() at the start of the slice. */
     ev_timer reclaim_timer;        /* Reclaims buffers and retries while connections are parked. */
     ev_timer watch_timer;  /* Runs while there are watches (watch.h). */

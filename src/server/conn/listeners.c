@@ -15,7 +15,7 @@ static void bind_unix_socket(struct listeners *ports)
     struct sockaddr_un address;
     if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random)
         ports->unix_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (ports->unix_fd >= 0 && bind(ports->unix_fd, (const struct sockaddr *)&address, unix_name(&address, random[0] | 1u)) == 0) {
+    if (ports->unix_fd >= 0 && bind(ports->unix_fd, (const struct sockaddr *)&address, unix_socket_address(&address, random[0] | 1u)) == 0) {
         ports->unix_socket = random[0] | 1u;
         ports->unix_key = random[1] | 1u;
         listener_add(&ports->listener, ports->unix_fd);
@@ -36,14 +36,14 @@ enum mcomp_status listeners_bind(struct listeners *ports, const struct config_en
     code = metrics_bind(&ports->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
         listener_close(&ports->listener);
-    else if (!context_own()) /* with TLS, local clients must use it too */
+    else if (!context_get_default()) /* with TLS, local clients must use it too */
         bind_unix_socket(ports);
     return code;
 }
 
 bool listeners_are_exposed(const struct listeners *ports, const struct config *config)
 {
-    bool exposed = !context_own() && listener_is_public(&ports->listener);
+    bool exposed = !context_get_default() && listener_is_public(&ports->listener);
     if (exposed)
         log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
                  "cert --help)",

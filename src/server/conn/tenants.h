@@ -24,7 +24,7 @@ struct channel;
 struct tenant_part {
     _Atomic uint32_t connections; /* Open connections, excluding those marked for eviction. */
     _Atomic uint32_t surplus;     /* Number of connections to evict in favor of other tenants. */
-    struct fair_line turns;       /* This and the following fields are private to the I/O thread. */
+    struct fair_fifo turns;       /* This and the following fields are private to the I/O thread. */
     uint32_t in_flight, parked_requests; /* The tenant's share of the counts in struct io_thread. */
     uint32_t watched_pages;
 };
@@ -36,9 +36,9 @@ struct tenant {
     bool has_reserve;       /* Administrators and nodes may use the reserved connections. */
     char text[TENANT_TEXT_BYTES]; /* Name, such as "user ana" or "192.0.2.1". */
     uint64_t number;        /* Nonzero hash of the name. Collisions are rare. */
-    struct share waiting;
+    struct waiting_share waiting;
     _Atomic uint64_t buffered; /* The tenant's share of the bytes in server->buffers. */
-    struct fair_line jobs;  /* guarded by the workers' lock */
+    struct fair_fifo jobs;  /* guarded by the workers' lock */
     struct tenant_part part[];
 };
 

@@ -8,7 +8,7 @@
 void time_slice_start(struct io_thread *io)
 {
     io->slice_iteration = ev_iteration(io->loop);
-    io->turn_end = time_slice_bytes_moved(io) + TIME_SLICE_BYTES;
+    io->slice_end = time_slice_bytes_moved(io) + TIME_SLICE_BYTES;
 }
 
 bool time_slice_expire(struct io_thread *io)
@@ -25,7 +25,7 @@ static void serve_cb(struct ev_loop *loop, ev_prepare *watcher, int events UNUSE
     struct io_thread *io = watcher->data;
     struct fair_item *item = NULL;
     time_slice_start(io);
-    while (!time_slice_is_over(io) && (item = fair_take(&io->turns)) != NULL) {
+    while (!time_slice_is_over(io) && (item = fair_queue_pop(&io->turns)) != NULL) {
         time_slice_charge(io, TIME_SLICE_EVENT_BYTES);
         io->serve_queued(CONN_OF(item));
     }
@@ -53,7 +53,7 @@ void time_slice_enqueue(struct conn *conn)
     if (conn->held & HELD_QUEUED)
         return;
     conn->held |= HELD_QUEUED;
-    fair_put(&io->turns, &conn->caller.tenant->part[io->index].turns, &conn->turn);
+    fair_queue_push(&io->turns, &conn->caller.tenant->part[io->index].turns, &conn->turn);
     ev_prepare_start(io->loop, &io->queue_watcher);
     ev_idle_start(io->loop, &io->stay_awake); /* keep polling, but without blocking */
 }

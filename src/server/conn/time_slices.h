@@ -33,13 +33,13 @@ bool time_slice_expire(struct io_thread *io);
 /** Returns true if the current slice is used up. */
 static inline bool time_slice_is_over(struct io_thread *io)
 {
-    return __builtin_expect((int64_t)(io->turn_end - time_slice_bytes_moved(io)) <= 0, 0) && time_slice_expire(io);
+    return __builtin_expect((int64_t)(io->slice_end - time_slice_bytes_moved(io)) <= 0, 0) && time_slice_expire(io);
 }
 
 /** Charges work equivalent to transferring `bytes` to the current slice. */
 static inline void time_slice_charge(struct io_thread *io, uint64_t bytes)
 {
-    io->turn_end -= bytes;
+    io->slice_end -= bytes;
 }
 
 /** Queues the connection for a later slice. Does nothing if it is already queued. */

@@ -27,7 +27,7 @@ struct council_poll {
     enum council_side side;
     struct ev_loop *loop;        /* borrowed */
     /** Fills in the next poll, except for its token (`word`). */
-    void (*fill)(void *arg, struct council_ask *ask);
+    void (*fill)(void *arg, struct council_poll_request *ask);
     /** Delivers a row from the leader. */
     void (*row)(void *arg, const struct council_row *row);
     void *arg;
@@ -103,14 +103,14 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
 /** Writes the reason why there is no leader to `text`. */
 void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
 
-/** Takes ownership of a connection from another voter. See consensus_take(). */
+/** Takes ownership of a connection from another voter. See consensus_accept(). */
 void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);
 
 /** Returns the leader state if this process is the leader. Returns NULL otherwise, or if `voter` is NULL. */
 struct council_leader *council_voter_leader(const struct council_voter *voter);
 
-/** Passes a poll to council_leader_hear(). This process must be the leader. */
-bool council_voter_record_poll(struct council_voter *voter, const struct council_ask *ask);
+/** Passes a poll to council_leader_record_poll(). This process must be the leader. */
+bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *ask);
 
 /** Proposes all entries that are due. This process must be the leader. */
 void council_voter_decide(struct council_voter *voter);

@@ -77,11 +77,11 @@ static void read_generation(struct council_member *member)
         return;
     LOCK_GUARD(&member->lock);
     if (found.exists && !found.marked)
-        member->generation = JUDGE_ONLY;
+        member->generation = COUNCIL_GENERATION_ONLY;
     else if (!found.whole)
-        member->generation = JUDGE_NONE;
+        member->generation = COUNCIL_GENERATION_NONE;
     else
-        member->generation = found.generation == 0 ? 0 : JUDGE_NONE + found.generation;
+        member->generation = found.generation == 0 ? 0 : COUNCIL_GENERATION_NONE + found.generation;
 }
 
 /* ---- rows and proposals ---- */
@@ -116,18 +116,18 @@ static void detect_new_council(struct council_member *member)
         return;
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
-    member->options.has_copy = member->generation != JUDGE_NONE; /* a resync may have completed or started since the process started */
+    member->options.has_copy = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
     start_again_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
              "the council has begun anew, and forgotten which process of each node has the newest bytes: this one joins again");
     member->options.changed(member->options.arg);
 }
 
-static void fill_poll(void *arg, struct council_ask *ask)
+static void fill_poll(void *arg, struct council_poll_request *ask)
 {
     struct council_member *member = arg;
     LOCK_GUARD(&member->lock);
-    *ask = (struct council_ask){.node = member->options.node, .side = member->options.side, .seen = member->row.entry, .start = member->start,
+    *ask = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen = member->row.entry, .start = member->start,
                                 .has_copy = member->options.has_copy, .generation = member->generation};
     if (!member->has_started)
         ask->wish = COUNCIL_START;
@@ -149,7 +149,7 @@ bool council_member_row(struct council_member *member, struct council_row *row, 
     return is_own;
 }
 
-void council_member_start_again(struct council_member *member, bool has_copy)
+void council_member_restart(struct council_member *member, bool has_copy)
 {
     LOCK_GUARD(&member->lock);
     member->options.has_copy = has_copy;
@@ -157,7 +157,7 @@ void council_member_start_again(struct council_member *member, bool has_copy)
     ev_async_send(member->loop, &member->wake);
 }
 
-void council_member_wish(struct council_member *member, enum council_kind wish, uint64_t seen)
+void council_member_propose(struct council_member *member, enum council_kind wish, uint64_t seen)
 {
     LOCK_GUARD(&member->lock);
     member->wish = wish;
@@ -171,10 +171,10 @@ void council_member_wish(struct council_member *member, enum council_kind wish, 
 static void run_leader(struct council_member *member)
 {
     struct council_leader *leader = council_voter_leader(member->voter);
-    struct council_ask ask;
+    struct council_poll_request ask;
     for (int i = 0; i < 2; i++) {
         fill_poll(member, &ask);
-        ask.word = council_leader_word(leader);
+        ask.word = council_leader_next_token(leader);
         (void)council_voter_record_poll(member->voter, &ask);
         council_voter_decide(member->voter);
         if (!council_leader_is_waiting_for(leader, ask.node, ask.side))
@@ -247,7 +247,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     struct council_member *member = watcher->data;
     read_generation(member);
     if (council_voter_leader(member->voter))
-        council_leader_turn(council_voter_leader(member->voter));
+        council_leader_tick(council_voter_leader(member->voter));
     process_changes(member);
     council_service_send_replies(&member->service, true);
     detect_new_council(member);
@@ -292,7 +292,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         ev_break(loop, EVBREAK_ALL);
 }
 
-void council_member_take(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count)
+void council_member_accept(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count)
 {
     struct pending_conn *pending = malloc(sizeof *pending + count);
     if (!pending) {

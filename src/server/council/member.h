@@ -28,18 +28,18 @@ MUST_CHECK enum mcomp_status council_member_open(struct council_member **member,
 
 /** Proposes START again, as if this were a new process. The process gives up its previous role, and council_member_row() returns false
  *  until the START is applied. Thread-safe. */
-void council_member_start_again(struct council_member *member, bool has_copy);
+void council_member_restart(struct council_member *member, bool has_copy);
 
 /** Gets the newest row, provided that it includes this process's START. Otherwise returns false and writes the reason to `text`. Thread-safe. */
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES]);
 
 /** Sets the proposal to send until the row changes: BACKUP, SWITCH, or OUT for the partner. NOTHING withdraws a proposal unless the leader
  *  has already acted on it. `seen` is the entry of the row that the proposal is based on. Thread-safe. */
-void council_member_wish(struct council_member *member, enum council_kind wish, uint64_t seen);
+void council_member_propose(struct council_member *member, enum council_kind wish, uint64_t seen);
 
 /** Takes ownership of a connection whose first frame is an `ask` or `join` Request (proto/copies.proto). `bytes` is all input received so
  *  far, including that frame. Thread-safe. */
-void council_member_take(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count);
+void council_member_accept(struct council_member *member, struct channel *channel, const uint8_t *bytes, size_t count);
 
 /** Returns the number of connections reserved for the council on top of max_connections, so that clients cannot lock out other servers. */
 static inline uint32_t council_member_connections_max(const struct config *config)

@@ -20,7 +20,7 @@ typedef Mcomp__Copies__V1__AskResult Result;
 static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool is_first)
 {
     const struct config *config = poll->config;
-    struct council_ask fields = {0};
+    struct council_poll_request fields = {0};
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Ask ask = MCOMP__COPIES__V1__ASK__INIT;
     Mcomp__Copies__V1__Sender sender = MCOMP__COPIES__V1__SENDER__INIT;
@@ -158,7 +158,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         dialler_refuse(&poll->dialler, node, &err);
     } else {
         if (is_first) { /* queued polls predate this reply */
-            dialler_forget(&poll->dialler, node);
+            dialler_discard_queued(&poll->dialler, node);
             dialler_accept(&poll->dialler, node);
         }
         if (is_first || response->id == poll->voter[node].id)
@@ -185,7 +185,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
+    const struct dialler_callbacks calls = {.greet = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
     poll->leader = UINT32_MAX;
     poll->voters = consensus_voters(poll->config);
     snprintf(poll->waits, sizeof poll->waits, "it has not answered yet");

@@ -20,7 +20,7 @@ struct council_caller {
     bool is_known;             /* The process has identified itself. */
     bool waits;                /* The poll in `id` and `ask` has not been answered yet. */
     uint64_t id;
-    struct council_ask ask;
+    struct council_poll_request ask;
 };
 
 /* ---- authentication ---- */
@@ -42,7 +42,7 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
 
 /* ---- replies ---- */
 
-static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_ask *ask)
+static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_poll_request *ask)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
@@ -59,7 +59,7 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         row.home_start = from.start[COUNCIL_HOME];
         row.second_start = from.start[COUNCIL_SECOND];
         result.row = &row;
-        result.word = council_leader_word(leader);
+        result.word = council_leader_next_token(leader);
     } else {
         if (service->voter && service->leader == UINT32_MAX)
             council_voter_explain(service->voter, waits);
@@ -84,7 +84,7 @@ static void send_reply(struct council_caller *caller)
 }
 
 /** Returns true if there is an update for the process that sent this poll. */
-static bool has_update(const struct council_service *service, const struct council_ask *ask)
+static bool has_update(const struct council_service *service, const struct council_poll_request *ask)
 {
     const struct council_leader *leader = council_voter_leader(service->voter);
     if (!leader)
@@ -111,10 +111,10 @@ static void reject_caller(struct council_caller *caller, uint64_t id, const stru
 static void handle_poll(struct council_caller *caller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
 {
     const struct council_service *service = caller->service;
-    struct council_ask *ask = &caller->ask;
+    struct council_poll_request *ask = &caller->ask;
     if (caller->waits) /* a new poll supersedes the pending one */
         send_reply(caller);
-    *ask = (struct council_ask){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
+    *ask = (struct council_poll_request){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
                                 .generation = from->generation, .word = from->word};
     ask->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     caller->id = id;

@@ -54,7 +54,7 @@ static void entry_cb(void *arg, const void *bytes, size_t count)
 {
     struct council_voter *voter = arg;
     struct council_entry entry;
-    if (!council_entry_get(&entry, bytes, count))
+    if (!council_entry_decode(&entry, bytes, count))
         entry = (struct council_entry){0}; /* apply it as a void entry, so that all voters number entries alike */
     LOCK_GUARD(&voter->lock);
     (void)table_apply(&voter->table, &entry);
@@ -68,7 +68,7 @@ static bool save_cb(void *arg, void **bytes, size_t *count)
     *count = table_bytes(&voter->table);
     *bytes = malloc(*count);
     if (*bytes)
-        table_put(&voter->table, *bytes);
+        table_encode(&voter->table, *bytes);
     return *bytes != NULL;
 }
 
@@ -76,7 +76,7 @@ static bool load_cb(void *arg, const void *bytes, size_t count)
 {
     struct council_voter *voter = arg;
     LOCK_GUARD(&voter->lock);
-    bool ok = table_get(&voter->table, bytes, count);
+    bool ok = table_decode(&voter->table, bytes, count);
     voter->changed(voter->arg);
     return ok;
 }
@@ -107,7 +107,7 @@ static enum mcomp_status read_table(struct council_voter *voter, struct err *err
     if (!content)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
     else if (code == MCOMP_OK && ((size_t)length != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
-                                  !table_get(&voter->table, content, bytes)))
+                                  !table_decode(&voter->table, content, bytes)))
         code = err_set(err, MCOMP_DATA_LOSS,
                        "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
                        "processes have them, remove it", path);
@@ -122,7 +122,7 @@ static bool write_table(struct council_voter *voter)
     struct err err;
     if (!content)
         return false;
-    table_put(&voter->table, content);
+    table_encode(&voter->table, content);
     uint32_t checksum = crc32c(0, content, bytes);
     memcpy(content + bytes, &checksum, sizeof checksum);
     bool ok = durable_file_write(voter->config->state, voter->file, content, bytes + CHECKSUM_BYTES, &err) == MCOMP_OK;
@@ -158,14 +158,14 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
     uint64_t leader_changes = voter->leader_changes;
     pthread_mutex_unlock(&voter->lock);
     if (voter->council_leader && (leader != voter->node || leader_changes != voter->leader_change_seen)) {
-        council_leader_end(voter->council_leader);
+        council_leader_free(voter->council_leader);
         voter->council_leader = NULL;
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
-        voter->council_leader = council_leader_begin(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random());
+        voter->council_leader = council_leader_create(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random());
         voter->leader_change_seen = leader_changes;
         for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
-            council_leader_turn(voter->council_leader);
+            council_leader_tick(voter->council_leader);
     }
     return leader;
 }
@@ -190,23 +190,23 @@ void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES
 void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count)
 {
     if (voter->consensus)
-        consensus_take(voter->consensus, channel, join, count);
+        consensus_accept(voter->consensus, channel, join, count);
     else
         channel_close(channel);
 }
 
 /* ---- decisions of the leader ---- */
 
-bool council_voter_record_poll(struct council_voter *voter, const struct council_ask *ask)
+bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *ask)
 {
     LOCK_GUARD(&voter->lock);
-    return council_leader_hear(voter->council_leader, &voter->table, ask);
+    return council_leader_record_poll(voter->council_leader, &voter->table, ask);
 }
 
 static bool next_entry(struct council_voter *voter, struct council_entry *entry)
 {
     LOCK_GUARD(&voter->lock);
-    return council_leader_next(voter->council_leader, &voter->table, council_voter_random(), entry);
+    return council_leader_next_entry(voter->council_leader, &voter->table, council_voter_random(), entry);
 }
 
 void council_voter_decide(struct council_voter *voter)
@@ -214,10 +214,10 @@ void council_voter_decide(struct council_voter *voter)
     struct council_entry entry;
     while (next_entry(voter, &entry)) {
         uint8_t bytes[COUNCIL_ENTRY_BYTES];
-        council_entry_put(bytes, &entry);
-        if (voter->consensus ? consensus_request(voter->consensus, bytes, sizeof bytes) : commit_locally(voter, &entry))
+        council_entry_encode(bytes, &entry);
+        if (voter->consensus ? consensus_propose(voter->consensus, bytes, sizeof bytes) : commit_locally(voter, &entry))
             continue;
-        council_leader_forget(voter->council_leader, entry.node);
+        council_leader_cancel_entry(voter->council_leader, entry.node);
         return; /* retry at the next tick */
     }
 }
@@ -264,7 +264,7 @@ void council_voter_close(struct council_voter *voter)
         return;
     if (voter->consensus)
         consensus_close(voter->consensus);
-    council_leader_end(voter->council_leader);
+    council_leader_free(voter->council_leader);
     table_close(&voter->table);
     pthread_mutex_destroy(&voter->lock);
     free(voter);

@@ -14,7 +14,7 @@ enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const
     return code;
 }
 
-enum journal_recovery_end journal_recovery_take(struct journal_recovery *recovery, struct journal_mark *mark)
+enum journal_recovery_end journal_recovery_consume(struct journal_recovery *recovery, struct journal_mark *mark)
 {
     LOCK_GUARD(&recovery->lock);
     enum journal_recovery_end end = recovery->end;
@@ -53,7 +53,7 @@ enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uin
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_recovery_give_up(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     struct journal *file;
@@ -61,9 +61,9 @@ enum mcomp_status journal_recovery_give_up(struct journal_recovery *recovery, co
     enum mcomp_status code = journal_open(&file, config->journal.directory, journal_name(name, config->grid, node), err);
     if (code != MCOMP_OK)
         return code;
-    struct journal_facts facts = *journal_facts(file);
+    struct journal_info facts = *journal_get_info(file);
     facts.ended = true;
-    code = journal_note(file, &facts, err);
+    code = journal_write_info(file, &facts, err);
     journal_close(file);
     if (code == MCOMP_OK)
         recovery->begin(recovery->arg);

@@ -27,7 +27,7 @@ struct journal_recovery {
     void *arg;
     /* Set only while no server is running. */
     bool waits; /* the server runs without its journal, pending a decision */
-    struct journal_marked marks[JOURNAL_MARKED]; /* marks in the journal, newest first */
+    struct journal_mark_entry marks[JOURNAL_LISTED_MARKS]; /* marks in the journal, newest first */
     uint32_t count;
     uint64_t age_ns; /* period that the changes in the journal cover */
     /* The decision. */
@@ -40,13 +40,13 @@ struct journal_recovery {
 MUST_CHECK enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err);
 
 /** Returns and clears the decision, and sets *mark for JOURNAL_RECOVERY_MARK. No server may be running. */
-enum journal_recovery_end journal_recovery_take(struct journal_recovery *recovery, struct journal_mark *mark);
+enum journal_recovery_end journal_recovery_consume(struct journal_recovery *recovery, struct journal_mark *mark);
 
 /** Decides to replay up to the mark at `time_ns`, or everything if that is 0, and triggers the restart. Any thread.
  *  Errors: FAILED_PRECONDITION if the node is not waiting, has no such mark, or has decided differently. */
 MUST_CHECK enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uint64_t time_ns, struct err *err);
 
 /** Marks the journal as outdated, because the node is about to serve other data. The next server creates a new one. Errors: those of the disk. */
-MUST_CHECK enum mcomp_status journal_recovery_give_up(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err);
 
 #endif

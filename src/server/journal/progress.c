@@ -15,7 +15,7 @@ struct journal_progress {
     const char *directory;
     char name[JOURNAL_NAME_BYTES];
     struct journal_scrub scrub;
-    struct state_note *note;
+    struct persistent_state *note;
     pthread_t thread;
     pthread_mutex_t lock; /* guards `stopping` */
     pthread_cond_t changed;
@@ -45,7 +45,7 @@ static void *progress_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "progress");
     for (bool running = true; running;) {
         running = wait_interval(progress);
-        state_note_set_journal_position(progress->note, journal_writer_noted_position(progress->writer));
+        node_state_set_journal_position(progress->note, journal_writer_recorded_position(progress->writer));
         if (running)
             scrub_journal(progress);
     }
@@ -60,7 +60,7 @@ static void free_progress(struct journal_progress *progress)
 }
 
 enum mcomp_status journal_progress_start(struct journal_progress **out, struct journal_writer *writer, const struct config *config, uint32_t node,
-                                         struct state_note *note, struct err *err)
+                                         struct persistent_state *note, struct err *err)
 {
     struct journal_progress *progress = malloc(sizeof *progress);
     if (!progress)

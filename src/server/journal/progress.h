@@ -13,7 +13,7 @@ struct journal_progress;
 
 /** Starts the thread. `writer`, `config` and `note` must outlive it. Errors: RESOURCE_EXHAUSTED; those of pthread_create(3). */
 MUST_CHECK enum mcomp_status journal_progress_start(struct journal_progress **progress, struct journal_writer *writer, const struct config *config,
-                                                    uint32_t node, struct state_note *note, struct err *err);
+                                                    uint32_t node, struct persistent_state *note, struct err *err);
 
 /** Records the final position, stops the thread and frees `progress`. NULL is allowed. */
 void journal_progress_stop(struct journal_progress *progress);

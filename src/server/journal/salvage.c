@@ -26,7 +26,7 @@ struct salvage {
     struct segment_found memory;
     bool has_memory; /* the segment has the node's data */
     bool has_file;
-    struct state_note note;
+    struct persistent_state note;
     struct journal_scan scan;
 };
 
@@ -46,10 +46,10 @@ static enum mcomp_status check_owner(const char *path, struct err *err)
 static void check_identity(struct salvage *salvage)
 {
     struct journal_scan *scan = &salvage->scan;
-    const struct journal_facts *facts = journal_facts(scan->file);
-    const struct state_note *note = &salvage->note;
+    const struct journal_info *facts = journal_get_info(scan->file);
+    const struct persistent_state *note = &salvage->note;
     bool is_complete = facts->base.offset && !facts->ended; /* the server replaces any other file by itself */
-    bool is_current = salvage->has_memory ? facts->id == salvage->memory.journal : note->found != NOTE_WHOLE || facts->id == note->note.journal;
+    bool is_current = salvage->has_memory ? facts->id == salvage->memory.journal : note->found != STATE_FILE_VALID || facts->id == note->note.journal;
     if (!is_current && (is_complete || (salvage->has_memory && salvage->memory.journal)))
         err_set(&scan->damage, MCOMP_DATA_LOSS, "the journal %s is outdated: the node has run without it", salvage->path);
     else if (is_complete && salvage->has_memory)
@@ -61,21 +61,21 @@ static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
 {
     const struct config *config = salvage->config;
     const struct segment_found *memory = &salvage->memory;
-    char state_path[NOTE_PATH_BYTES];
+    char state_path[STATE_PATH_BYTES];
     if (segment_is_served(config->grid, salvage->node))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the server of node %" PRIu32 " is running: stop it first", salvage->node);
     enum mcomp_status code = check_owner(salvage->path, err);
     if (code == MCOMP_OK)
-        code = check_owner(note_path(state_path, config->state, config->grid, salvage->node), err);
+        code = check_owner(state_file_path(state_path, config->state, config->grid, salvage->node), err);
     if (code == MCOMP_OK)
         code = segment_find(config->grid, salvage->node, &salvage->memory, err);
     if (code != MCOMP_OK)
         return code;
     salvage->has_memory = memory->exists && !memory->replaying && !memory->lost;
-    state_note_open(&salvage->note, config, salvage->node);
+    node_state_open(&salvage->note, config, salvage->node);
     code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->note.note.journal, salvage->note.note.journal_position, err);
     salvage->has_file = code != MCOMP_NOT_FOUND;
-    if (!salvage->has_file && (salvage->note.note.journal || (memory->journal && salvage->note.found != NOTE_WHOLE)))
+    if (!salvage->has_file && (salvage->note.note.journal || (memory->journal && salvage->note.found != STATE_FILE_VALID)))
         err_set(&salvage->scan.damage, MCOMP_DATA_LOSS, "the journal %s is missing", salvage->path);
     if (code == MCOMP_OK && salvage->scan.damage.code == MCOMP_OK)
         check_identity(salvage);
@@ -89,7 +89,7 @@ static enum mcomp_status link_old_file(struct salvage *salvage, struct err *err)
 {
     for (unsigned number = 1;; number++) {
         snprintf(salvage->kept_path, sizeof salvage->kept_path, "%s.damaged-%u", salvage->path, number);
-        if (link(salvage->path, salvage->kept_path) == 0 && durable_file_sync_folder(salvage->config->journal.directory))
+        if (link(salvage->path, salvage->kept_path) == 0 && durable_file_sync_directory(salvage->config->journal.directory))
             return MCOMP_OK;
         if (errno != EEXIST)
             return err_sys(err, errno, "keep the journal as %s", salvage->kept_path);
@@ -102,7 +102,7 @@ static enum mcomp_status abandon_journal(struct salvage *salvage, struct err *er
     enum mcomp_status code = salvage->has_file ? link_old_file(salvage, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = journal_remove(salvage->config->journal.directory, salvage->name, err);
-    return code == MCOMP_OK ? state_note_replace_journal(&salvage->note, 0, err) : code;
+    return code == MCOMP_OK ? node_state_replace_journal(&salvage->note, 0, err) : code;
 }
 
 /** The journal's name always refers to the old file or to the complete copy. The server refuses the copy until the state file names it. */
@@ -127,7 +127,7 @@ static enum mcomp_status replace_journal(struct salvage *salvage, struct err *er
         (void)unlink(copy_path);
         return code;
     }
-    return state_note_replace_journal(&salvage->note, id, err);
+    return node_state_replace_journal(&salvage->note, id, err);
 }
 
 /* ---- the report ---- */

@@ -36,23 +36,23 @@ static enum mcomp_status open_file(struct journal **file, const struct config *c
 /** Returns true if the journal has a complete base and is not marked as outdated. */
 static bool is_complete(const struct journal *file)
 {
-    return file && journal_facts(file)->base.offset != 0 && !journal_facts(file)->ended;
+    return file && journal_get_info(file)->base.offset != 0 && !journal_get_info(file)->ended;
 }
 
 /* ---- switching the journal off ---- */
 
 /** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds the only copy of the data. */
 static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, uint32_t node, const struct segment_found *found,
-                                         struct state_note *note, struct err *err)
+                                         struct persistent_state *note, struct err *err)
 {
     struct journal *file;
     bool has_memory = found->exists && (found->journal || !found->lost); /* a placeholder for lost memory does not count */
-    bool id_is_unknown = !has_memory && note->found != NOTE_WHOLE; /* then any journal may have the node's data */
+    bool id_is_unknown = !has_memory && note->found != STATE_FILE_VALID; /* then any journal may have the node's data */
     uint64_t id = found->journal ? found->journal : note->note.journal;
     if (!id && !id_is_unknown)
         return MCOMP_OK;
     enum mcomp_status code = open_file(&file, config, node, err);
-    bool same = code == MCOMP_OK && file && (id_is_unknown || journal_facts(file)->id == id);
+    bool same = code == MCOMP_OK && file && (id_is_unknown || journal_get_info(file)->id == id);
     if (!has_memory && (code == MCOMP_DATA_LOSS || (code != MCOMP_OK && id)))
         return code;
     if (same && !has_memory && is_complete(file)) {
@@ -66,9 +66,9 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
         return MCOMP_OK;
     }
     if (same) {
-        struct journal_facts facts = *journal_facts(file);
+        struct journal_info facts = *journal_get_info(file);
         facts.ended = true;
-        code = journal_note(file, &facts, err);
+        code = journal_write_info(file, &facts, err);
     }
     if (code != MCOMP_OK)
         log_err(LOG_WARN, "journal", "end", "", err);
@@ -78,7 +78,7 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
     if (code == MCOMP_OK)
         journal_close(file);
     self->ends = found->journal != 0;
-    state_note_set_journal(note, 0);
+    node_state_set_journal(note, 0);
     return MCOMP_OK;
 }
 
@@ -89,12 +89,12 @@ static enum mcomp_status apply_all(struct segment *segment, struct journal *file
 {
     struct journal_block block;
     bool end = false;
-    segment_replay_begin(segment, journal_facts(file)->base.position);
+    segment_replay_begin(segment, journal_get_info(file)->base.position);
     for (;;) {
         enum mcomp_status code = journal_read(file, &block, &end, err);
         if (code == MCOMP_OK && !end)
             code = segment_apply(segment, SEGMENT_REPLAY_REIGN, block.position, block.records, block.bytes, err);
-        if (code == MCOMP_OK && signals_ask_to_end())
+        if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
         if (code != MCOMP_OK || end)
             return code;
@@ -108,7 +108,7 @@ static enum mcomp_status apply_until(struct segment *segment, struct journal *fi
     char name[JOURNAL_NAME_BYTES];
     struct journal_block block;
     struct journal *past;
-    enum mcomp_status code = journal_open_marked(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
+    enum mcomp_status code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
     if (code != MCOMP_OK)
         return code;
     code = apply_all(segment, past, err);
@@ -120,14 +120,14 @@ static enum mcomp_status apply_until(struct segment *segment, struct journal *fi
         if (block.position + block.bytes > mark->position)
             code = segment_replay_skip(segment, block.records, block.bytes, err);
     }
-    segment_replay_wait(segment, mark->last_ns);
+    segment_replay_await_grid(segment, mark->last_ns);
     return code;
 }
 
 static enum mcomp_status fill_segment(struct node_journal *self, struct segment *segment, const struct config *config, uint32_t node,
                                       const struct journal_mark *mark, struct err *err)
 {
-    const struct journal_facts *facts = journal_facts(self->file);
+    const struct journal_info *facts = journal_get_info(self->file);
     char when[CLOCK_TEXT_BYTES];
     enum mcomp_status code = segment_check_shape(segment, facts->segment, err);
     if (code == MCOMP_OK)
@@ -141,8 +141,8 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
         log_line(LOG_WARN, "journal", "replay", "", "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
                  "has reported as lost");
     if (mark || facts->lags)
-        segment_replay_lacks(segment);
-    segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced(self->file)});
+        segment_replay_note_loss(segment);
+    segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced_offset(self->file)});
     return MCOMP_OK;
 }
 
@@ -150,7 +150,7 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
 static enum mcomp_status replay(struct node_journal *self, const struct config *config, const struct segment_options *options, const struct journal_mark *mark,
                                 struct err *err)
 {
-    const struct journal_facts *facts = journal_facts(self->file);
+    const struct journal_info *facts = journal_get_info(self->file);
     struct segment_options follows = *options;
     struct segment *segment;
     uint64_t begin_ns = clock_mono_ns(), longest = facts->redo_bytes > options->redo_bytes ? facts->redo_bytes : options->redo_bytes;
@@ -169,7 +169,7 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
         (void)!segment_remove(options->grid, options->node, &ignored);
         return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot make it anew from its journal", options->node);
     }
-    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_room(self->file),
+    snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_free_bytes(self->file),
              (clock_mono_ns() - begin_ns) / 1000000);
     log_line(LOG_INFO, "journal", "replay", keys, "the node has %s again", mark ? "its data of that moment" : "all its data");
     return MCOMP_OK;
@@ -179,7 +179,7 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
 
 static enum mcomp_status create_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, struct err *err)
 {
-    struct journal_facts facts = {.redo_bytes = options->redo_bytes};
+    struct journal_info facts = {.redo_bytes = options->redo_bytes};
     char name[JOURNAL_NAME_BYTES];
     journal_name(name, config->grid, options->node);
     journal_close(self->file);
@@ -198,13 +198,13 @@ static enum mcomp_status create_journal(struct node_journal *self, const struct 
 static enum mcomp_status resume_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, uint64_t last,
                                         struct err *err)
 {
-    struct journal_facts facts = *journal_facts(self->file);
+    struct journal_info facts = *journal_get_info(self->file);
     enum mcomp_status code = journal_resume(self->file, last, err);
     if (code == MCOMP_OK)
         code = journal_resize(self->file, config->journal.bytes, err);
     if (code == MCOMP_OK && facts.redo_bytes < options->redo_bytes) {
         facts.redo_bytes = options->redo_bytes;
-        code = journal_note(self->file, &facts, err);
+        code = journal_write_info(self->file, &facts, err);
     }
     return code;
 }
@@ -238,20 +238,20 @@ static enum mcomp_status fail_missing(const struct config *config, uint32_t node
 
 /** Resumes or creates the journal for a segment that survived. */
 static enum mcomp_status open_with_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                         const struct segment_found *found, const struct state_note *note, struct err *err)
+                                         const struct segment_found *found, const struct persistent_state *note, struct err *err)
 {
     if (!found->journal)
         return is_complete(self->file) ? fail_foreign(config, options->node, "the memory", err) : create_journal(self, config, options, err);
-    if (!self->file && note->found == NOTE_WHOLE && !note->note.journal) /* mcompd --salvage-journal has set it aside */
+    if (!self->file && note->found == STATE_FILE_VALID && !note->note.journal) /* mcompd --salvage-journal has set it aside */
         return create_journal(self, config, options, err);
     if (!self->file)
         return fail_missing(config, options->node, true, err);
-    if (journal_facts(self->file)->id != found->journal)
+    if (journal_get_info(self->file)->id != found->journal)
         return fail_foreign(config, options->node, "the memory", err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
     enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
-    if (code != MCOMP_OK || journal_writer_has_room(self->file, config->segment_size, feed_room(config)))
+    if (code != MCOMP_OK || journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
         return code;
     log_line(LOG_WARN, "journal", "create", "", "there is no room for new data in the journal, since servers were ended again and again: it is made anew");
     self->is_urgent = true;
@@ -259,12 +259,12 @@ static enum mcomp_status open_with_memory(struct node_journal *self, const struc
 }
 
 /** Defers the replay of a journal that may lack changes that other nodes have seen (common_mark.h). */
-static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct state_note *note,
+static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct persistent_state *note,
                                          struct journal_recovery *recovery, struct err *err)
 {
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
-    state_note_set_journal(note, journal_facts(self->file)->id);
+    node_state_set_journal(note, journal_get_info(self->file)->id);
     journal_close(self->file);
     self->file = NULL;
     note->is_missed = true;
@@ -273,37 +273,37 @@ static enum mcomp_status defer_replay(struct node_journal *self, const struct co
 
 /** Replays or creates the journal for a node without a usable segment. */
 static enum mcomp_status open_without_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                    const struct segment_found *found, struct state_note *note, struct journal_recovery *recovery, struct err *err)
+                                    const struct segment_found *found, struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
 {
     struct journal_mark mark;
     uint64_t recorded_id = note->note.journal;
-    enum journal_recovery_end end = journal_recovery_take(recovery, &mark);
+    enum journal_recovery_end end = journal_recovery_consume(recovery, &mark);
     if (!self->file && recorded_id)
         return fail_missing(config, options->node, false, err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
-    if (recorded_id && recorded_id != journal_facts(self->file)->id)
+    if (recorded_id && recorded_id != journal_get_info(self->file)->id)
         return fail_foreign(config, options->node, "the last memory", err);
-    if (!recorded_id && note->found == NOTE_WHOLE)
+    if (!recorded_id && note->found == STATE_FILE_VALID)
         return fail_bypassed(config, options->node, err);
-    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_facts(self->file)->lags)
+    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->lags)
         return defer_replay(self, config, options->node, note, recovery, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     self->came_back = code == MCOMP_OK;
-    return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced(self->file), err) : code;
+    return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced_offset(self->file), err) : code;
 }
 
 static enum mcomp_status open_enabled(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                           const struct segment_found *found, struct state_note *note, struct journal_recovery *recovery, struct err *err)
+                                           const struct segment_found *found, struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     if (journal_filesystem_is_volatile(config->journal.directory))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
                        config->journal.directory);
     enum mcomp_status code = open_file(&self->file, config, options->node, err);
-    if (code == MCOMP_OK && self->file && journal_facts(self->file)->id == note->note.journal)
+    if (code == MCOMP_OK && self->file && journal_get_info(self->file)->id == note->note.journal)
         code = journal_expect_position(self->file, note->note.journal_position, err);
     if (code != MCOMP_OK)
         return code;
@@ -311,7 +311,7 @@ static enum mcomp_status open_enabled(struct node_journal *self, const struct co
     code = alone ? open_without_memory(self, config, options, found, note, recovery, err) : open_with_memory(self, config, options, found, note, err);
     if (code != MCOMP_OK || !self->file)
         return code;
-    state_note_set_journal(note, journal_facts(self->file)->id);
+    node_state_set_journal(note, journal_get_info(self->file)->id);
     self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
     if (self->warning)
         log_line(LOG_WARN, "journal", "open", "", "%s", self->warning);
@@ -325,8 +325,8 @@ static enum mcomp_status add_remedy(enum mcomp_status code, struct err *err)
     return code;
 }
 
-enum mcomp_status node_journal_find(struct node_journal *self, const struct config *config, const struct segment_options *options, struct state_note *note,
-                                    struct journal_recovery *recovery, struct err *err)
+enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                       struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
 {
     struct segment_found found;
     enum mcomp_status code = segment_find(options->grid, options->node, &found, err);
@@ -344,7 +344,7 @@ enum mcomp_status node_journal_find(struct node_journal *self, const struct conf
     return add_remedy(code, err);
 }
 
-enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct state_note *note, struct err *err)
+enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct persistent_state *note, struct err *err)
 {
     struct node_journal none = {0};
     struct segment_found found;
@@ -357,28 +357,28 @@ enum mcomp_status node_journal_retire(const struct config *config, uint32_t node
 /* ---- opening and closing ---- */
 
 enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
-                                    struct state_note *note, struct err *err)
+                                    struct persistent_state *note, struct err *err)
 {
-    struct journal_facts facts = *journal_facts(self->file);
+    struct journal_info facts = *journal_get_info(self->file);
     struct journal_writer_options options = {.lax = config->journal.mode == CONFIG_JOURNAL_1S,
                                              .segment = segment,
                                              .feed = feed,
                                              .journal = self->file,
                                              .is_new = self->is_new,
-                                             .room = feed_room(config)};
+                                             .room = feed_capacity(config)};
     if (self->is_new)
         segment_get_shape(segment, facts.segment);
     facts.lags |= options.lax; /* must be durable before the first reply */
     bool knows_start = facts.start[0].base.offset == facts.base.offset && facts.start[0].base.position == facts.base.position;
     if (!knows_start) /* the base was written by a development version */
-        journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(self->file)});
-    enum mcomp_status code = journal_note(self->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
+        journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(self->file)});
+    enum mcomp_status code = journal_write_info(self->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
     if (code != MCOMP_OK)
         return code;
     if (self->is_new) {
-        segment_journal_begin(segment, facts.id);
+        segment_journal_attach(segment, facts.id);
     } else {
-        (void)segment_journal_resume(segment, journal_next(self->file)->position);
+        (void)segment_journal_resume(segment, journal_next_location(self->file)->position);
     }
     self->file = NULL;
     code = journal_writer_open(&self->writer, &options, err);

@@ -13,7 +13,7 @@
 struct feed;
 struct journal_progress;
 struct journal_recovery;
-struct state_note;
+struct persistent_state;
 
 /** A server's journal. All zero if it has none. */
 struct node_journal {
@@ -31,16 +31,16 @@ struct node_journal {
  *  segment, which may take long; segment_open() then treats it like that of a killed server. If `recovery` is waiting afterwards, the server must run without a
  *  journal, with its memory counted as lost.
  *  Errors, each with a remedy: FAILED_PRECONDITION if memory, journal and state file disagree; DATA_LOSS; ABORTED on a shutdown signal; those of the disk. */
-MUST_CHECK enum mcomp_status node_journal_find(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                               struct state_note *note, struct journal_recovery *recovery, struct err *err);
+MUST_CHECK enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                               struct persistent_state *note, struct journal_recovery *recovery, struct err *err);
 
 /** For the home process of a grid with two copies, which runs without a journal. Marks a leftover journal as outdated.
  *  Errors: FAILED_PRECONDITION or DATA_LOSS, the memory is gone and the journal may have the node's data. */
-MUST_CHECK enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct state_note *note, struct err *err);
+MUST_CHECK enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct persistent_state *note, struct err *err);
 
 /** Starts recording all changes to the segment, which must be open and not yet in use. Errors: RESOURCE_EXHAUSTED; those of the disk. */
 MUST_CHECK enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
-                                               struct state_note *note, struct err *err);
+                                               struct persistent_state *note, struct err *err);
 
 /** Releases the journal. Safe on a zeroed or partly initialised one. */
 void node_journal_close(struct node_journal *self);

@@ -45,12 +45,12 @@ struct journal_writer {
     bool started;
     /* Used only by the writer thread. */
     enum journal_job job;      /* current job of the base thread */
-    struct journal_place begin; /* where the base in progress starts */
+    struct journal_location begin; /* where the base in progress starts */
     bool paused;               /* the node is not serving clients, as during a restore */
     uint64_t awaited;          /* position from which replies wait for a new journal, or 0 before its first base */
     uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
     /* Shared between threads. */
-    _Atomic uint64_t noted_position; /* copy of journal_noted_position() */
+    _Atomic uint64_t noted_position; /* copy of journal_recorded_position() */
     _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
     _Atomic bool damaged;      /* a replay from the newest base would fail */
     _Atomic bool sleeps, job_done, is_whole;
@@ -280,18 +280,18 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
 static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
 {
     if (writer->options.lax)
-        atomic_store(&writer->receiver.lax_until_ns, time_ns + ASYNC_LEAD_NS);
+        atomic_store(&writer->receiver.async_until_ns, time_ns + ASYNC_LEAD_NS);
 }
 
 /** Records in the header that no acknowledged change is missing. If that fails, a replay merely assigns a new segment id without need. */
 static void clear_lag_flag(struct journal_writer *writer)
 {
-    struct journal_facts facts = *journal_facts(writer->options.journal);
+    struct journal_info facts = *journal_get_info(writer->options.journal);
     struct err err;
     if (!facts.lags)
         return;
     facts.lags = false;
-    if (journal_note(writer->options.journal, &facts, &err) != MCOMP_OK)
+    if (journal_write_info(writer->options.journal, &facts, &err) != MCOMP_OK)
         log_err(LOG_WARN, "journal", "write", "", &err);
 }
 
@@ -322,7 +322,7 @@ static bool write_pending(struct journal_writer *writer)
     }
     if (!any)
         return false;
-    segment_journal_set_last(writer->options.segment, journal_synced(writer->options.journal));
+    segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));
     atomic_store(&writer->receiver.taken, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.lax)
         clear_lag_flag(writer);
@@ -363,20 +363,20 @@ static void record_position(struct journal_writer *writer, bool at_once)
     struct err err;
     uint64_t now_ns = clock_mono_ns();
     bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken);
-    bool is_due = journal_durable_position(journal) > journal_noted_position(journal) && (at_once || now_ns >= writer->noted_ns + UPKEEP_NS);
+    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) && (at_once || now_ns >= writer->noted_ns + UPKEEP_NS);
     if (atomic_load(&writer->refuses) ? is_idle : is_due) {
         writer->noted_ns = now_ns;
         atomic_store(&writer->began_ns, now_ns);
-        enum mcomp_status code = journal_note(journal, journal_facts(journal), &err);
+        enum mcomp_status code = journal_write_info(journal, journal_get_info(journal), &err);
         atomic_store(&writer->began_ns, 0);
         if (code != MCOMP_OK)
             return;
         clear_failure(writer);
     }
-    atomic_store(&writer->noted_position, journal_noted_position(journal));
+    atomic_store(&writer->noted_position, journal_recorded_position(journal));
 }
 
-uint64_t journal_writer_noted_position(const struct journal_writer *writer)
+uint64_t journal_writer_recorded_position(const struct journal_writer *writer)
 {
     return atomic_load(&writer->noted_position);
 }
@@ -391,7 +391,8 @@ void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_p
 static void check_damage(struct journal_writer *writer)
 {
     uint64_t offset = atomic_load(&writer->bad_offset) ? atomic_exchange(&writer->bad_offset, 0) : 0;
-    if (!offset || atomic_load(&writer->bad_base_position) != journal_facts(writer->options.journal)->base.position || atomic_exchange(&writer->damaged, true))
+    if (!offset || atomic_load(&writer->bad_base_position) != journal_get_info(writer->options.journal)->base.position ||
+        atomic_exchange(&writer->damaged, true))
         return;
     log_line(LOG_ERROR, "journal", "scrub", "", "the journal is damaged at offset %" PRIu64 ": check its disk. The memory has all data, and is now written "
              "to the journal again. Do not reboot before that is complete", offset);
@@ -401,7 +402,7 @@ static void check_damage(struct journal_writer *writer)
 
 static uint64_t used(const struct journal *journal)
 {
-    return journal_bytes(journal) - journal_room(journal);
+    return journal_bytes(journal) - journal_free_bytes(journal);
 }
 
 static bool has_usable_base(const struct journal_writer *writer)
@@ -424,7 +425,7 @@ static void set_complete(struct journal_writer *writer)
 static void finish_base(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
-    struct journal_facts facts = *journal_facts(journal);
+    struct journal_info facts = *journal_get_info(journal);
     struct err err;
     uint64_t end, taken = atomic_load(&writer->receiver.taken);
     if (!journal_base_is_recorded(writer->base, &end) || taken < end)
@@ -439,9 +440,9 @@ static void finish_base(struct journal_writer *writer)
     facts.base = writer->begin;
     facts.base_end = end;
     uint64_t now_ns = journal_now(journal);
-    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
+    journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
                                                         .follows_damage = atomic_load(&writer->damaged)});
-    if (journal_note(journal, &facts, &err) != MCOMP_OK) {
+    if (journal_write_info(journal, &facts, &err) != MCOMP_OK) {
         report_failure(writer, &err);
         return;
     }
@@ -457,9 +458,9 @@ static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t 
     return bases * (segment_size + segment_size / 64) + 2 * room;
 }
 
-bool journal_writer_has_room(const struct journal *journal, uint64_t segment_size, uint64_t room)
+bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t room)
 {
-    return journal_room(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, room);
+    return journal_free_bytes(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, room);
 }
 
 /** Returns the distance between bases. The past can be rebuilt only from a surviving base, so a large journal needs several. */
@@ -474,14 +475,14 @@ static void manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
     uint64_t size = segment_size(writer->options.segment), needed = space_for_bases(RESERVED_BASES, size, writer->options.room);
-    bool has_room = journal_room(journal) >= needed && used(journal) < bytes_between_bases(journal, size);
+    bool has_room = journal_free_bytes(journal) >= needed && used(journal) < bytes_between_bases(journal, size);
     atomic_store_explicit(&writer->used, used(journal), memory_order_relaxed);
     if (writer->job == JOURNAL_JOB_BASE)
         finish_base(writer);
     check_damage(writer);
     if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (has_usable_base(writer) && has_room))
         return;
-    writer->begin = *journal_next(journal);
+    writer->begin = *journal_next_location(journal);
     writer->job = JOURNAL_JOB_BASE;
     journal_base_begin(writer->base, JOURNAL_JOB_BASE);
 }
@@ -500,7 +501,7 @@ static void record_times(struct journal_writer *writer)
 {
     struct err ignored;
     if (!atomic_load(&writer->refuses))
-        (void)!journal_note_times(writer->options.journal, &ignored);
+        (void)!journal_record_times(writer->options.journal, &ignored);
 }
 
 /** Returns true if the thread should exit. An unfinished base does not keep it running. */
@@ -558,12 +559,12 @@ static void drop_waiting_replies(struct journal_writer *writer)
         return;
     log_line(LOG_ERROR, "journal", "stop", "", "the disk does not take the last changes: clients are not told whether they were made. The memory has them, "
              "and the next server adds them to the journal");
-    feed_set_over(writer->options.feed);
+    feed_set_deposed(writer->options.feed);
     feed_abandon(writer->options.feed, &writer->receiver);
-    feed_tell(writer->options.feed);
+    feed_notify(writer->options.feed);
 }
 
-void journal_writer_look(struct journal_writer *writer)
+void journal_writer_check_disk(struct journal_writer *writer)
 {
     uint64_t began_ns = atomic_load(&writer->began_ns), now_ns = clock_mono_ns();
     bool stopping = atomic_load(&writer->stopping);
@@ -585,8 +586,8 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     status->unmarked_ns = clock_mono_ns() - writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
     status->state = fails ? JOURNAL_STATE_FAILS : has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
-    uint64_t lax_until_ns = atomic_load(&writer->receiver.lax_until_ns);
-    status->late = status->state == JOURNAL_STATE_WHOLE && lax_until_ns != 0 && clock_coarse_ns() >= lax_until_ns; /* the clock that replies use */
+    uint64_t async_until_ns = atomic_load(&writer->receiver.async_until_ns);
+    status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns; /* the clock that replies use */
     status->percent = journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
     status->used = atomic_load(&writer->used);
@@ -608,7 +609,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     writer->receiver.hurry = expedite_cb;
     writer->receiver.needs_all = true;
     atomic_store(&writer->receiver.answered, UINT64_MAX);
-    atomic_store(&writer->receiver.lax_until_ns, options->lax); /* already expired: the previous server's last changes are not durable yet */
+    atomic_store(&writer->receiver.async_until_ns, options->lax); /* already expired: the previous server's last changes are not durable yet */
     atomic_store(&writer->is_whole, !options->is_new);
     writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
@@ -618,8 +619,8 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);
     feed_add(options->feed, &writer->receiver);
-    uint64_t first = feed_begin(options->feed, &writer->receiver, true);
-    MC_ASSERT(first == journal_next(options->journal)->position);
+    uint64_t first = feed_subscribe(options->feed, &writer->receiver, true);
+    MC_ASSERT(first == journal_next_location(options->journal)->position);
     if (!options->is_new)
         (void)feed_await(options->feed, &writer->receiver);
     *out = writer;
@@ -667,7 +668,7 @@ static bool wait_for_exit(struct journal_writer *writer)
         pthread_mutex_unlock(&writer->lock);
         if (ended)
             return true;
-        journal_writer_look(writer);
+        journal_writer_check_disk(writer);
     }
     return false;
 }

@@ -23,16 +23,16 @@ struct segment;
 
 struct journal_writer_options {
     bool lax;                /* asynchronous mode: replies may be a second ahead of the disk */
-    struct segment *segment; /* borrowed; not yet in use, and prepared by segment_journal_begin() or segment_journal_resume() */
+    struct segment *segment; /* borrowed; not yet in use, and prepared by segment_journal_attach() or segment_journal_resume() */
     struct feed *feed;       /* borrowed; the segment's change feed */
     struct journal *journal; /* ownership passes to the writer, even on failure */
     bool is_new;             /* the journal is empty */
-    uint64_t room;           /* capacity of the feed, from feed_room() */
+    uint64_t room;           /* capacity of the feed, from feed_capacity() */
 };
 
 /** Returns true if the journal has space for a new base and for concurrent client writes. It may not if servers were repeatedly killed during a base; then
  *  it must be re-created. */
-bool journal_writer_has_room(const struct journal *journal, uint64_t segment_size, uint64_t room);
+bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t room);
 
 /** Creates the writer and turns on the recording of changes. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status journal_writer_open(struct journal_writer **writer, const struct journal_writer_options *options, struct err *err);
@@ -50,10 +50,10 @@ MUST_CHECK bool journal_writer_stop(struct journal_writer *writer);
 void journal_writer_free(struct journal_writer *writer);
 
 /** Detects a sync that hangs. Call it once a second, from any thread. */
-void journal_writer_look(struct journal_writer *writer);
+void journal_writer_check_disk(struct journal_writer *writer);
 
 /** Returns a position that the file's header calls durable. It follows the last change within a second. Any thread. */
-uint64_t journal_writer_noted_position(const struct journal_writer *writer);
+uint64_t journal_writer_recorded_position(const struct journal_writer *writer);
 
 /** Reports a bad block that journal_scrub_step() has found. The writer then appends a new base, so that a replay no longer needs the block. Any thread. */
 void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset);

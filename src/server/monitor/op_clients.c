@@ -71,7 +71,7 @@ static bool add_client(struct connected_user *user, void *arg)
     return true;
 }
 
-enum executed run_clients(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_clients(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct client_list listing = {.entry = arena_alloc(with->arena, CLIENTS_PER_REPLY * sizeof *listing.entry),
                                   .list = arena_alloc(with->arena, CLIENTS_PER_REPLY * sizeof(void *))};
@@ -79,7 +79,7 @@ enum executed run_clients(const struct executor *with, const struct wire_request
     if (!listing.entry || !listing.list)
         return reply_fail_memory(with->node, request, reply);
     listing.now_ns = clock_mono_ns();
-    connected_users_each(request->full->clients->after, add_client, &listing);
+    connected_users_for_each(request->full->clients->after, add_client, &listing);
     result.clients = listing.list;
     result.n_clients = listing.count;
     result.more = listing.more;
@@ -128,14 +128,14 @@ static bool mark_if_matching(struct connected_user *user, void *arg)
     return true;
 }
 
-enum executed run_end_clients(const struct executor *with UNUSED, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_clients(const struct executor *with UNUSED, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__EndClients *requested = request->full->end_clients;
     const struct conn *conn = reply->caller->conn;
     const struct server *server = conn->io->server;
     struct disconnect_filter filter = {.user = requested->user, .address = requested->address, .self = &conn->user};
     Mcomp__V1__EndClientsResult result = MCOMP__V1__END_CLIENTS_RESULT__INIT;
-    connected_users_each(0, mark_if_matching, &filter);
+    connected_users_for_each(0, mark_if_matching, &filter);
     atomic_fetch_add(&connected_users_close_requests, 1);
     for (uint32_t i = 0; filter.ended > 0 && i < server->config.server.io_threads; i++)
         io_thread_wake(server->io[i]);

@@ -115,7 +115,7 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
 static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t request_timeout_ms, struct arena *arena)
 {
     struct probe probe = {.arena = arena, .peers = peers, .pending = self->config->nodes - 1};
-    const struct dialler_calls calls = {.greet = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
+    const struct dialler_callbacks calls = {.greet = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
     uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
     struct err ignored;
     for (uint32_t node = 0; node < self->config->nodes; node++) {
@@ -178,11 +178,11 @@ static void read_huge_pages(char text[HUGE_PAGES_BYTES])
     if (strcmp(text, "deny") == 0 || strcmp(text, "force") == 0 || !text[0])
         return;
     read_mount(text);
-    if (strcmp(text, "never") == 0 && prefault_may_ask_for_huge_pages())
+    if (strcmp(text, "never") == 0 && prefault_supports_collapse())
         snprintf(text, HUGE_PAGES_BYTES, "advise");
 }
 
-enum executed run_diagnose(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_diagnose(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     struct peer_result *probed = arena_alloc(with->arena, node->config->nodes * sizeof *probed);

@@ -36,7 +36,7 @@ uint64_t size_map_reply(const struct wire_request *request)
     return WIRE_HEADER_BYTES + count_cells(request->full->map) * CELL_REPLY_BYTES;
 }
 
-enum executed run_map(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_map(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const Mcomp__V1__MapQuery *query = request->full->map;

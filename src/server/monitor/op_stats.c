@@ -43,7 +43,7 @@ static void fill_entry(struct stats_entry *entry, enum wire_op op, const struct 
     entry->stats.n_latency_below_ns = entry->stats.n_latency_count = used;
 }
 
-enum executed run_stats(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_stats(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     struct stats *all = arena_alloc(with->arena, sizeof *all + _Alignof(struct stats));

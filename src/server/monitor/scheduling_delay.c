@@ -3,7 +3,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-void delay_note(struct delay *delay, uint64_t *due_ns, uint64_t now_ns, uint64_t interval_ns)
+void delay_record(struct delay *delay, uint64_t *due_ns, uint64_t now_ns, uint64_t interval_ns)
 {
     uint64_t late_us = *due_ns && now_ns > *due_ns ? (now_ns - *due_ns) / 1000u : 0;
     uint32_t second = (uint32_t)(now_ns / SECOND_NS);

@@ -15,7 +15,7 @@ struct delay {
 };
 
 /** Records how late a periodic timer fired, and sets *due_ns to its next expiry. *due_ns must be 0 on the first call. */
-void delay_note(struct delay *delay, uint64_t *due_ns, uint64_t now_ns, uint64_t interval_ns);
+void delay_record(struct delay *delay, uint64_t *due_ns, uint64_t now_ns, uint64_t interval_ns);
 
 /** Returns the longest delay of the last DELAY_SECONDS, in nanoseconds. */
 uint64_t delay_worst_ns(const struct delay *delay, uint64_t now_ns);

@@ -127,7 +127,7 @@ enum mcomp_status snapshot_status_open(struct snapshots **out, const struct conf
     snapshots->node = node;
     snapshots->loop = loop;
     ev_init(&snapshots->timeout, timeout_cb);
-    const struct dialler_calls calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
+    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
     enum mcomp_status code = dialler_open(&snapshots->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
         *out = snapshots;

@@ -126,7 +126,7 @@ static bool has_journal(const struct decide_node *node)
 static const struct decide_mark *find_mark(const struct decide_node *node, uint64_t time_ns)
 {
     static const struct decide_mark itself;
-    if (decide_is_marked(node, time_ns))
+    if (decide_is_at_mark(node, time_ns))
         return &itself;
     for (uint32_t i = 0; i < node->mark_count; i++)
         if (node->mark[i].first_ns <= time_ns && time_ns <= node->mark[i].last_ns)
@@ -184,8 +184,8 @@ static struct decision choose_mark(const struct decide_node *nodes, uint32_t cou
     if (!time_ns && journals_are_new(nodes, count))
         return step_for_self(choose_snapshot(nodes, count), self);
     if (!time_ns || later_ns > MAX_ROLLBACK_NS)
-        return (struct decision){DECIDE_APART, with, 0};
-    while (decide_is_marked(&nodes[actor], time_ns))
+        return (struct decision){DECIDE_DIVERGED, with, 0};
+    while (decide_is_at_mark(&nodes[actor], time_ns))
         actor++;
     struct decision decision = assign_step(DECIDE_MARK, actor, self);
     decision.time_ns = time_ns;
@@ -207,13 +207,13 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
 {
     uint32_t found;
     if (nodes[self].answered && is_served(&nodes[self]))
-        return (struct decision){DECIDE_REST, self, 0};
+        return (struct decision){DECIDE_IDLE, self, 0};
     if ((found = find_node(nodes, count, is_unresponsive)) < count)
         return (struct decision){DECIDE_WAIT, found, 0};
     if ((found = find_node(nodes, count, is_restoring)) < count)
         return (struct decision){DECIDE_WATCH, found, 0};
     if (find_node(nodes, count, is_lost) == count)
-        return (struct decision){DECIDE_BY_HAND, self, 0};
+        return (struct decision){DECIDE_MANUAL, self, 0};
     if (all_completed(nodes, count))
         return choose_final_step(nodes, count, self);
     if ((found = find_node(nodes, count, is_served)) < count)

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum decide_bytes {
+enum decide_data_state {
     DECIDE_SERVED,  /* serving, or closed for a restore that has changed nothing yet */
     DECIDE_PART,    /* no servable data */
     DECIDE_COMPLETE /* has all data of restore_id, but does not serve it yet */
@@ -30,7 +30,7 @@ struct decide_node {
     bool restoring;      /* a restore is in progress, and its client is connected */
     bool misses_process; /* the node's other process, which may have newer snapshots, is not responding */
     bool saved_problem;  /* the snapshot directory is unreadable or has unusable snapshots */
-    enum decide_bytes bytes;
+    enum decide_data_state bytes;
     uint64_t restore_id; /* the restore that produced the node's data, or 0 */
     uint32_t saved_round; /* round of the node's newest usable snapshot, or 0 */
     uint32_t mark_round;   /* if rolled back to a mark and not serving yet, the last snapshot round before the mark; else 0 */
@@ -43,15 +43,15 @@ struct decide_node {
 };
 
 enum decide_step {
-    DECIDE_REST,    /* nothing to do: this node is serving */
+    DECIDE_IDLE,    /* nothing to do: this node is serving */
     DECIDE_WAIT,    /* wait for `node`, which is not responding */
     DECIDE_MISSING, /* wait for the other process of `node`, which may have the newest snapshot */
     DECIDE_WATCH,   /* wait while `node` is being restored or runs the recovery */
     DECIDE_ASK,     /* `node` is serving; the operator must choose, unless decide_unchanged() holds */
-    DECIDE_BY_HAND, /* no memory was lost; the operator must rerun an interrupted manual restore */
+    DECIDE_MANUAL, /* no memory was lost; the operator must rerun an interrupted manual restore */
     DECIDE_STUCK,   /* all memory is lost and no snapshot on `node` is usable; needs the operator */
     DECIDE_FINISH,  /* all nodes completed the same restore; tell the remaining ones to serve */
-    DECIDE_APART,   /* all memory is lost and the journals share no recent mark; needs the operator */
+    DECIDE_DIVERGED,   /* all memory is lost and the journals share no recent mark; needs the operator */
     DECIDE_MARK,    /* this node rolls all nodes back to time_ns, their newest common mark */
     DECIDE_RESTORE, /* this node restores its newest snapshot to all nodes */
     DECIDE_ZEROS    /* no snapshot ever existed; this node starts all nodes empty */
@@ -64,7 +64,7 @@ struct decision {
 };
 
 /** Returns true if the node has already rolled back to the mark at `time_ns`. */
-static inline bool decide_is_marked(const struct decide_node *node, uint64_t time_ns)
+static inline bool decide_is_at_mark(const struct decide_node *node, uint64_t time_ns)
 {
     return node->answered && !node->has_journal && node->bytes == DECIDE_COMPLETE && node->restore_id == time_ns;
 }

@@ -123,7 +123,7 @@ static void send_queries(struct inquiry *inquiry, uint32_t self, double seconds)
 static void query_other_nodes(const struct config *config, uint32_t self, double seconds, struct history *history)
 {
     struct inquiry inquiry = {.history = history};
-    const struct dialler_calls calls = {.greet = greet_cb, .frame = frame_cb, .lost = lost_cb, .arg = &inquiry};
+    const struct dialler_callbacks calls = {.greet = greet_cb, .frame = frame_cb, .lost = lost_cb, .arg = &inquiry};
     struct err ignored;
     *history = (struct history){.is_complete = config->nodes == 1};
     if (config->nodes == 1)
@@ -160,14 +160,14 @@ static bool has_segment(const struct lost_memory *lost, bool second)
 void first_start_check(struct lost_memory *lost, bool second)
 {
     const struct config *config = lost->config;
-    struct state_note *note = &lost->note;
-    const struct saved_bad none = {0};
-    struct note_back back = state_note_back(note);
+    struct persistent_state *note = &lost->note;
+    const struct bad_snapshots none = {0};
+    struct rollback back = node_state_rollback(note);
     struct local_snapshot saved;
     struct history history = {.node = lost->node};
-    if (state_note_had_bytes(note) || note->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
+    if (node_state_had_data(note) || note->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
         return;
-    saved_find(config, &none, &back, &saved);
+    local_snapshots_find(config, &none, &back, &saved);
     history.oldest_ns = saved.history_ns;
     if (!history.oldest_ns)
         query_other_nodes(config, lost->node, START_S, &history);
@@ -175,7 +175,7 @@ void first_start_check(struct lost_memory *lost, bool second)
     if (note->is_missed)
         log_found_snapshot(&history, LOG_WARN, "that data counts as lost");
     else if (!history.is_complete)
-        state_note_begin_with_zeros(note);
+        node_state_set_empty_start(note);
 }
 
 /** Returns true if the oldest snapshot predates this segment. A snapshot needs all nodes, so this compares rounds with those that the segment took part in.
@@ -183,7 +183,7 @@ void first_start_check(struct lost_memory *lost, bool second)
 static bool predates_memory(const struct lost_memory *lost, const struct history *history, uint64_t zeros_ns)
 {
     struct segment_found found;
-    if (segment_find(lost->config->grid, lost->node | (lost->note.node & NOTE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
+    if (segment_find(lost->config->grid, lost->node | (lost->note.node & STATE_FILE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
         return history->oldest_ns <= zeros_ns;
     if (found.max_round == 0 || history->round > found.max_round)
         return true;
@@ -192,25 +192,25 @@ static bool predates_memory(const struct lost_memory *lost, const struct history
     return history->oldest_ns <= zeros_ns;
 }
 
-uint64_t first_start_settle(struct lost_memory *lost)
+uint64_t first_start_recheck(struct lost_memory *lost)
 {
     struct history history;
-    uint64_t zeros_ns = state_note_zeros(&lost->note);
+    uint64_t zeros_ns = node_state_empty_start_ns(&lost->note);
     bool is_lost;
     if (!zeros_ns)
         return 0;
     query_other_nodes(lost->config, lost->node, LATER_S, &history);
     if (!history.oldest_ns || !predates_memory(lost, &history, zeros_ns)) {
         if (history.is_complete)
-            state_note_settle_zeros(&lost->note, false);
+            node_state_resolve_empty_start(&lost->note, false);
         return history.is_complete ? 0 : RETRY_NS;
     }
     if (lost->note.replaces_bytes)
         return RECHECK_NS;
-    if (!recovery_lose(lost->recovery, &is_lost))
+    if (!recovery_report_loss(lost->recovery, &is_lost))
         return RETRY_NS;
     log_found_snapshot(&history, LOG_ERROR, is_lost ? "the node, which began with zeros before it could ask, refuses requests from now on"
                                       : "the node began with zeros before it could ask, and has new data by now");
-    state_note_settle_zeros(&lost->note, !is_lost);
+    node_state_resolve_empty_start(&lost->note, !is_lost);
     return is_lost ? 0 : RECHECK_NS;
 }

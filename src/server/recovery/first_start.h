@@ -14,6 +14,6 @@ struct lost_memory;
 void first_start_check(struct lost_memory *lost, bool second);
 
 /** Repeats the check while the node is serving, if some nodes did not respond before. Implements recovery_options.settle. */
-uint64_t first_start_settle(struct lost_memory *lost);
+uint64_t first_start_recheck(struct lost_memory *lost);
 
 #endif

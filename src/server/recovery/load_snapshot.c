@@ -32,7 +32,7 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
             enum segment_outcome outcome = segment_write(segment, WRITER, offset, length, buf, true);
             MC_ASSERT(outcome == SEGMENT_DONE); /* nothing freezes a segment whose agent has not started */
         }
-        if (code == MCOMP_OK && signals_ask_to_end())
+        if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
     }
     free(buf);
@@ -45,7 +45,7 @@ enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const cha
     enum mcomp_status code = MCOMP_OK;
     for (uint64_t at = 0; code == MCOMP_OK && at < size; at += VERIFY_BYTES) {
         code = snapshot_reader_check(reader, at, size - at < VERIFY_BYTES ? size - at : VERIFY_BYTES, err);
-        if (code == MCOMP_OK && signals_ask_to_end())
+        if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
     }
     return code == MCOMP_OK ? code : err_wrap(err, code, "restore from %s: nothing was changed", path);

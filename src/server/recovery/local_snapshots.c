@@ -13,21 +13,21 @@ static const char *base_name(const char *path)
     return slash ? slash + 1 : path;
 }
 
-void saved_add_bad(struct saved_bad *bad, const char *path)
+void local_snapshots_mark_bad(struct bad_snapshots *bad, const char *path)
 {
-    snprintf(bad->name[bad->count++ % SAVED_BAD_MAX], SNAPSHOT_NAME_BYTES, "%s", base_name(path));
+    snprintf(bad->name[bad->count++ % BAD_SNAPSHOTS_MAX], SNAPSHOT_NAME_BYTES, "%s", base_name(path));
 }
 
-static bool is_bad(const struct saved_bad *bad, const char *name)
+static bool is_bad(const struct bad_snapshots *bad, const char *name)
 {
-    for (size_t i = 0; i < bad->count && i < SAVED_BAD_MAX; i++)
+    for (size_t i = 0; i < bad->count && i < BAD_SNAPSHOTS_MAX; i++)
         if (strcmp(bad->name[i], name) == 0)
             return true;
     return false;
 }
 
 /** Selects the file if it is usable and was not abandoned. Otherwise stores the reason in saved->problem. */
-static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct note_back *back, struct local_snapshot *saved)
+static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct rollback *back, struct local_snapshot *saved)
 {
     struct snapshot_reader *reader;
     struct err err;
@@ -48,7 +48,7 @@ static void try_snapshot(const struct config *config, const struct snapshot_entr
     saved->cut_ns = entry->cut_utc_ns;
 }
 
-void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct local_snapshot *saved)
+void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *back, struct local_snapshot *saved)
 {
     struct snapshot_entry *entries;
     size_t count;

@@ -10,22 +10,22 @@
 #include "server/recovery/state_file.h"
 #include "storage/snapshot/file.h"
 
-#define SAVED_PATH_BYTES (CONFIG_PATH_BYTES + SNAPSHOT_NAME_BYTES)
-#define SAVED_BAD_MAX 64u
+#define LOCAL_SNAPSHOT_PATH_BYTES (CONFIG_PATH_BYTES + SNAPSHOT_NAME_BYTES)
+#define BAD_SNAPSHOTS_MAX 64u
 
 /** Snapshot files that were found to be damaged while reading. Owned by the reader. A zeroed struct is an empty list. */
-struct saved_bad {
-    char name[SAVED_BAD_MAX][SNAPSHOT_NAME_BYTES];
-    size_t count; /* total number added; only the last SAVED_BAD_MAX names are kept */
+struct bad_snapshots {
+    char name[BAD_SNAPSHOTS_MAX][SNAPSHOT_NAME_BYTES];
+    size_t count; /* total number added; only the last BAD_SNAPSHOTS_MAX names are kept */
 };
 
-void saved_add_bad(struct saved_bad *bad, const char *path);
+void local_snapshots_mark_bad(struct bad_snapshots *bad, const char *path);
 
 struct local_snapshot {
     uint32_t round;    /* 0 if there is no usable snapshot */
     uint64_t cut_ns;   /* cut time in ns since 1970 */
     uint64_t identity; /* snapshot_reader_identity() */
-    char path[SAVED_PATH_BYTES];
+    char path[LOCAL_SNAPSHOT_PATH_BYTES];
     char problem[ERR_TEXT_BYTES]; /* why newer files are unusable or the directory is unreadable, or empty */
     uint64_t history_ns; /* time of the oldest valid file with the grid's current shape, which proves that every node had data; if all files
                           * are damaged, the time of the oldest; 0 if there is none */
@@ -33,6 +33,6 @@ struct local_snapshot {
 };
 
 /** Finds the usable snapshot with the highest round, skipping files in `bad` and those abandoned by the rollback `back`. Blocks on file I/O. Thread-safe. */
-void saved_find(const struct config *config, const struct saved_bad *bad, const struct note_back *back, struct local_snapshot *saved);
+void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *back, struct local_snapshot *saved);
 
 #endif

@@ -9,19 +9,19 @@
 static bool snapshot_cb(void *arg, bool now)
 {
     struct lost_memory *lost = arg;
-    return state_note_had_snapshot(&lost->note, now);
+    return node_state_had_snapshot(&lost->note, now);
 }
 
-static struct note_back get_rollback_cb(void *arg)
+static struct rollback get_rollback_cb(void *arg)
 {
     struct lost_memory *lost = arg;
-    return state_note_back(&lost->note);
+    return node_state_rollback(&lost->note);
 }
 
-static void merge_rollback_cb(void *arg, const struct note_back *back)
+static void merge_rollback_cb(void *arg, const struct rollback *back)
 {
     struct lost_memory *lost = arg;
-    state_note_learn_back(&lost->note, back);
+    node_state_merge_rollback(&lost->note, back);
 }
 
 static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
@@ -32,7 +32,7 @@ static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
 
 static uint64_t recheck_cb(void *arg)
 {
-    return first_start_settle(arg);
+    return first_start_recheck(arg);
 }
 
 enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config *config, uint32_t node, bool second, const struct config_endpoint *listen_at,
@@ -49,7 +49,7 @@ enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config
                                              .settle = recheck_cb,
                                              .arg = lost};
     *lost = (struct lost_memory){.config = config, .node = node};
-    state_note_open(&lost->note, config, node | (second ? NOTE_SECOND : 0));
+    node_state_open(&lost->note, config, node | (second ? STATE_FILE_SECOND : 0));
     return recovery_start(&lost->recovery, &options, err);
 }
 
@@ -64,7 +64,7 @@ void lost_memory_close(struct lost_memory *lost)
     lost->recovery = NULL;
 }
 
-static void fill_journal_fields(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct lost_memory_texts *texts)
+static void fill_journal_fields(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct recover_buffers *texts)
 {
     result->has_journal = back->waits;
     result->journal_ns = back->waits ? back->age_ns : 0;
@@ -79,31 +79,31 @@ static void fill_journal_fields(const struct journal_recovery *back, Mcomp__V1__
     }
 }
 
-enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
-                                     struct lost_memory_texts *texts, struct err *err)
+enum mcomp_status lost_memory_handle(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
+                                     struct recover_buffers *texts, struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
     if (request->back_round)
-        state_note_learn_back(&lost->note, &(struct note_back){request->back_file, request->back_round});
+        node_state_merge_rollback(&lost->note, &(struct rollback){request->back_file, request->back_round});
     if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
         code = journal_recovery_decide(&lost->journal, request->saved_file, err);
     else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
-        code = recovery_order(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
+        code = recovery_submit(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
     if (code != MCOMP_OK)
         return code;
-    texts->found = (struct recovery_found){0};
+    texts->found = (struct recovery_source){0};
     if (request->look)
         recovery_find(lost->recovery, &texts->found);
-    recovery_get_work(lost->recovery, &texts->work);
+    recovery_get_status(lost->recovery, &texts->work);
     fill_journal_fields(&lost->journal, result, texts);
     const struct local_snapshot *saved = &texts->found.saved;
-    struct note_back back = state_note_back(&lost->note);
+    struct rollback back = node_state_rollback(&lost->note);
     result->working = texts->work.working;
     result->failure = texts->work.failure;
     result->doing = texts->work.doing;
-    result->state_problem = (char *)state_note_problem(&lost->note, texts->state_problem);
+    result->state_problem = (char *)node_state_problem(&lost->note, texts->state_problem);
     result->saved_round = saved->round;
     result->saved_cut_ns = saved->cut_ns;
     result->saved_file = saved->identity;
@@ -112,7 +112,7 @@ enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__
     result->missing = texts->found.missing;
     result->history_ns = saved->history_ns;
     result->history_round = saved->history_round;
-    result->zeros_ns = lost->note.replaces_bytes ? state_note_zeros(&lost->note) : 0;
+    result->zeros_ns = lost->note.replaces_bytes ? node_state_empty_start_ns(&lost->note) : 0;
     result->returned_ns = lost->returned_ns;
     result->returned_moment_ns = lost->returned_moment_ns;
     result->back_file = back.file;

@@ -13,7 +13,7 @@
 struct lost_memory {
     const struct config *config; /* borrowed */
     uint32_t node;
-    struct state_note note;
+    struct persistent_state note;
     struct journal_recovery journal;
     struct recovery *recovery; /* owned */
     _Atomic uint64_t returned_ns; /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
@@ -29,15 +29,15 @@ void lost_memory_stop(struct lost_memory *lost);
 void lost_memory_close(struct lost_memory *lost);
 
 /** Backing storage for the strings and marks of a RecoverResult. */
-struct lost_memory_texts {
-    struct recovery_work work;
-    struct recovery_found found;
+struct recover_buffers {
+    struct recovery_status work;
+    struct recovery_source found;
     char state_problem[ERR_TEXT_BYTES], saved_problem[ERR_TEXT_BYTES];
-    Mcomp__V1__JournalMark marks[JOURNAL_MARKED], *mark[JOURNAL_MARKED];
+    Mcomp__V1__JournalMark marks[JOURNAL_LISTED_MARKS], *mark[JOURNAL_LISTED_MARKS];
 };
 
-/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like recovery_find(). Errors: see recovery_order(). */
-MUST_CHECK enum mcomp_status lost_memory_answer(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
-                                                struct lost_memory_texts *texts, struct err *err);
+/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like recovery_find(). Errors: see recovery_submit(). */
+MUST_CHECK enum mcomp_status lost_memory_handle(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
+                                                struct recover_buffers *texts, struct err *err);
 
 #endif

@@ -10,29 +10,29 @@
 
 #define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22) /* numbers reserved per file write; about half a minute's worth of the clock */
 
-void state_note_open(struct state_note *state, const struct config *config, uint32_t node)
+void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
     struct err err;
-    *state = (struct state_note){.config = config, .node = node, .lock = PTHREAD_MUTEX_INITIALIZER};
-    state->found = note_read(config->state, config->grid, node, &state->note, &err);
-    state->written = state->found == NOTE_WHOLE;
-    state->is_damaged = state->found == NOTE_DAMAGED;
-    state->was_reset = state->found == NOTE_NONE && note_was_reset(config, node);
-    if (state->found == NOTE_DAMAGED)
+    *state = (struct persistent_state){.config = config, .node = node, .lock = PTHREAD_MUTEX_INITIALIZER};
+    state->found = state_file_read(config->state, config->grid, node, &state->note, &err);
+    state->written = state->found == STATE_FILE_VALID;
+    state->is_damaged = state->found == STATE_FILE_DAMAGED;
+    state->was_reset = state->found == STATE_FILE_NONE && state_file_was_reset(config, node);
+    if (state->found == STATE_FILE_DAMAGED)
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
 }
 
-static enum mcomp_status write_file(struct state_note *state, struct err *err)
+static enum mcomp_status write_file(struct persistent_state *state, struct err *err)
 {
     const struct config *config = state->config;
     if (state->is_damaged)
-        note_preserve_damaged(config->state, config->grid, state->node);
-    enum mcomp_status code = note_write(config->state, config->grid, state->node, &state->note, err);
+        state_file_preserve_damaged(config->state, config->grid, state->node);
+    enum mcomp_status code = state_file_write(config->state, config->grid, state->node, &state->note, err);
     state->is_damaged = state->is_damaged && code != MCOMP_OK;
     return code;
 }
 
-static void write_locked(struct state_note *state)
+static void write_locked(struct persistent_state *state)
 {
     struct err err;
     state->written = write_file(state, &err) == MCOMP_OK;
@@ -44,7 +44,7 @@ static void write_locked(struct state_note *state)
              "writable, or set \"state\" in mcomp.cfg to another one, and restart the server", state->problem);
 }
 
-void state_note_keep(struct state_note *state, uint64_t segment_id)
+void node_state_save(struct persistent_state *state, uint64_t segment_id)
 {
     LOCK_GUARD(&state->lock);
     state->written = state->written && state->note.segment_id == segment_id;
@@ -54,13 +54,13 @@ void state_note_keep(struct state_note *state, uint64_t segment_id)
         write_locked(state);
 }
 
-/** Returns true if there is a valid file to update. Otherwise state_note_keep() writes the first one. */
-static bool has_file_locked(const struct state_note *state)
+/** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. */
+static bool has_file_locked(const struct persistent_state *state)
 {
-    return state->found == NOTE_WHOLE || state->served;
+    return state->found == STATE_FILE_VALID || state->served;
 }
 
-void state_note_set_journal(struct state_note *state, uint64_t journal)
+void node_state_set_journal(struct persistent_state *state, uint64_t journal)
 {
     LOCK_GUARD(&state->lock);
     if (state->note.journal == journal)
@@ -71,7 +71,7 @@ void state_note_set_journal(struct state_note *state, uint64_t journal)
         write_locked(state);
 }
 
-void state_note_set_journal_position(struct state_note *state, uint64_t position)
+void node_state_set_journal_position(struct persistent_state *state, uint64_t position)
 {
     LOCK_GUARD(&state->lock);
     if (position <= state->note.journal_position)
@@ -81,7 +81,7 @@ void state_note_set_journal_position(struct state_note *state, uint64_t position
         write_locked(state);
 }
 
-enum mcomp_status state_note_replace_journal(struct state_note *state, uint64_t journal, struct err *err)
+enum mcomp_status node_state_replace_journal(struct persistent_state *state, uint64_t journal, struct err *err)
 {
     LOCK_GUARD(&state->lock);
     state->note.journal = journal;
@@ -89,20 +89,20 @@ enum mcomp_status state_note_replace_journal(struct state_note *state, uint64_t 
     return write_file(state, err);
 }
 
-enum mcomp_status state_note_check_intact(const struct state_note *state, struct err *err)
+enum mcomp_status node_state_check_intact(const struct persistent_state *state, struct err *err)
 {
-    char path[NOTE_PATH_BYTES];
+    char path[STATE_PATH_BYTES];
     if (!state->is_damaged)
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS,
                    "the node lost its memory, and its state file %s is damaged or unreadable, so it cannot tell which snapshot has its newest data. Move "
                    "the file away to start from the newest snapshot (or with zeros, if there is none), even if you had gone back to an older one",
-                   note_path(path, state->config->state, state->config->grid, state->node));
+                   state_file_path(path, state->config->state, state->config->grid, state->node));
 }
 
-uint64_t state_note_reserve_lock_numbers(struct state_note *state, struct segment *segment, uint64_t least, uint64_t count)
+uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least, uint64_t count)
 {
-    struct note *note = &state->note;
+    struct state_file *note = &state->note;
     uint64_t segment_id = segment_info(segment).id;
     LOCK_GUARD(&state->lock);
     if (note->lock_segment != segment_id && least <= note->lock_number)
@@ -122,41 +122,41 @@ static uint64_t hash_path(const char *path)
     return (uint64_t)crc32c(0, path, strlen(path)) | UINT64_C(1) << 32;
 }
 
-void state_note_started_with(struct state_note *state, uint64_t file, const char *path)
+void node_state_add_start(struct persistent_state *state, uint64_t file, const char *path)
 {
-    struct note_start *start = state->note.start;
+    struct start_snapshot *start = state->note.start;
     size_t at = 0;
     LOCK_GUARD(&state->lock);
-    while (at < NOTE_STARTS_MAX - 1 && start[at].file && start[at].file != file)
+    while (at < STATE_STARTS_MAX - 1 && start[at].file && start[at].file != file)
         at++;
     memmove(start + 1, start, at * sizeof *start);
-    start[0] = (struct note_start){file, hash_path(path)};
+    start[0] = (struct start_snapshot){file, hash_path(path)};
     state->written = false;
 }
 
-void state_note_went_back(struct state_note *state, uint64_t file, uint32_t round)
+void node_state_set_rollback(struct persistent_state *state, uint64_t file, uint32_t round)
 {
     LOCK_GUARD(&state->lock);
-    state->note.back = (struct note_back){file, round};
+    state->note.back = (struct rollback){file, round};
     state->note.zeros_ns = 0;
     state->written = false;
     state->replaces_bytes = false;
 }
 
-void state_note_begin_with_zeros(struct state_note *state)
+void node_state_set_empty_start(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
     state->note.zeros_ns = clock_utc_ns();
     state->written = false;
 }
 
-uint64_t state_note_zeros(struct state_note *state)
+uint64_t node_state_empty_start_ns(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
     return state->note.zeros_ns;
 }
 
-void state_note_settle_zeros(struct state_note *state, bool replaces_bytes)
+void node_state_resolve_empty_start(struct persistent_state *state, bool replaces_bytes)
 {
     LOCK_GUARD(&state->lock);
     state->replaces_bytes = replaces_bytes;
@@ -166,7 +166,7 @@ void state_note_settle_zeros(struct state_note *state, bool replaces_bytes)
     }
 }
 
-bool state_note_had_snapshot(struct state_note *state, bool now)
+bool node_state_had_snapshot(struct persistent_state *state, bool now)
 {
     LOCK_GUARD(&state->lock);
     bool had = state->note.snapshots || now;
@@ -177,13 +177,13 @@ bool state_note_had_snapshot(struct state_note *state, bool now)
     return had;
 }
 
-struct note_back state_note_back(struct state_note *state)
+struct rollback node_state_rollback(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
     return state->note.back;
 }
 
-void state_note_learn_back(struct state_note *state, const struct note_back *back)
+void node_state_merge_rollback(struct persistent_state *state, const struct rollback *back)
 {
     LOCK_GUARD(&state->lock);
     if (back->round > state->note.back.round) {
@@ -192,34 +192,34 @@ void state_note_learn_back(struct state_note *state, const struct note_back *bac
     }
 }
 
-void state_note_compare_back(struct state_note *state, struct segment *segment)
+void node_state_sync_rollback(struct persistent_state *state, struct segment *segment)
 {
-    struct note_back recorded = state_note_back(state);
+    struct rollback recorded = node_state_rollback(state);
     uint64_t file;
     uint32_t round = segment_back(segment, &file);
     if (round > recorded.round)
-        state_note_went_back(state, file, round);
+        node_state_set_rollback(state, file, round);
     else if (round < recorded.round)
         segment_set_back(segment, recorded.file, (uint32_t)recorded.round);
 }
 
-bool state_note_knows_file(const struct state_note *state, uint64_t file)
+bool node_state_knows_file(const struct persistent_state *state, uint64_t file)
 {
-    for (size_t i = 0; i < NOTE_STARTS_MAX; i++)
+    for (size_t i = 0; i < STATE_STARTS_MAX; i++)
         if (state->note.start[i].file == file)
             return true;
     return false;
 }
 
-bool state_note_knows_path(const struct state_note *state, const char *path)
+bool node_state_knows_path(const struct persistent_state *state, const char *path)
 {
-    for (size_t i = 0; i < NOTE_STARTS_MAX; i++)
+    for (size_t i = 0; i < STATE_STARTS_MAX; i++)
         if (state->note.start[i].path == hash_path(path))
             return true;
     return false;
 }
 
-const char *state_note_problem(struct state_note *state, char text[ERR_TEXT_BYTES])
+const char *node_state_problem(struct persistent_state *state, char text[ERR_TEXT_BYTES])
 {
     LOCK_GUARD(&state->lock);
     memcpy(text, state->problem, sizeof state->problem);

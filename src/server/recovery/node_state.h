@@ -13,14 +13,14 @@
 #include "server/recovery/state_file.h"
 #include "storage/segment/segment.h"
 
-struct state_note {
+struct persistent_state {
     const struct config *config; /* borrowed */
     uint32_t node;
-    enum note_found found; /* result of reading the file at startup */
+    enum state_file_status found; /* result of reading the file at startup */
     pthread_mutex_t lock;  /* protects the fields below and the file */
-    struct note note;      /* the file's intended contents */
+    struct state_file note;      /* the file's intended contents */
     bool written;          /* the file on disk is up to date */
-    bool served;           /* this process has called state_note_keep() */
+    bool served;           /* this process has called node_state_save() */
     bool is_damaged;       /* the file on disk is still the damaged one found at startup */
     bool was_reset;        /* there is no file because the operator reset the node */
     bool is_missed;        /* there is no file, but snapshots show that the node had data */
@@ -29,64 +29,64 @@ struct state_note {
 };
 
 /** Reads the state file. Call it before opening the segment. */
-void state_note_open(struct state_note *state, const struct config *config, uint32_t node);
+void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node);
 
 /** Returns true if the node had data, so that a missing segment means data loss. */
-static inline bool state_note_had_bytes(const struct state_note *state)
+static inline bool node_state_had_data(const struct persistent_state *state)
 {
-    return state->found == NOTE_WHOLE || state->found == NOTE_DAMAGED || state->served || state->is_missed;
+    return state->found == STATE_FILE_VALID || state->found == STATE_FILE_DAMAGED || state->served || state->is_missed;
 }
 
 /** Records that the node is serving, or is about to serve, this segment. Writes the file only if something changed. Thread-safe. */
-void state_note_keep(struct state_note *state, uint64_t segment_id);
+void node_state_save(struct persistent_state *state, uint64_t segment_id);
 
 /** Sets the id of the node's journal, or 0 for none. If a state file exists, it is updated before this returns. */
-void state_note_set_journal(struct state_note *state, uint64_t journal);
+void node_state_set_journal(struct persistent_state *state, uint64_t journal);
 
 /** Records that all journal records before `position` are durable. Blocks for a sync. Thread-safe. */
-void state_note_set_journal_position(struct state_note *state, uint64_t position);
+void node_state_set_journal_position(struct persistent_state *state, uint64_t position);
 
-/** Sets the journal id (0 for none) and writes the file, even if no valid one existed. Errors: see note_write(). */
-MUST_CHECK enum mcomp_status state_note_replace_journal(struct state_note *state, uint64_t journal, struct err *err);
+/** Sets the journal id (0 for none) and writes the file, even if no valid one existed. Errors: see state_file_write(). */
+MUST_CHECK enum mcomp_status node_state_replace_journal(struct persistent_state *state, uint64_t journal, struct err *err);
 
 /** Fails with DATA_LOSS if the state file is damaged. Call it before choosing a snapshot when there is no other process to query, because only the state
  *  file records which snapshots were abandoned or already restored. */
-MUST_CHECK enum mcomp_status state_note_check_intact(const struct state_note *state, struct err *err);
+MUST_CHECK enum mcomp_status node_state_check_intact(const struct persistent_state *state, struct err *err);
 
 /** Like segment_reserve_lock_numbers(), but the numbers also exceed all that were issued from lost memory, regardless of the clock. Writes the file for a
  *  server's first lock, and then once per few million. Thread-safe. */
-uint64_t state_note_reserve_lock_numbers(struct state_note *state, struct segment *segment, uint64_t least, uint64_t count);
+uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least, uint64_t count);
 
-/** Records the identity (`file`) and path of the snapshot that the server was started with. Call state_note_keep() afterwards to persist it. */
-void state_note_started_with(struct state_note *state, uint64_t file, const char *path);
+/** Records the identity (`file`) and path of the snapshot that the server was started with. Call node_state_save() afterwards to persist it. */
+void node_state_add_start(struct persistent_state *state, uint64_t file, const char *path);
 
-/** Records a manual rollback to snapshot `file`; `round` is the last round before it. Call state_note_keep() afterwards. This and the getter are
+/** Records a manual rollback to snapshot `file`; `round` is the last round before it. Call node_state_save() afterwards. This and the getter are
  *  thread-safe. */
-void state_note_went_back(struct state_note *state, uint64_t file, uint32_t round);
-struct note_back state_note_back(struct state_note *state);
+void node_state_set_rollback(struct persistent_state *state, uint64_t file, uint32_t round);
+struct rollback node_state_rollback(struct persistent_state *state);
 
 /** Adopts a rollback reported by another node, and persists it at once if it is later than the known one. Thread-safe. */
-void state_note_learn_back(struct state_note *state, const struct note_back *back);
+void node_state_merge_rollback(struct persistent_state *state, const struct rollback *back);
 
 /** Reconciles the rollbacks recorded in the segment and in the state file; the later one wins. They can differ if the node's other process handled the
- *  rollback. Call state_note_keep() afterwards. */
-void state_note_compare_back(struct state_note *state, struct segment *segment);
+ *  rollback. Call node_state_save() afterwards. */
+void node_state_sync_rollback(struct persistent_state *state, struct segment *segment);
 
-/** Records that the node starts empty although some nodes could not be queried for snapshots (first_start.h). Call state_note_keep() afterwards. */
-void state_note_begin_with_zeros(struct state_note *state);
+/** Records that the node starts empty although some nodes could not be queried for snapshots (first_start.h). Call node_state_save() afterwards. */
+void node_state_set_empty_start(struct persistent_state *state);
 /** Returns the time of an unconfirmed empty start in ns since 1970, or 0 if there is none. Thread-safe. */
-uint64_t state_note_zeros(struct state_note *state);
+uint64_t node_state_empty_start_ns(struct persistent_state *state);
 /** Resolves an unconfirmed empty start. Set `replaces_bytes` if the node turned out to have had data, and it is too late to recover it. Thread-safe. */
-void state_note_settle_zeros(struct state_note *state, bool replaces_bytes);
+void node_state_resolve_empty_start(struct persistent_state *state, bool replaces_bytes);
 
 /** Returns true if this machine's snapshot directory ever held a snapshot. Set `now` to record that it holds one now. Thread-safe. */
-bool state_note_had_snapshot(struct state_note *state, bool now);
+bool node_state_had_snapshot(struct persistent_state *state, bool now);
 
 /** Return true if the node was previously started with this snapshot, or with a snapshot at this path, respectively. */
-bool state_note_knows_file(const struct state_note *state, uint64_t file);
-bool state_note_knows_path(const struct state_note *state, const char *path);
+bool node_state_knows_file(const struct persistent_state *state, uint64_t file);
+bool node_state_knows_path(const struct persistent_state *state, const char *path);
 
 /** Copies the last write error, or an empty string, into `text` and returns it. After such an error, the node may serve zeros after a reboot. Thread-safe. */
-const char *state_note_problem(struct state_note *state, char text[ERR_TEXT_BYTES]);
+const char *node_state_problem(struct persistent_state *state, char text[ERR_TEXT_BYTES]);
 
 #endif

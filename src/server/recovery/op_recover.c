@@ -11,22 +11,22 @@
 
 #define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
 #define TEXTS_BYTES \
-    (sizeof(struct recovery_work) + sizeof(struct recovery_found) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_MARKED * MARK_BYTES)
+    (sizeof(struct recovery_status) + sizeof(struct recovery_source) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES)
 
 uint64_t size_recover_reply(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + TEXTS_BYTES;
 }
 
-enum executed run_recover(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_recover(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
-    struct lost_memory_texts texts;
+    struct recover_buffers texts;
     char oplog[ERR_TEXT_BYTES], oplog_shown[ERR_TEXT_BYTES];
     struct err err;
-    if (lost_memory_answer(node->lost, request->full->recover, &result, &texts, &err) != MCOMP_OK)
+    if (lost_memory_handle(node->lost, request->full->recover, &result, &texts, &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     restore_gate_fill_status(node->gate, &status);
     result.lost_ns = status.lost_ns;

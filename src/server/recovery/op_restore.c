@@ -11,7 +11,7 @@
 #include "server/request/lock_service.h"
 #include "storage/segment/changes/journaled.h"
 
-enum executed run_restore_begin(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_begin(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const Mcomp__V1__RestoreBegin *begin = request->full->restore_begin;
@@ -26,7 +26,7 @@ enum executed run_restore_begin(const struct executor *with, const struct wire_r
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_BEGIN, &result);
 }
 
-enum executed run_restore_data(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_data(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     uint64_t offset = request->length + request->desired ? request->address - node->base : 0; /* an empty request may have any address */
@@ -46,7 +46,7 @@ enum executed run_restore_data(const struct executor *with, const struct wire_re
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_DATA, &result);
 }
 
-enum executed run_new_region_epoch(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_new_region_epoch(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
@@ -67,7 +67,7 @@ static void raise_round(const struct node *node, uint32_t round)
 static enum mcomp_status update_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
 {
     if (node->lost->journal.waits)
-        return journal_recovery_give_up(&node->lost->journal, node->config, node->number, err);
+        return journal_recovery_discard(&node->lost->journal, node->config, node->number, err);
     if (restore->file != SEGMENT_RESTORE_JOURNAL || !node->journal)
         return MCOMP_OK;
     if (!feed_wait(node->feed)) /* the rollback must be durable first */
@@ -98,14 +98,14 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
     }
     if (manual) { /* use a new round, so that each rollback has a distinct number */
         raise_round(node, round_number_after(segment_max_round(node->segment), 0));
-        state_note_went_back(&node->lost->note, restore.file, segment_max_round(node->segment));
+        node_state_set_rollback(&node->lost->note, restore.file, segment_max_round(node->segment));
     }
-    state_note_compare_back(&node->lost->note, node->segment);
-    state_note_keep(&node->lost->note, segment_info(node->segment).id);
+    node_state_sync_rollback(&node->lost->note, node->segment);
+    node_state_save(&node->lost->note, segment_info(node->segment).id);
     return MCOMP_OK;
 }
 
-enum executed run_restore_end(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_end(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     bool complete = request->full->restore_end->phase == MCOMP__V1__RESTORE_END__PHASE__PHASE_COMPLETE;

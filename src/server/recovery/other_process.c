@@ -16,7 +16,7 @@ void other_process_describe(const struct other_process *other, char *text, size_
     snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second", other->second ? node->address.text : node->second_address.text);
 }
 
-enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *report, struct mcomp_error *error)
+enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *back, struct mcomp_recovery *report, struct mcomp_error *error)
 {
     struct mcomp *grid;
     enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);

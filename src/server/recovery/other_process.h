@@ -26,7 +26,7 @@ static inline bool other_process_exists(const struct other_process *other)
 void other_process_describe(const struct other_process *other, char *text, size_t bytes);
 
 /** Queries the other process's snapshots, and informs it of the rollback `back`. Errors: see mcomp_node_recovery(). */
-MUST_CHECK enum mcomp_status other_process_look(const struct other_process *other, const struct note_back *back, struct mcomp_recovery *report,
+MUST_CHECK enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *back, struct mcomp_recovery *report,
                                                 struct mcomp_error *error);
 
 /** Has the other process run a recovery choice with its newest snapshot, and waits for the result. `pause` receives its progress text, sleeps briefly, and

@@ -47,7 +47,7 @@ struct recovery {
     bool woken;
     struct order order;     /* the running or pending order */
     struct order next;      /* an operator's order queued after an automatic UNCHANGED order */
-    struct saved_bad bad;
+    struct bad_snapshots bad;
     char failure[RECOVERY_TEXT_BYTES]; /* why the last order failed */
     char doing[RECOVERY_TEXT_BYTES];
     /* The fields below are private to the thread. */
@@ -111,15 +111,15 @@ static void log_status(struct recovery *recovery, const char *format, ...)
 /* ---- finding snapshots ---- */
 
 /** Finds the newest usable snapshot in this machine's directory. */
-static void find_local(struct recovery *recovery, struct recovery_found *found)
+static void find_local(struct recovery *recovery, struct recovery_source *found)
 {
     struct local_snapshot *saved = &found->saved;
     pthread_mutex_lock(&recovery->lock);
-    struct saved_bad bad = recovery->bad;
+    struct bad_snapshots bad = recovery->bad;
     pthread_mutex_unlock(&recovery->lock);
-    struct note_back back = recovery->options.back(recovery->options.arg);
-    *found = (struct recovery_found){0};
-    saved_find(recovery->options.config, &bad, &back, saved);
+    struct rollback back = recovery->options.back(recovery->options.arg);
+    *found = (struct recovery_source){0};
+    local_snapshots_find(recovery->options.config, &bad, &back, saved);
     if (recovery->options.had_snapshot(recovery->options.arg, saved->round != 0) && !saved->round && !saved->problem[0])
         snprintf(saved->problem, sizeof saved->problem, "there were snapshots in %.300s, and now there are none: is its disk mounted?",
                  recovery->options.config->snapshot.directory);
@@ -184,7 +184,7 @@ static bool others_are_unchanged(void *arg, struct err *err)
 }
 
 /** Runs a restore of `saved`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and may_change. Returns true on success. */
-static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *saved, enum restore_standing mode, uint64_t id)
+static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *saved, enum restore_mode mode, uint64_t id)
 {
     struct restore_result result = {0};
     struct err err;
@@ -210,7 +210,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     bool bad = status != MCOMP_OK ? status != MCOMP_CANCELLED && status != MCOMP_RESOURCE_EXHAUSTED : result.file_bad;
     if (bad) {
         pthread_mutex_lock(&recovery->lock);
-        saved_add_bad(&recovery->bad, saved->path);
+        local_snapshots_mark_bad(&recovery->bad, saved->path);
         pthread_mutex_unlock(&recovery->lock);
     }
     if (result.effect == RESTORE_DONE && status == MCOMP_OK) {
@@ -240,7 +240,7 @@ static bool watch_other_process(void *arg, const char *doing)
 }
 
 /** Delegates the restore to the node's other process, which has the snapshot. */
-static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_found *found)
+static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_source *found)
 {
     struct mcomp_error error;
     char peer[RECOVERY_TEXT_BYTES];
@@ -272,7 +272,7 @@ static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *
 static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from_snapshot)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
-    struct recovery_found found;
+    struct recovery_source found;
     char what[RECOVERY_TEXT_BYTES];
     if (from_snapshot)
         recovery_find(recovery, &found);
@@ -286,7 +286,7 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
         return;
     }
     log_line(LOG_WARN, "recover", "begin", "", "%s", recovery->what);
-    (void)run_plan(recovery, &plan, from_snapshot ? &found.saved : NULL, RESTORE_ANEW, 0);
+    (void)run_plan(recovery, &plan, from_snapshot ? &found.saved : NULL, RESTORE_FULL, 0);
 }
 
 static void finish_all(struct recovery *recovery, struct mcomp *grid, uint64_t id)
@@ -302,7 +302,7 @@ static void roll_back_to_mark(struct recovery *recovery, struct mcomp *grid, con
     struct mcomp_error error;
     bool all = true;
     for (uint32_t node = 0; node < survey->count; node++) {
-        if (decide_is_marked(&survey->nodes[node], time_ns) ||
+        if (decide_is_at_mark(&survey->nodes[node], time_ns) ||
             mcomp_node_recover(grid, node, MCOMP_RECOVER_MARK, time_ns, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
             continue;
         log_status(recovery, "all nodes are to come back from their journals, but node %" PRIu32 " does not: %s", node, error.text);
@@ -316,7 +316,7 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
 {
     uint32_t self = recovery->options.node;
     switch (decision.step) {
-    case DECIDE_REST:
+    case DECIDE_IDLE:
         log_status(recovery, "%s", "");
         break;
     case DECIDE_WAIT:
@@ -336,14 +336,14 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
     case DECIDE_ASK:
         log_status(recovery, "node %" PRIu32 " has its data, so you must decide: run 'mcomp recover'", decision.node);
         break;
-    case DECIDE_BY_HAND:
+    case DECIDE_MANUAL:
         log_status(recovery, "the restore that was interrupted has to be run again");
         break;
     case DECIDE_STUCK:
         log_status(recovery, "all nodes lost their memory, and no snapshot of node %" PRIu32 " can be used (%s): repair them, or run 'mcomp recover'",
                    decision.node, survey->problem);
         break;
-    case DECIDE_APART:
+    case DECIDE_DIVERGED:
         log_status(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
                    "before or lost its journal. You must decide: run 'mcomp recover'");
         break;
@@ -426,7 +426,7 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
         plan.only = only;
         recovery->total = mcomp_segment_size(grid);
         recovery->what = "on_loss = \"empty\": this node begins with zeros";
-        (void)run_plan(recovery, &plan, NULL, RESTORE_ANEW, 0);
+        (void)run_plan(recovery, &plan, NULL, RESTORE_FULL, 0);
     }
     free(only);
 }
@@ -532,7 +532,7 @@ static const char *describe_choice(enum mcomp_recover_choice choice)
 }
 
 /** Runs the restore for an order. `found` is its snapshot, or NULL to restore zeros. */
-static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct order *order, const struct recovery_found *found)
+static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct order *order, const struct recovery_source *found)
 {
     struct restore_plan plan = {.grid = grid, .lost = order->choice != MCOMP_RECOVER_REWIND};
     char what[RECOVERY_TEXT_BYTES];
@@ -548,7 +548,7 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
     recovery->what = describe_restore(what, describe_choice(order->choice), found ? &found->saved : NULL);
     if (only && (all || lost > 0)) {
         log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->what, unchanged ? "; what was written to them after it is gone" : "");
-        (void)run_plan(recovery, &plan, found ? &found->saved : NULL, RESTORE_ANEW, 0);
+        (void)run_plan(recovery, &plan, found ? &found->saved : NULL, RESTORE_FULL, 0);
     } else if (only && unreachable_node < mcomp_nodes(grid)) {
         fail_unreachable(recovery, grid, unreachable_node);
     }
@@ -570,7 +570,7 @@ static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
 
 static void execute_order(struct recovery *recovery, struct mcomp *grid, const struct order *order)
 {
-    struct recovery_found found;
+    struct recovery_source found;
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
         replay_own_journal(recovery, grid);
         return;
@@ -595,7 +595,7 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
 /** Records that a snapshot exists, so that an empty directory after a reboot can be recognized as an unmounted disk. */
 static void remember_snapshots(struct recovery *recovery)
 {
-    struct recovery_found found;
+    struct recovery_source found;
     if (!recovery->options.had_snapshot(recovery->options.arg, false))
         find_local(recovery, &found);
 }
@@ -718,10 +718,10 @@ void recovery_wake(struct recovery *recovery)
     pthread_mutex_unlock(&recovery->lock);
 }
 
-void recovery_serve(struct recovery *recovery, const struct recovery_server *server)
+void recovery_set_server(struct recovery *recovery, const struct recovery_server *server)
 {
-    struct recovery_work work;
-    recovery_get_work(recovery, &work);
+    struct recovery_status work;
+    recovery_get_status(recovery, &work);
     pthread_mutex_lock(&recovery->serving);
     recovery->server = server ? *server : (struct recovery_server){0};
     if (server)
@@ -730,7 +730,7 @@ void recovery_serve(struct recovery *recovery, const struct recovery_server *ser
     recovery_wake(recovery);
 }
 
-bool recovery_lose(struct recovery *recovery, bool *lost)
+bool recovery_report_loss(struct recovery *recovery, bool *lost)
 {
     pthread_mutex_lock(&recovery->serving);
     bool may = recovery->server.lose && recovery->server.lose(recovery->server.gate, lost);
@@ -738,15 +738,15 @@ bool recovery_lose(struct recovery *recovery, bool *lost)
     return may;
 }
 
-void recovery_find(struct recovery *recovery, struct recovery_found *found)
+void recovery_find(struct recovery *recovery, struct recovery_source *found)
 {
     struct mcomp_recovery report;
     struct mcomp_error error;
     find_local(recovery, found);
     if (!other_process_exists(&recovery->other) || !is_serving(recovery))
         return;
-    struct note_back back = recovery->options.back(recovery->options.arg);
-    if (other_process_look(&recovery->other, &back, &report, &error) != MCOMP_OK) {
+    struct rollback back = recovery->options.back(recovery->options.arg);
+    if (other_process_query(&recovery->other, &back, &report, &error) != MCOMP_OK) {
         other_process_describe(&recovery->other, found->missing, sizeof found->missing);
         return;
     }
@@ -764,9 +764,9 @@ void recovery_find(struct recovery *recovery, struct recovery_found *found)
         snprintf(saved->problem, sizeof saved->problem, "%s", report.saved_problem);
 }
 
-enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err)
+enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err)
 {
-    struct recovery_found found;
+    struct recovery_source found;
     if (choice != MCOMP_RECOVER_EMPTY && choice != MCOMP_RECOVER_JOURNAL) {
         recovery_find(recovery, &found);
         if (!found.saved.round)
@@ -790,7 +790,7 @@ enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_c
     return MCOMP_OK;
 }
 
-void recovery_get_work(struct recovery *recovery, struct recovery_work *work)
+void recovery_get_status(struct recovery *recovery, struct recovery_status *work)
 {
     pthread_mutex_lock(&recovery->lock);
     work->working = recovery->order.choice != 0;

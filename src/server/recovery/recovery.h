@@ -24,9 +24,9 @@ struct recovery_options {
     /** Returns true if the snapshot directory ever held a snapshot. If `now` is set, records that it holds one. */
     bool (*had_snapshot)(void *arg, bool now);
     /** Returns the last rollback recorded in the state file. */
-    struct note_back (*back)(void *arg);
+    struct rollback (*back)(void *arg);
     /** Records a rollback reported by another node, if it is later than the known one. */
-    void (*learn_back)(void *arg, const struct note_back *back);
+    void (*learn_back)(void *arg, const struct rollback *back);
     /** Tells a node that awaits a decision about its journal to replay all of it. Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
      *  waits. */
     enum mcomp_status (*come_back)(void *arg, struct err *err);
@@ -43,7 +43,7 @@ struct recovery_server {
     bool (*is_closed)(const struct restore_gate *gate);
     /** Publishes a human-readable recovery status. */
     void (*say)(struct restore_gate *gate, const char *text);
-    /** See restore_gate_lose(). */
+    /** See restore_gate_report_loss(). */
     bool (*lose)(struct restore_gate *gate, bool *lost);
     struct restore_gate *gate; /* borrowed; opaque to this module */
 };
@@ -56,29 +56,29 @@ void recovery_stop(struct recovery *recovery);
 void recovery_free(struct recovery *recovery);
 
 /** Attaches the server when this process starts serving the node. Pass NULL to detach it; on return, no callback is running or will run. */
-void recovery_serve(struct recovery *recovery, const struct recovery_server *server);
+void recovery_set_server(struct recovery *recovery, const struct recovery_server *server);
 
-/** Reports a late discovery of lost memory; see restore_gate_lose(). Also returns false if this process does not serve the node. */
-MUST_CHECK bool recovery_lose(struct recovery *recovery, bool *lost);
+/** Reports a late discovery of lost memory; see restore_gate_report_loss(). Also returns false if this process does not serve the node. */
+MUST_CHECK bool recovery_report_loss(struct recovery *recovery, bool *lost);
 
 /** Wakes the thread to check whether the node has been closed. */
 void recovery_wake(struct recovery *recovery);
 
 /** Starts executing a recovery choice with the snapshot from recovery_find(), and blocks like that function. Succeeds if the same choice is already running.
  *  Errors: FAILED_PRECONDITION if that snapshot is not `saved_file`, or another choice is running. */
-MUST_CHECK enum mcomp_status recovery_order(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err);
+MUST_CHECK enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err);
 
 #define RECOVERY_TEXT_BYTES 256u
 
-struct recovery_work {
+struct recovery_status {
     bool working;                      /* a recovery choice is being executed */
     char doing[RECOVERY_TEXT_BYTES];   /* human-readable status of the thread */
     char failure[RECOVERY_TEXT_BYTES]; /* why the last choice failed, or empty */
 };
-void recovery_get_work(struct recovery *recovery, struct recovery_work *work);
+void recovery_get_status(struct recovery *recovery, struct recovery_status *work);
 
 /** The newest snapshot available for recovery, excluding files found to be damaged. */
-struct recovery_found {
+struct recovery_source {
     struct local_snapshot saved;
     bool elsewhere;    /* the node's other process has the file; saved.path is empty */
     char missing[160]; /* describes the other process if it does not respond; else empty */
@@ -86,6 +86,6 @@ struct recovery_found {
 
 /** Finds the newest usable snapshot. The process that serves the node also queries the other process. Blocks on file I/O, and for several seconds if the
  *  other process is slow. */
-void recovery_find(struct recovery *recovery, struct recovery_found *found);
+void recovery_find(struct recovery *recovery, struct recovery_source *found);
 
 #endif

@@ -36,7 +36,7 @@ struct restore_gate {
     uint64_t stored_pages;
     uint32_t storing;        /* restore_gate_store() calls that are writing without the lock */
     LIST_HEAD(, restore_gate_claim) claims;
-    char status[RESTORING_SAID_BYTES];
+    char status[RESTORE_STATUS_BYTES];
 };
 
 enum mcomp_status restore_gate_open(struct restore_gate **out, struct segment *segment, uint32_t writers, struct err *err)
@@ -233,7 +233,7 @@ enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct seg
     return code;
 }
 
-bool restore_gate_lose(struct restore_gate *gate, bool *lost)
+bool restore_gate_report_loss(struct restore_gate *gate, bool *lost)
 {
     bool live;
     pthread_mutex_lock(&gate->lock);
@@ -374,33 +374,33 @@ bool restore_gate_is_alive(struct restore_gate *gate)
     return alive;
 }
 
-void restore_gate_say(struct restore_gate *gate, const char *text)
+void restore_gate_set_status(struct restore_gate *gate, const char *text)
 {
     pthread_mutex_lock(&gate->lock);
     snprintf(gate->status, sizeof gate->status, "%s", text);
     pthread_mutex_unlock(&gate->lock);
 }
 
-const char *restore_gate_said(struct restore_gate *gate, char text[RESTORING_SAID_BYTES])
+const char *restore_gate_get_status(struct restore_gate *gate, char text[RESTORE_STATUS_BYTES])
 {
     pthread_mutex_lock(&gate->lock);
-    memcpy(text, gate->status, RESTORING_SAID_BYTES);
+    memcpy(text, gate->status, RESTORE_STATUS_BYTES);
     pthread_mutex_unlock(&gate->lock);
     return text;
 }
 
 /** Formats the reason for a node that lost its memory and has not been restored. */
-static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s, char text[RESTORING_TEXT_BYTES])
+static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s, char text[RESTORE_REASON_BYTES])
 {
-    char when[CLOCK_TEXT_BYTES], status[RESTORING_SAID_BYTES];
-    restore_gate_said(gate, status);
-    snprintf(text, RESTORING_TEXT_BYTES, "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
+    char when[CLOCK_TEXT_BYTES], status[RESTORE_STATUS_BYTES];
+    restore_gate_get_status(gate, status);
+    snprintf(text, RESTORE_REASON_BYTES, "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
              "data is restored: %s",
              clock_format_utc((uint64_t)lost_s * 1000000000u, when), status[0] ? status : "it will ask the other nodes what they have");
     return text;
 }
 
-const char *restore_gate_text(struct restore_gate *gate, char text[RESTORING_TEXT_BYTES])
+const char *restore_gate_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES])
 {
     struct segment_restore last;
     uint32_t lost_s = segment_lost_s(gate->segment);
@@ -412,15 +412,15 @@ const char *restore_gate_text(struct restore_gate *gate, char text[RESTORING_TEX
     if (lost_s && !alive)
         return format_lost_reason(gate, lost_s, text);
     if (alive)
-        snprintf(text, RESTORING_TEXT_BYTES, "the node is being restored from the snapshot of round %08" PRIx32 ", and serves when that is done; if it is "
+        snprintf(text, RESTORE_REASON_BYTES, "the node is being restored from the snapshot of round %08" PRIx32 ", and serves when that is done; if it is "
                  "interrupted, " RESTORE_ADVICE, round);
     else if (state == SEGMENT_RESTORE_COMPLETE)
-        snprintf(text, RESTORING_TEXT_BYTES, "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
+        snprintf(text, RESTORE_REASON_BYTES, "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
                  "file again, which finishes it, or start this node with \"mcompd --restore=FILE\", or delete its bytes (\"mcompd --reset\")");
     else if (state == SEGMENT_RESTORE_PART)
-        snprintf(text, RESTORING_TEXT_BYTES, "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
+        snprintf(text, RESTORE_REASON_BYTES, "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
     else
-        snprintf(text, RESTORING_TEXT_BYTES, "a restore of the node began or ended just now");
+        snprintf(text, RESTORE_REASON_BYTES, "a restore of the node began or ended just now");
     return text;
 }
 

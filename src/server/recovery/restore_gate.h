@@ -32,24 +32,24 @@ void restore_gate_close(struct restore_gate *gate);
 uint32_t restore_gate_enter(struct restore_gate *gate, uint32_t writer);
 void restore_gate_leave(struct restore_gate *gate, uint32_t writer, uint32_t ticket);
 
-/** restore_gate_text() formats why the gate is closed and how to reopen it, and returns `text`. */
-#define RESTORING_TEXT_BYTES 480u
-const char *restore_gate_text(struct restore_gate *gate, char text[RESTORING_TEXT_BYTES]);
+/** restore_gate_reason() formats why the gate is closed and how to reopen it, and returns `text`. */
+#define RESTORE_REASON_BYTES 480u
+const char *restore_gate_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES]);
 
 /** Starts a new region epoch (segment_region_epoch), and waits until all requests that saw an older one have left the gate. */
 void restore_gate_renew_region_epoch(struct restore_gate *gate);
 
 /** Handles a late discovery that a serving node lost its memory. Drains data requests, and keeps the gate closed if segment_lose() succeeds, which *lost
  *  reports. Returns false, doing nothing, if a snapshot is in progress or the gate is already closed. */
-MUST_CHECK bool restore_gate_lose(struct restore_gate *gate, bool *lost);
+MUST_CHECK bool restore_gate_report_loss(struct restore_gate *gate, bool *lost);
 
 /** Returns true if the gate is closed. Thread-safe. */
 bool restore_gate_is_closed(const struct restore_gate *gate);
 
 /** Set and get the human-readable recovery status. The getter returns `text`. Thread-safe. */
-#define RESTORING_SAID_BYTES 256u
-void restore_gate_say(struct restore_gate *gate, const char *text);
-const char *restore_gate_said(struct restore_gate *gate, char text[RESTORING_SAID_BYTES]);
+#define RESTORE_STATUS_BYTES 256u
+void restore_gate_set_status(struct restore_gate *gate, const char *text);
+const char *restore_gate_get_status(struct restore_gate *gate, char text[RESTORE_STATUS_BYTES]);
 
 /* ---- the restore ---- */
 

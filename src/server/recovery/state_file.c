@@ -22,15 +22,15 @@
 #define LAST_LINE "crc32c "
 #define LAST_LINE_BYTES (sizeof LAST_LINE - 1 + 8 + 1)
 
-static const char *format_path(char path[NOTE_PATH_BYTES], const char *dir, const char *grid, uint32_t node, const char *suffix)
+static const char *format_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node, const char *suffix)
 {
-    int bytes = snprintf(path, NOTE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~NOTE_SECOND,
-                         node & NOTE_SECOND ? ".second" : "", suffix);
-    MC_ASSERT(bytes > 0 && (size_t)bytes < NOTE_PATH_BYTES);
+    int bytes = snprintf(path, STATE_PATH_BYTES, "%s/%s.%" PRIu32 "%s.%s", dir, grid, node & ~STATE_FILE_SECOND,
+                         node & STATE_FILE_SECOND ? ".second" : "", suffix);
+    MC_ASSERT(bytes > 0 && (size_t)bytes < STATE_PATH_BYTES);
     return path;
 }
 
-const char *note_path(char path[NOTE_PATH_BYTES], const char *dir, const char *grid, uint32_t node)
+const char *state_file_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node)
 {
     return format_path(path, dir, grid, node, "memory");
 }
@@ -46,7 +46,7 @@ const char *note_path(char path[NOTE_PATH_BYTES], const char *dir, const char *g
 #define LOCKS "\nlocks "
 #define JOURNAL_POSITION "\njournal_position "
 
-static void parse_fields(struct note *note, const char *text)
+static void parse_fields(struct state_file *note, const char *text)
 {
     const char *at = strstr(text, SEGMENT);
     note->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
@@ -70,7 +70,7 @@ static void parse_fields(struct note *note, const char *text)
         note->back.round = strtoull(end, NULL, 16);
     }
     at = strstr(text, STARTED);
-    for (size_t i = 0; i < NOTE_STARTS_MAX && at; i++) {
+    for (size_t i = 0; i < STATE_STARTS_MAX && at; i++) {
         char *end;
         note->start[i].file = strtoull(at + sizeof STARTED - 1, &end, 16);
         note->start[i].path = strtoull(end, NULL, 16);
@@ -79,7 +79,7 @@ static void parse_fields(struct note *note, const char *text)
 }
 
 /** Validates and parses a state file. `text` is its entire contents, NUL-terminated. */
-static bool parse_file(struct note *note, const char *text, size_t bytes)
+static bool parse_file(struct state_file *note, const char *text, size_t bytes)
 {
     char expected[LAST_LINE_BYTES + 1];
     if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes || strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
@@ -92,17 +92,17 @@ static bool parse_file(struct note *note, const char *text, size_t bytes)
     return true;
 }
 
-enum note_found note_read(const char *dir, const char *grid, uint32_t node, struct note *note, struct err *err)
+enum state_file_status state_file_read(const char *dir, const char *grid, uint32_t node, struct state_file *note, struct err *err)
 {
-    char path[NOTE_PATH_BYTES], text[FILE_BYTES_MAX + 1];
+    char path[STATE_PATH_BYTES], text[FILE_BYTES_MAX + 1];
     struct stat st;
-    *note = (struct note){0};
-    note_path(path, dir, grid, node);
+    *note = (struct state_file){0};
+    state_file_path(path, dir, grid, node);
     if (lstat(path, &st) != 0) {
         if (errno == ENOENT || errno == ENOTDIR)
-            return NOTE_NONE;
+            return STATE_FILE_NONE;
         err_path(err, errno, path, "cannot look for %s", path);
-        return NOTE_UNKNOWN;
+        return STATE_FILE_UNKNOWN;
     }
     int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     ssize_t bytes = fd < 0 ? -1 : read(fd, text, FILE_BYTES_MAX);
@@ -111,19 +111,19 @@ enum note_found note_read(const char *dir, const char *grid, uint32_t node, stru
     if (fd >= 0)
         close(fd);
     if (bytes < 0)
-        return NOTE_DAMAGED;
+        return STATE_FILE_DAMAGED;
     text[bytes] = 0;
     if (parse_file(note, text, (size_t)bytes))
-        return NOTE_WHOLE;
+        return STATE_FILE_VALID;
     err_set(err, MCOMP_DATA_LOSS, "%s is damaged, or of a later version", path);
-    return NOTE_DAMAGED;
+    return STATE_FILE_DAMAGED;
 }
 
 /* ---- writing ---- */
 
-enum mcomp_status note_write(const char *dir, const char *grid, uint32_t node, const struct note *note, struct err *err)
+enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t node, const struct state_file *note, struct err *err)
 {
-    char path[NOTE_PATH_BYTES], text[1024];
+    char path[STATE_PATH_BYTES], text[1024];
     int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", note->segment_id, note->snapshots ? SNAPSHOTS : "\n");
     if (note->zeros_ns)
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", note->zeros_ns);
@@ -135,29 +135,29 @@ enum mcomp_status note_write(const char *dir, const char *grid, uint32_t node, c
         body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", note->journal_position);
     if (note->back.round)
         body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", note->back.file, note->back.round);
-    for (size_t i = 0; i < NOTE_STARTS_MAX && note->start[i].file; i++)
+    for (size_t i = 0; i < STATE_STARTS_MAX && note->start[i].file; i++)
         body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", note->start[i].file, note->start[i].path);
     int end = snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
-    note_path(path, dir, grid, node);
+    state_file_path(path, dir, grid, node);
     enum mcomp_status code = durable_file_write(dir, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);
     if (code == MCOMP_OK)
         (void)unlink(format_path(path, dir, grid, node, RESET)); /* the state file supersedes the reset marker */
     return code;
 }
 
-void note_preserve_damaged(const char *dir, const char *grid, uint32_t node)
+void state_file_preserve_damaged(const char *dir, const char *grid, uint32_t node)
 {
-    char path[NOTE_PATH_BYTES], second[NOTE_PATH_BYTES];
+    char path[STATE_PATH_BYTES], second[STATE_PATH_BYTES];
     (void)unlink(format_path(second, dir, grid, node, "memory.damaged"));
-    (void)!link(note_path(path, dir, grid, node), second);
+    (void)!link(state_file_path(path, dir, grid, node), second);
 }
 
-enum mcomp_status note_remove(const char *dir, const char *grid, uint32_t node, struct err *err)
+enum mcomp_status state_file_remove(const char *dir, const char *grid, uint32_t node, struct err *err)
 {
-    char path[NOTE_PATH_BYTES];
-    note_path(path, dir, grid, node);
+    char path[STATE_PATH_BYTES];
+    state_file_path(path, dir, grid, node);
     if (unlink(path) == 0)
-        return durable_file_sync_folder(dir) ? MCOMP_OK : err_path(err, errno, dir, "cannot write to %s", dir);
+        return durable_file_sync_directory(dir) ? MCOMP_OK : err_path(err, errno, dir, "cannot write to %s", dir);
     return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot remove %s", path);
 }
 
@@ -167,18 +167,18 @@ static size_t format_shape(char text[SHAPE_BYTES], const struct config *config)
     return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size, config->nodes);
 }
 
-enum mcomp_status note_set_reset(const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status state_file_set_reset(const struct config *config, uint32_t node, struct err *err)
 {
-    char path[NOTE_PATH_BYTES], text[SHAPE_BYTES];
+    char path[STATE_PATH_BYTES], text[SHAPE_BYTES];
     if (access(config->state, F_OK) != 0)
         return MCOMP_OK;
     format_path(path, config->state, config->grid, node, RESET);
     return durable_file_write(config->state, strrchr(path, '/') + 1, text, format_shape(text, config), err);
 }
 
-bool note_was_reset(const struct config *config, uint32_t node)
+bool state_file_was_reset(const struct config *config, uint32_t node)
 {
-    char path[NOTE_PATH_BYTES], text[SHAPE_BYTES], found[SHAPE_BYTES];
+    char path[STATE_PATH_BYTES], text[SHAPE_BYTES], found[SHAPE_BYTES];
     size_t bytes = format_shape(text, config);
     int fd = open(format_path(path, config->state, config->grid, node, RESET), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     bool same = fd >= 0 && read(fd, found, sizeof found) == (ssize_t)bytes && memcmp(found, text, bytes) == 0;

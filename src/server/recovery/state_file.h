@@ -13,25 +13,25 @@
 #include "base/err.h"
 #include "config/config.h"
 
-#define NOTE_PATH_BYTES 4352u
+#define STATE_PATH_BYTES 4352u
 
-#define NOTE_STARTS_MAX 8u
-#define NOTE_SECOND (UINT32_C(1) << 31) /* flag in a node number that selects its second process */
+#define STATE_STARTS_MAX 8u
+#define STATE_FILE_SECOND (UINT32_C(1) << 31) /* flag in a node number that selects its second process */
 
 /** A snapshot that a server was started with. */
-struct note_start {
+struct start_snapshot {
     uint64_t file; /* the snapshot's identity, or 0 for an unused entry */
     uint64_t path; /* hash of the path that was given */
 };
 
 /** A manual rollback to a snapshot. It abandons all other snapshots taken before the rollback. */
-struct note_back {
+struct rollback {
     uint64_t file;  /* the snapshot's identity, or 0 if none was used */
     uint64_t round; /* last round before the rollback, or 0 if there was no rollback */
 };
 
-struct note {
-    struct note_back back;
+struct state_file {
+    struct rollback back;
     uint64_t snapshots;  /* 1 if this machine's snapshot directory ever held a snapshot */
     uint64_t segment_id; /* the segment that holds the data, or held it until it was lost */
     uint64_t zeros_ns;   /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
@@ -39,34 +39,34 @@ struct note {
     uint64_t journal_position; /* the journal had all records before this position; a shorter file is an old copy */
     uint64_t lock_number;  /* upper bound on the lock numbers issued, or 0 if none were */
     uint64_t lock_segment; /* id of the segment that has the exact number */
-    struct note_start start[NOTE_STARTS_MAX]; /* most recent first */
+    struct start_snapshot start[STATE_STARTS_MAX]; /* most recent first */
 };
 
-enum note_found {
-    NOTE_NONE,    /* no file: the node never had data, or was reset */
-    NOTE_WHOLE,
-    NOTE_DAMAGED, /* the file exists, so the node had data; the output is zeroed, and err has the reason */
-    NOTE_UNKNOWN  /* the directory cannot be searched; err has the reason */
+enum state_file_status {
+    STATE_FILE_NONE,    /* no file: the node never had data, or was reset */
+    STATE_FILE_VALID,
+    STATE_FILE_DAMAGED, /* the file exists, so the node had data; the output is zeroed, and err has the reason */
+    STATE_FILE_UNKNOWN  /* the directory cannot be searched; err has the reason */
 };
 
-enum note_found note_read(const char *directory, const char *grid, uint32_t node, struct note *note, struct err *err);
+enum state_file_status state_file_read(const char *directory, const char *grid, uint32_t node, struct state_file *note, struct err *err);
 
 /** Creates or replaces the state file atomically and durably, creating the directory if needed. Errors: those of open(2), write(2), fsync(2) and rename(2),
  *  with the path. */
-MUST_CHECK enum mcomp_status note_write(const char *directory, const char *grid, uint32_t node, const struct note *note, struct err *err);
+MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char *grid, uint32_t node, const struct state_file *note, struct err *err);
 
-/** Hard-links a damaged state file as GRID.NODE.memory.damaged, so that note_write() does not destroy it. Best effort. */
-void note_preserve_damaged(const char *directory, const char *grid, uint32_t node);
+/** Hard-links a damaged state file as GRID.NODE.memory.damaged, so that state_file_write() does not destroy it. Best effort. */
+void state_file_preserve_damaged(const char *directory, const char *grid, uint32_t node);
 
 /** Deletes the state file, as if the node never had data. Succeeds if there is none. Errors: those of unlink(2). */
-MUST_CHECK enum mcomp_status note_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
 
 /** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current shape. The next state file removes
- *  that marker. Does nothing if the directory is missing. Errors: see note_write(). */
-MUST_CHECK enum mcomp_status note_set_reset(const struct config *config, uint32_t node, struct err *err);
-bool note_was_reset(const struct config *config, uint32_t node);
+ *  that marker. Does nothing if the directory is missing. Errors: see state_file_write(). */
+MUST_CHECK enum mcomp_status state_file_set_reset(const struct config *config, uint32_t node, struct err *err);
+bool state_file_was_reset(const struct config *config, uint32_t node);
 
 /** Formats the state file's path into `path` and returns it. */
-const char *note_path(char path[NOTE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
+const char *state_file_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
 
 #endif

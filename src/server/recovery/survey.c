@@ -133,7 +133,7 @@ void survey_close(struct survey *survey)
     survey->missing = NULL;
 }
 
-static enum decide_bytes to_data_state(enum mcomp_restore_state state)
+static enum decide_data_state to_data_state(enum mcomp_restore_state state)
 {
     switch (state) {
     case MCOMP_RESTORE_STATE_NONE:
@@ -208,7 +208,7 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
     survey->saved_file[node] = report.saved_file;
     memcpy(survey->missing[node], report.missing, sizeof report.missing);
     if (report.back_round > survey->back.round)
-        survey->back = (struct note_back){report.back_file, report.back_round};
+        survey->back = (struct rollback){report.back_file, report.back_round};
     set_problem(survey, report.saved_problem);
     if (report.has_journal && !query_marks(survey, node)) {
         survey->nodes[node] = (struct decide_node){0};

@@ -26,7 +26,7 @@ struct survey {
     struct decide_node *nodes; /* owned */
     uint64_t *saved_file;      /* owned; identity of each node's newest snapshot */
     char (*missing)[sizeof ((struct mcomp_recovery *)NULL)->missing]; /* owned; each node's unresponsive process, if any */
-    struct note_back back;     /* the latest rollback reported so far; sent with every snapshot query */
+    struct rollback back;     /* the latest rollback reported so far; sent with every snapshot query */
     uint32_t count;
     struct mcomp_error error;  /* error from the last node that did not respond */
     char problem[MCOMP_RECOVERY_TEXT_BYTES]; /* the first reported problem with a node's snapshots */

@@ -129,7 +129,7 @@ static struct outgoing *handle_records(struct backup_caller *caller, const Reque
     result.follows = reign == request->records->reign;
     result.applied = result.follows ? result.applied : 0;
     result.differ = differ;
-    result.n_differ = segment_take_differing(backup->segment, differ, DIFFER_MAX);
+    result.n_differ = segment_pop_mismatches(backup->segment, differ, DIFFER_MAX);
     response.id = request->id;
     response.status = wire_status_put(MCOMP_OK);
     response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS;
@@ -141,7 +141,7 @@ static struct outgoing *handle_records(struct backup_caller *caller, const Reque
 static void spin_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
 {
     struct backup *backup = watcher->data;
-    if (!spin_again(&backup->spin, clock_mono_ns()))
+    if (!spin_continue(&backup->spin, clock_mono_ns()))
         ev_idle_stop(loop, watcher);
 }
 
@@ -212,7 +212,7 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.uptime_ms = (clock_mono_ns() - backup->started_ns) / 1000000u;
     status.connections = backup->count;
     status.connections_accepted = backup->accepted;
-    status.secure = context_own() != NULL;
+    status.secure = context_get_default() != NULL;
     fill_copies(backup, &status, text);
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
@@ -222,9 +222,9 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
 static struct outgoing *run_query(const struct backup_query *query)
 {
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
-    struct lost_memory_texts texts;
+    struct recover_buffers texts;
     struct err err;
-    if (lost_memory_answer(query->backup->lost, &query->params, &result, &texts, &err) != MCOMP_OK)
+    if (lost_memory_handle(query->backup->lost, &query->params, &result, &texts, &err) != MCOMP_OK)
         return build_error(query->id, err.code, err.text);
     return build_response(query->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
 }
@@ -317,7 +317,7 @@ static void hand_to_council(struct backup_caller *caller, const uint8_t *body, s
     struct channel channel;
     const uint8_t *frame = body - varint_size(bytes), *end = caller->stream.in + caller->stream.in_used;
     stream_release(&caller->stream, &channel);
-    council_member_take(caller->backup->council, &channel, frame, (size_t)(end - frame));
+    council_member_accept(caller->backup->council, &channel, frame, (size_t)(end - frame));
 }
 
 /** Handles one frame. May close the connection. */
@@ -426,7 +426,7 @@ static enum mcomp_status open_memory(struct backup *backup, struct err *err)
     return MCOMP_OK;
 }
 
-enum mcomp_status backup_begin(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err)
+enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err)
 {
     char text[REPLY_TEXT_BYTES];
     enum mcomp_status code = backup->segment ? MCOMP_OK : open_memory(backup, err);

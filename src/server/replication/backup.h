@@ -61,7 +61,7 @@ void backup_set_reason(struct backup *backup, const char *why);
 
 /** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
  *  segment_open(). */
-MUST_CHECK enum mcomp_status backup_begin(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
+MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
 
 /** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. */
 void backup_stop_following(struct backup *backup);

@@ -137,7 +137,7 @@ static void rejoin_council(struct failover *role)
     bool has_copy = role->backup.segment ? backup_is_complete(&role->backup) : true;
     backup_stop_following(&role->backup);
     backup_set_reason(&role->backup, SWITCHING_TEXT);
-    council_member_start_again(role->council, has_copy);
+    council_member_restart(role->council, has_copy);
 }
 
 /** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
@@ -174,7 +174,7 @@ static enum mcomp_status apply_row(struct failover *role, struct err *err)
     }
     role->copies_ended = false;
     if (!backup->segment) {
-        enum mcomp_status code = backup_begin(backup, row, reign != 0, err);
+        enum mcomp_status code = backup_follow(backup, row, reign != 0, err);
         role->logged_error = role->logged_error && code != MCOMP_OK;
         return code;
     }
@@ -203,7 +203,7 @@ static void assume_role(struct failover *role)
     metrics_expect_long_work(role->ports.metrics);
     enum mcomp_status code = apply_row(role, role->err);
     notify_long_work(false);
-    if (code == MCOMP_ABORTED && signals_ask_to_end())
+    if (code == MCOMP_ABORTED && signals_stop_pending())
         code = MCOMP_OK;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (code == MCOMP_RESOURCE_EXHAUSTED && role->row.side != role->options.side)
@@ -234,7 +234,7 @@ static void start_exit(struct failover *role)
     bool is_backup = role->row.has_backup && role->row.side != role->options.side;
     role->switching = true;
     if (is_backup)
-        council_member_start_again(role->council, true);
+        council_member_restart(role->council, true);
     start_timer(role, &role->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
 }
 
@@ -297,7 +297,7 @@ static void switch_over(struct failover *role)
     backup_set_reason(&role->backup, SWITCHING_TEXT);
     role->switching = true;
     if (role->is_equal)
-        council_member_wish(role->council, COUNCIL_SWITCH, role->row.entry);
+        council_member_propose(role->council, COUNCIL_SWITCH, role->row.entry);
     start_timer(role, &role->switch_timer, role->is_equal ? SWITCH_TIMEOUT_S : 0.);
 }
 
@@ -376,7 +376,7 @@ static enum mcomp_status start_components(struct failover *role, struct err *err
     if (code == MCOMP_OK && options->side == COUNCIL_HOME)
         code = node_journal_retire(options->config, options->node, &role->lost.note, err);
     if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
-        code = changes_ring_open(&role->ring, feed_room(options->config), err);
+        code = changes_ring_open(&role->ring, feed_capacity(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
         code = oplog_check(options->config->oplog.file, err);
     if (code == MCOMP_OK)

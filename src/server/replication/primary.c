@@ -77,7 +77,7 @@ struct primary {
 
 static bool is_deposed(const struct primary *primary)
 {
-    return feed_is_over(primary->options.feed);
+    return feed_is_deposed(primary->options.feed);
 }
 
 /** Returns the position before which the partner has all records. */
@@ -98,14 +98,14 @@ static void flush_cb(struct receiver *receiver, bool polls)
     bool wake = true;
     if (pthread_mutex_trylock(&primary->awake) == 0) {
         if (can_send(primary))
-            wake = record_sender_send_inline(&primary->sender, feed_questions(primary->options.feed), polls);
+            wake = record_sender_send_inline(&primary->sender, feed_request_count(primary->options.feed), polls);
         pthread_mutex_unlock(&primary->awake);
     }
     if (wake)
         ev_async_send(primary->loop, &primary->wake);
 }
 
-void primary_look(struct primary *primary)
+void primary_poll_acks(struct primary *primary)
 {
     if (pthread_mutex_trylock(&primary->awake) != 0) /* another thread is already reading */
         return;
@@ -118,7 +118,7 @@ void primary_look(struct primary *primary)
         ev_async_send(primary->loop, &primary->wake);
 }
 
-void primary_look_no_more(struct primary *primary)
+void primary_stop_polling(struct primary *primary)
 {
     flush_cb(&primary->receiver, false);
 }
@@ -141,7 +141,7 @@ bool primary_copies_disabled(const struct primary *primary)
 
 uint64_t primary_resynced_bytes(const struct primary *primary)
 {
-    return primary_mode(primary) == PARTNER_FILLING ? resync_progress_bytes(primary->resync) : 0;
+    return primary_mode(primary) == PARTNER_RESYNCING ? resync_progress_bytes(primary->resync) : 0;
 }
 
 /* ---- state changes; the lock is held ---- */
@@ -151,14 +151,14 @@ static void set_alone(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_ALONE);
     primary->proposed = false;
-    feed_await_no_more(&primary->receiver);
+    feed_stop_awaiting(&primary->receiver);
     atomic_store(&primary->must_notify, true);
 }
 
 static bool can_drop_partner(const struct primary *primary)
 {
     enum primary_mode mode = atomic_load(&primary->mode);
-    return !is_deposed(primary) && (mode == PARTNER_FILLING || (mode == PARTNER_HOLDING && !primary->proposed));
+    return !is_deposed(primary) && (mode == PARTNER_RESYNCING || (mode == PARTNER_HOLDING && !primary->proposed));
 }
 
 static bool is_deposed_by(const struct primary *primary, const struct council_row *row)
@@ -172,7 +172,7 @@ void primary_set_row(struct primary *primary, const struct council_row *row)
     if (row->entry > primary->row.entry && !is_deposed(primary)) {
         bool expected = primary->proposed || atomic_load(&primary->mode) == PARTNER_PAIRED; /* otherwise its copy is in an unknown state */
         if (is_deposed_by(primary, row) || (row->has_backup && !expected))
-            feed_set_over(primary->options.feed);
+            feed_set_deposed(primary->options.feed);
         else if (row->has_backup)
             atomic_store(&primary->mode, PARTNER_PAIRED);
         else
@@ -196,8 +196,8 @@ static void schedule_retry(struct primary *primary, double seconds)
  *  resync or shutdown, so poll then. */
 static void send_all(struct primary *primary)
 {
-    if (primary->records && (record_sender_send(&primary->sender, feed_questions(primary->options.feed)) || atomic_load(&primary->mode) == PARTNER_FILLING ||
-                             atomic_load(&primary->stopping)))
+    if (primary->records && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
+                             atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
         schedule_retry(primary, POLL_RECORDS_S);
 }
 
@@ -207,7 +207,7 @@ static void stop_recording(struct primary *primary)
         return;
     primary->records = false;
     resync_cancel(primary->resync);
-    feed_end(primary->options.feed, &primary->receiver);
+    feed_unsubscribe(primary->options.feed, &primary->receiver);
 }
 
 /** Drops a partner that is not the backup yet. Returns false if it is, or may already be. */
@@ -249,7 +249,7 @@ static void reset_backoff(struct primary *primary)
 static void start_holding(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
-    if (atomic_load(&primary->mode) == PARTNER_FILLING) {
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING) {
         atomic_store(&primary->mode, PARTNER_HOLDING);
         primary->hold_at = feed_await(primary->options.feed, &primary->receiver);
     }
@@ -262,14 +262,14 @@ static void propose_backup(struct primary *primary)
     if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->proposed)
         return;
     primary->proposed = true;
-    segment_mark(primary->options.segment); /* mark first: from now on, only the table decides whether this copy is served */
+    segment_mark_replicated(primary->options.segment); /* mark first: from now on, only the table decides whether this copy is served */
     primary->options.wish(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
 /** Advances the state machine after the resync or the partner has made progress. */
 static void check_progress(struct primary *primary)
 {
-    if (atomic_load(&primary->mode) == PARTNER_FILLING && resync_applied(primary->resync, applied_position(primary))) {
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_applied(primary->resync, applied_position(primary))) {
         start_holding(primary);
         reset_backoff(primary);
     }
@@ -290,7 +290,7 @@ static void end_copies(struct primary *primary)
 {
     if (atomic_load(&primary->ended))
         return;
-    segment_unmark(primary->options.segment);
+    segment_unmark_replicated(primary->options.segment);
     atomic_store(&primary->ended, true);
     log_line(LOG_INFO, "copies", "off", "", "this process has the only copy of the node's bytes, until it is started again with copies = 2");
 }
@@ -314,7 +314,7 @@ static void run_state_machine(struct primary *primary)
         primary->pause_ns = PAUSE_FIRST_NS;
     }
     if (atomic_exchange(&primary->must_notify, false) || deposed)
-        feed_tell(primary->options.feed);
+        feed_notify(primary->options.feed);
     if (deposed || (alone && (primary->records || ends)))
         record_sender_disconnect(&primary->sender, "the council's table has changed");
     if (may_exit(primary))
@@ -373,13 +373,13 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
     bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
                !primary->records && !resync_is_busy(primary->resync) && !atomic_load(&primary->ends);
     if (can)
-        atomic_store(&primary->mode, PARTNER_FILLING);
+        atomic_store(&primary->mode, PARTNER_RESYNCING);
     pthread_mutex_unlock(&primary->lock);
     if (!can)
         return err_set(err, MCOMP_UNAVAILABLE, "this process is not ready yet to fill its copy");
     primary->records = true;
     primary->quiet = primary->slow = 0;
-    record_sender_seek(&primary->sender, feed_begin(primary->options.feed, &primary->receiver, false), true);
+    record_sender_seek(&primary->sender, feed_subscribe(primary->options.feed, &primary->receiver, false), true);
     resync_begin(primary->resync);
     return MCOMP_OK;
 }
@@ -411,7 +411,7 @@ static void ack_cb(void *arg, uint64_t position, uint64_t question)
     if (more || acks)
         feed_advance(primary->options.feed, receiver);
     check_progress(primary);
-    if (atomic_load(&primary->mode) == PARTNER_FILLING && !record_sender_has_full_message(&primary->sender))
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && !record_sender_has_full_message(&primary->sender))
         schedule_retry(primary, POLL_RECORDS_S); /* no reply is waiting, and fewer messages slow writers less */
     else
         send_all(primary);
@@ -447,13 +447,13 @@ static void lost_cb(void *arg, const struct err *err)
 
 static bool has_waiting_replies(const struct primary *primary)
 {
-    return atomic_load(&primary->mode) >= PARTNER_HOLDING && atomic_load(&primary->receiver.answered) < feed_questions(primary->options.feed);
+    return atomic_load(&primary->mode) >= PARTNER_HOLDING && atomic_load(&primary->receiver.answered) < feed_request_count(primary->options.feed);
 }
 
 /** Postpones the resync if the partner is delaying clients or not responding, and is not the backup yet. */
 static void check_slow_partner(struct primary *primary, uint64_t moved)
 {
-    bool writers = segment_changes_hold_up(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
+    bool writers = segment_changes_has_waiters(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
     primary->slow = writers || (primary->quiet > 0 && has_waiting_replies(primary)) ? primary->slow + 1 : 0;
     if ((primary->slow < CHECKS_SLOW && primary->quiet < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
         return;
@@ -476,9 +476,9 @@ static void check_lost_backup(struct primary *primary)
 
 static void abandon_partner(struct primary *primary)
 {
-    feed_set_over(primary->options.feed);
+    feed_set_deposed(primary->options.feed);
     feed_abandon(primary->options.feed, &primary->receiver);
-    feed_tell(primary->options.feed);
+    feed_notify(primary->options.feed);
 }
 
 static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
@@ -505,7 +505,7 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
     else
         check_lost_backup(primary);
     bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->quiet >= CHECKS_SLOW);
-    if (is_futile && (segment_changes_hold_up(primary->options.segment) || has_waiting_replies(primary)))
+    if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary)))
         abandon_partner(primary);
 }
 
@@ -516,8 +516,8 @@ static void start_paired(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_PAIRED);
     primary->records = true;
-    segment_mark(primary->options.segment);
-    (void)feed_begin(primary->options.feed, &primary->receiver, true);
+    segment_mark_replicated(primary->options.segment);
+    (void)feed_subscribe(primary->options.feed, &primary->receiver, true);
     (void)feed_await(primary->options.feed, &primary->receiver);
 }
 

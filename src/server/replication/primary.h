@@ -25,7 +25,7 @@ struct primary_options {
     bool ended;                  /* primary_disable_copies() was called earlier in this process. */
     struct segment *segment;     /* borrowed; not in use yet */
     struct feed *feed;           /* borrowed; the segment's feed */
-    /** Passes a proposal to council_member_wish(): BACKUP, OUT for the partner, or NOTHING. `seen` is the entry that it is based on. Called
+    /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `seen` is the entry that it is based on. Called
      *  on the replication thread. */
     void (*wish)(void *arg, enum council_kind wish, uint64_t seen);
     void *arg;
@@ -33,7 +33,7 @@ struct primary_options {
 
 enum primary_mode {
     PARTNER_ALONE,   /* The partner is unreachable or not following. */
-    PARTNER_FILLING, /* A resync is in progress. Replies do not wait for the partner. */
+    PARTNER_RESYNCING, /* A resync is in progress. Replies do not wait for the partner. */
     PARTNER_HOLDING, /* Replies wait for the partner. It becomes the backup once it has caught up. */
     PARTNER_PAIRED   /* The partner is the backup. */
 };
@@ -46,7 +46,7 @@ MUST_CHECK enum mcomp_status primary_open(struct primary **primary, const struct
 MUST_CHECK enum mcomp_status primary_start(struct primary *primary, struct err *err);
 
 /** Applies a newer row; older ones are ignored. If it removes the backup, all waiting replies are released. If it names another primary or
- *  epoch, they are never sent and the server must stop (feed_is_over()). The first epoch after none does not count as a change.
+ *  epoch, they are never sent and the server must stop (feed_is_deposed()). The first epoch after none does not count as a change.
  *  Thread-safe. */
 void primary_set_row(struct primary *primary, const struct council_row *row);
 
@@ -67,12 +67,12 @@ enum primary_mode primary_mode(const struct primary *primary);
 /** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
 uint64_t primary_resynced_bytes(const struct primary *primary);
 
-/** Processes any acknowledgements from the partner on the calling thread. For threads that busy-poll after feed_ask(), which is faster than
+/** Processes any acknowledgements from the partner on the calling thread. For threads that busy-poll after feed_request(), which is faster than
  *  waking the replication thread. */
-void primary_look(struct primary *primary);
+void primary_poll_acks(struct primary *primary);
 
 /** Hands the reading of acknowledgements back to the replication thread. */
-void primary_look_no_more(struct primary *primary);
+void primary_stop_polling(struct primary *primary);
 
 /** Prepares for shutdown. From now on an unresponsive partner is abandoned, so that no writer blocks on a full ring. Accepts NULL, as do
  *  primary_stop() and primary_free(). */

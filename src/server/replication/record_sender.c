@@ -27,7 +27,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     self.node = node;
     self.nodes = config->nodes;
     self.segment_size = config->segment_size;
-    self.segment_id = segment_copy_of(sender->segment);
+    self.segment_id = segment_source_id(sender->segment);
     if (self.segment_id == 0)
         self.segment_id = segment_info(sender->segment).id;
     self.second = sender->side == COUNCIL_SECOND;
@@ -204,7 +204,7 @@ const char *record_sender_partner(const struct record_sender *sender)
 
 enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
+    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
     enum lookup_of partners = sender->side == COUNCIL_HOME ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES;
     return dialler_open(&sender->dialler, sender->config, partners, loop, RESPONSE_BYTES_MAX, &calls, err);
 }

@@ -29,7 +29,7 @@ struct resync {
     void *arg;
     uint32_t stripes;
     _Atomic uint32_t followed; /* Stripes whose changes are replicated: those that were found equal or have been sent. */
-    uint64_t step_ns, step_others; /* Start time of the current step, and segment_fill_others() at that time. */
+    uint64_t step_ns, step_others; /* Start time of the current step, and segment_write_activity() at that time. */
     pthread_t thread;
     pthread_mutex_t lock;    /* Guards the fields below. */
     pthread_cond_t changed;
@@ -55,7 +55,7 @@ static bool wait_for_partner(struct resync *resync, uint64_t end, uint64_t until
 static void begin_step(struct resync *resync)
 {
     resync->step_ns = clock_mono_ns();
-    resync->step_others = segment_fill_others(resync->segment);
+    resync->step_others = segment_write_activity(resync->segment);
 }
 
 /** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more stripes are
@@ -72,7 +72,7 @@ static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, 
 /** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was cancelled. */
 static bool end_step(struct resync *resync)
 {
-    uint64_t changes = segment_fill_others(resync->segment) - resync->step_others;
+    uint64_t changes = segment_write_activity(resync->segment) - resync->step_others;
     if (changes == 0)
         return wait_for_partner(resync, 0, 0);
     if (!wait_for_partner(resync, segment_changes_end(resync->segment), 0))
@@ -218,7 +218,7 @@ void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_
             continue;
         *word |= bit;
         atomic_fetch_sub(&resync->followed, 1);
-        segment_fill_differs(resync->segment, stripes[i]);
+        segment_fill_mark_mismatch(resync->segment, stripes[i]);
     }
 }
 

@@ -12,14 +12,14 @@ static bool should_keep_spinning(struct io_thread *io)
     struct spin *spin = &io->spin_for_backup.spin;
     if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* other work is pending, or something was confirmed */
         return spin_begin(spin, clock_mono_ns());
-    return spin_again(spin, clock_mono_ns());
+    return spin_continue(spin, clock_mono_ns());
 }
 
 static void idle_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
     struct primary *primary = io->server->node.primary;
-    primary_look(primary);
+    primary_poll_acks(primary);
     io->spin_for_backup.flush(io);
     if (!LIST_EMPTY(&io->awaiting) && should_keep_spinning(io))
         return;
@@ -27,7 +27,7 @@ static void idle_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
     atomic_store(&io->spin_for_backup.on, false);
     io->spin_for_backup.flush(io); /* catch earlier confirmations; later ones will wake us */
     if (!LIST_EMPTY(&io->awaiting) && !ev_is_active(watcher))
-        primary_look_no_more(primary);
+        primary_stop_polling(primary);
 }
 
 void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io))

@@ -23,7 +23,7 @@ struct spin_for_backup {
 /** Initializes the state. `flush` resumes the connections whose output has been confirmed. */
 void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io));
 
-/** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_ask(). */
+/** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_request(). */
 bool spin_for_backup_start(struct io_thread *io);
 
 /** Call it when a reply has stopped waiting. */

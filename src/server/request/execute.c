@@ -54,7 +54,7 @@ void execute_count(const struct executor *with, const struct wire_request *reque
 /* ---- one request ---- */
 
 /** Prepares to send a long read straight from the segment. Defers to a worker if the range is being written. */
-static enum executed read_directly(const struct node *node, const struct wire_request *request, struct reply *reply)
+static enum execute_result read_directly(const struct node *node, const struct wire_request *request, struct reply *reply)
 {
     if (buffers_are_full(node->buffers, &reply->caller->tenant->buffered))
         return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, buffers_full_text(node->buffers));
@@ -71,7 +71,7 @@ static inline bool needs_worker(const struct node *node, const struct operation 
     return operation->is & OP_SLOW || (payload > node->inline_max && !(operation->is & (OP_AT_ONCE | OP_KEPT)));
 }
 
-static ALWAYS_INLINE enum executed run_operation(const struct executor *with, const struct wire_request *request, uint64_t payload,
+static ALWAYS_INLINE enum execute_result run_operation(const struct executor *with, const struct wire_request *request, uint64_t payload,
                                                  struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
@@ -85,13 +85,13 @@ static ALWAYS_INLINE enum executed run_operation(const struct executor *with, co
         MC_ASSERT(!with->may_sleep);
         return EXECUTED_WORKER;
     }
-    enum executed executed = operation->run(with, request, reply);
-    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_met_lock(with->node->segment, &reply->wait.place, &reply->wait.writes))
+    enum execute_result executed = operation->run(with, request, reply);
+    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(with->node->segment, &reply->wait.place, &reply->wait.writes))
         executed = with->may_sleep ? operation->run(with, request, reply) : EXECUTED_WORKER;
     return executed;
 }
 
-static enum executed reject_request(const struct executor *with, const struct wire_request *request, struct reply *reply,
+static enum execute_result reject_request(const struct executor *with, const struct wire_request *request, struct reply *reply,
                                     enum mcomp_status status, const char *text)
 {
     (void)reply_fail(with->node, request, reply, status, text);
@@ -100,14 +100,15 @@ static enum executed reject_request(const struct executor *with, const struct wi
 }
 
 /** Rejects a request during a restore. Not inlined, to keep the text buffer off the stack of other requests. */
-static __attribute__((noinline)) enum executed reject_while_restoring(const struct executor *with,
+static __attribute__((noinline)) enum execute_result reject_while_restoring(const struct executor *with,
                                                                       const struct wire_request *request, struct reply *reply)
 {
-    char text[RESTORING_TEXT_BYTES];
-    return reject_request(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_text(with->node->gate, text));
+    char text[RESTORE_REASON_BYTES];
+    return reject_request(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_reason(with->node->gate, text));
 }
 
-static __attribute__((noinline)) enum executed reject_without_journal(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static __attribute__((noinline)) enum execute_result reject_without_journal(const struct executor *with, const struct wire_request *request,
+                                                                            struct reply *reply)
 {
     struct journal_writer_status status;
     char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
@@ -126,7 +127,7 @@ static bool creates_part(const struct wire_request *request)
 
 static uint64_t position_of_part(const struct node *node, const Mcomp__V1__Part *part)
 {
-    return segment_journal_seen(node->segment, part->address - node->base, part->length);
+    return segment_journal_horizon(node->segment, part->address - node->base, part->length);
 }
 
 static bool only_reads(const struct wire_txn *multi)
@@ -138,7 +139,7 @@ static uint64_t position_of_reads(const struct node *node, const struct wire_txn
 {
     uint64_t position = 0;
     for (const struct txn_item *item = multi->items; item < multi->items + multi->item_count; item++) {
-        uint64_t seen = segment_journal_seen(node->segment, item->address - node->base, item->length);
+        uint64_t seen = segment_journal_horizon(node->segment, item->address - node->base, item->length);
         position = seen > position ? seen : position;
     }
     return position;
@@ -158,7 +159,7 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory recovered from the journal gets a new epoch */
     case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are already durable; a slow disk must not expire them */
     case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
-    case WIRE_OP_READ: return segment_journal_seen(node->segment, request->address - node->base, request->length);
+    case WIRE_OP_READ: return segment_journal_horizon(node->segment, request->address - node->base, request->length);
     case WIRE_OP_MULTI: return only_reads(request->txn) ? position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
     case WIRE_OP_LOG_READ: return reply->position; /* these set their own position */
@@ -205,11 +206,11 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
         break;
     default: return false;
     }
-    struct feed_ticket ticket = feed_ask(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);
+    struct feed_ticket ticket = feed_request(node->feed, reply->position == UINT64_MAX ? feed_position(node->feed) : reply->position, false);
     return !feed_has_confirmed(node->feed, &ticket);
 }
 
-enum executed execute(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result execute(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const struct operation *operation = &server_operations[request->op];
@@ -238,7 +239,7 @@ enum executed execute(const struct executor *with, const struct wire_request *re
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum executed executed = run_operation(with, request, payload, reply);
+    enum execute_result executed = run_operation(with, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->position = journal_position_of(node, request, reply);
         may_reply = executed != EXECUTED_DONE || !reveals_unjournaled_data(node, request, reply);
@@ -261,7 +262,7 @@ void execute_sent(const struct executor *with, const struct wire_request *reques
     restore_gate_leave(with->node->gate, with->writer, reply->ticket);
 }
 
-enum executed execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
+enum execute_result execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text)
 {
     bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && waiting_is_watching(reply->wait.kind));
@@ -270,7 +271,7 @@ enum executed execute_refusal(const struct executor *with, const struct wire_req
     uint32_t ticket = restore_gate_enter(with->node->gate, with->writer);
     if (!ticket)
         return reject_while_restoring(with, request, reply);
-    enum executed executed = refuse_items(with, request, reply, status, text);
+    enum execute_result executed = refuse_items(with, request, reply, status, text);
     MC_ASSERT(executed == EXECUTED_DONE); /* recording it takes no lock that requests wait for */
     execute_count(with, request, reply, 0);
     restore_gate_leave(with->node->gate, with->writer, ticket);

@@ -21,7 +21,7 @@ struct executor {
 };
 
 /** Validates and executes a request. Updates the statistics if it completes. */
-enum executed execute(const struct executor *with, const struct wire_request *request, struct reply *reply);
+enum execute_result execute(const struct executor *with, const struct wire_request *request, struct reply *reply);
 
 #define OLD_EPOCH_TEXT "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
 
@@ -46,7 +46,7 @@ unsigned execute_short(const struct executor *with, const struct request *reques
 
 /** Rejects a request that has been waiting. If it is a transaction with a recorded outcome, records the rejection before replying. Workers
  *  only. Always returns EXECUTED_DONE. */
-enum executed execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
+enum execute_result execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text);
 
 /** Releases the segment range of a direct read after reply->data has been sent. */

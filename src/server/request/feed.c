@@ -40,7 +40,7 @@ static void update_needs_all(struct feed *feed)
     bool all = false;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
         all |= at->takes && at->needs_all;
-    segment_changes_need_all(feed->options.segment, all);
+    segment_changes_record_all(feed->options.segment, all);
 }
 
 /** Frees the records that all subscribed receivers have consumed. Returns false if none is subscribed. */
@@ -61,7 +61,7 @@ void feed_add(struct feed *feed, struct receiver *receiver)
     feed->receivers = receiver;
 }
 
-uint64_t feed_begin(struct feed *feed, struct receiver *receiver, bool has_all)
+uint64_t feed_subscribe(struct feed *feed, struct receiver *receiver, bool has_all)
 {
     LOCK_GUARD(&feed->lock);
     MC_ASSERT(!receiver->takes);
@@ -82,7 +82,7 @@ static void unsubscribe(struct feed *feed, struct receiver *receiver, void (*whe
         when_none_is_left(feed->options.segment);
 }
 
-void feed_end(struct feed *feed, struct receiver *receiver)
+void feed_unsubscribe(struct feed *feed, struct receiver *receiver)
 {
     unsubscribe(feed, receiver, segment_changes_stop);
 }
@@ -92,7 +92,7 @@ void feed_abandon(struct feed *feed, struct receiver *receiver)
     unsubscribe(feed, receiver, segment_changes_abandon);
 }
 
-void feed_tell(struct feed *feed)
+void feed_notify(struct feed *feed)
 {
     if (atomic_load(&feed->waiting)) {
         pthread_mutex_lock(&feed->wait_lock);
@@ -108,7 +108,7 @@ void feed_advance(struct feed *feed, struct receiver *receiver)
     (void)drop_consumed(feed);
     pthread_mutex_unlock(&feed->lock);
     if (atomic_load(&receiver->awaited))
-        feed_tell(feed);
+        feed_notify(feed);
 }
 
 uint64_t feed_await(struct feed *feed, struct receiver *receiver)
@@ -117,12 +117,12 @@ uint64_t feed_await(struct feed *feed, struct receiver *receiver)
     return feed_position(feed);
 }
 
-void feed_await_no_more(struct receiver *receiver)
+void feed_stop_awaiting(struct receiver *receiver)
 {
     atomic_store(&receiver->awaited, false);
 }
 
-uint64_t feed_questions(const struct feed *feed)
+uint64_t feed_request_count(const struct feed *feed)
 {
     return atomic_load(&feed->questions);
 }
@@ -137,7 +137,7 @@ uint64_t feed_position(const struct feed *feed)
 /** Returns true if replies may currently run ahead of this receiver. */
 static bool is_async(const struct receiver *receiver)
 {
-    uint64_t until_ns = atomic_load_explicit(&receiver->lax_until_ns, memory_order_relaxed);
+    uint64_t until_ns = atomic_load_explicit(&receiver->async_until_ns, memory_order_relaxed);
     return until_ns != 0 && clock_coarse_ns() < until_ns;
 }
 
@@ -161,12 +161,12 @@ static struct feed_ticket request_confirmation(struct feed *feed, uint64_t posit
     return ticket;
 }
 
-struct feed_ticket feed_ask(struct feed *feed, uint64_t position, bool spins)
+struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins)
 {
     return request_confirmation(feed, position, spins, false);
 }
 
-struct feed_ticket feed_ask_all(struct feed *feed, uint64_t position, bool spins)
+struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins)
 {
     return request_confirmation(feed, position, spins, true);
 }
@@ -210,27 +210,27 @@ void feed_begin_stop(struct feed *feed)
         abort_waits(feed, &feed->stopping);
 }
 
-void feed_set_over(struct feed *feed)
+void feed_set_deposed(struct feed *feed)
 {
     abort_waits(feed, &feed->over);
 }
 
-bool feed_is_over(const struct feed *feed)
+bool feed_is_deposed(const struct feed *feed)
 {
     return atomic_load(&feed->over);
 }
 
 /* ---- startup and shutdown ---- */
 
-uint64_t feed_room(const struct config *config)
+uint64_t feed_capacity(const struct config *config)
 {
-    uint64_t least = changes_room_min(config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size);
+    uint64_t least = changes_min_capacity(config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size);
     return least > RING_BYTES ? least : RING_BYTES;
 }
 
 enum mcomp_status feed_open(struct feed **out, const struct feed_options *options, struct err *err)
 {
-    enum mcomp_status code = segment_changes_open(options->segment, feed_room(options->config), options->ring, err);
+    enum mcomp_status code = segment_changes_open(options->segment, feed_capacity(options->config), options->ring, err);
     if (code != MCOMP_OK)
         return code;
     struct feed *feed = aligned_alloc(_Alignof(struct feed), sizeof *feed);

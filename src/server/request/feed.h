@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The feed of change records to their receivers: the node's backup process or its journal. See docs/replication.md.
  *
- *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_ask() and
+ *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_request() and
  *  waits until it is confirmed, which is immediate if no receiver is awaited. Changes are recorded as long as any receiver is subscribed.
- *  An asynchronous receiver may let replies run briefly ahead of it (lax_until_ns). */
+ *  An asynchronous receiver may let replies run briefly ahead of it (async_until_ns). */
 #ifndef SERVER_REQUEST_FEED_H
 #define SERVER_REQUEST_FEED_H
 
@@ -24,10 +24,10 @@ struct receiver {
     _Atomic uint64_t taken;    /* Records before this position are consumed. The ring retains any that a receiver still needs. */
     _Atomic uint64_t has;      /* Records before this position are stored safely. */
     _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
-    _Atomic uint64_t lax_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_ask_all() wait for it. 0 if synchronous. */
+    _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
     /* private to feed.c */
     _Atomic bool awaited;      /* Replies wait for this receiver. */
-    bool takes;                /* Set between feed_begin() and feed_end(). */
+    bool takes;                /* Set between feed_subscribe() and feed_unsubscribe(). */
     struct receiver *next;
 };
 
@@ -40,14 +40,14 @@ struct feed_ticket {
 struct feed_options {
     const struct config *config; /* borrowed */
     struct segment *segment;     /* borrowed; not in use yet */
-    struct changes_ring *ring;   /* borrowed; feed_room() bytes, or NULL */
-    /** Called when more tickets are confirmed, or none ever will be. Runs on the thread that calls feed_advance() or feed_tell(). */
+    struct changes_ring *ring;   /* borrowed; feed_capacity() bytes, or NULL */
+    /** Called when more tickets are confirmed, or none ever will be. Runs on the thread that calls feed_advance() or feed_notify(). */
     void (*confirmed)(void *arg);
     void *arg;
 };
 
 /** Returns the capacity of the record ring in bytes. Writers wait if a receiver lags by this much. */
-uint64_t feed_room(const struct config *config);
+uint64_t feed_capacity(const struct config *config);
 
 /** Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status feed_open(struct feed **feed, const struct feed_options *options, struct err *err);
@@ -61,10 +61,10 @@ void feed_add(struct feed *feed, struct receiver *receiver);
 
 /** Subscribes the receiver and returns the position of its first record. Set `has_all` if it already has the same bytes and the segment is
  *  not in use yet. Otherwise it needs a resync, and only one may run at a time. May block briefly. */
-uint64_t feed_begin(struct feed *feed, struct receiver *receiver, bool has_all);
+uint64_t feed_subscribe(struct feed *feed, struct receiver *receiver, bool has_all);
 
 /** Unsubscribes the receiver. Recording stops if it was the last one. */
-void feed_end(struct feed *feed, struct receiver *receiver);
+void feed_unsubscribe(struct feed *feed, struct receiver *receiver);
 
 /** Unsubscribes the receiver for good. Changes still advance feed_position(), which shows whether the receiver has missed any. Thread-safe. */
 void feed_abandon(struct feed *feed, struct receiver *receiver);
@@ -75,26 +75,26 @@ void feed_advance(struct feed *feed, struct receiver *receiver);
 /** Makes replies wait for the receiver from now on. Returns a position that covers all replies sent without waiting for it. */
 uint64_t feed_await(struct feed *feed, struct receiver *receiver);
 
-/** Stops replies from waiting for the receiver. Call feed_tell() afterwards. */
-void feed_await_no_more(struct receiver *receiver);
+/** Stops replies from waiting for the receiver. Call feed_notify() afterwards. */
+void feed_stop_awaiting(struct receiver *receiver);
 
 /** Wakes all waiters so that they recheck their tickets. */
-void feed_tell(struct feed *feed);
+void feed_notify(struct feed *feed);
 
 /** Returns the number of confirmation requests so far. Reread it after feed_await(), since the receiver is not woken for earlier ones. */
-uint64_t feed_questions(const struct feed *feed);
+uint64_t feed_request_count(const struct feed *feed);
 
 /* ---- waiting for confirmation ---- */
 
 /** Returns a position that covers everything that completed operations have written or read. Thread-safe. */
 uint64_t feed_position(const struct feed *feed);
 
-/** Requests confirmation of the records before `position`. Set `spins` if this thread will busy-poll for it with primary_look().
+/** Requests confirmation of the records before `position`. Set `spins` if this thread will busy-poll for it with primary_poll_acks().
  *  Thread-safe; does not block. */
-struct feed_ticket feed_ask(struct feed *feed, uint64_t position, bool spins);
+struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins);
 
-/** Like feed_ask(), but also waits for asynchronous receivers. Use it for replies that other nodes act on. */
-struct feed_ticket feed_ask_all(struct feed *feed, uint64_t position, bool spins);
+/** Like feed_request(), but also waits for asynchronous receivers. Use it for replies that other nodes act on. */
+struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins);
 
 /** Returns true if the ticket is confirmed. Thread-safe. */
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket);
@@ -107,9 +107,9 @@ MUST_CHECK bool feed_wait(struct feed *feed);
 void feed_begin_stop(struct feed *feed);
 
 /** Records that another process has become the primary. No further ticket is confirmed. */
-void feed_set_over(struct feed *feed);
+void feed_set_deposed(struct feed *feed);
 
-/** Returns true after feed_set_over(). All connections must then be closed without a reply. */
-bool feed_is_over(const struct feed *feed);
+/** Returns true after feed_set_deposed(). All connections must then be closed without a reply. */
+bool feed_is_deposed(const struct feed *feed);
 
 #endif

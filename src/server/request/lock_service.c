@@ -110,12 +110,12 @@ static const struct {
     [OWNERS_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
 };
 
-static enum executed reply_error(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_says outcome)
+static enum execute_result reply_error(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_result outcome)
 {
     return reply_fail(with->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
-static Mcomp__V1__TakeResult build_take_result(const struct owners_taken *taken)
+static Mcomp__V1__TakeResult build_take_result(const struct owners_grant *taken)
 {
     Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
     result.taken = taken->taken;
@@ -128,7 +128,8 @@ static Mcomp__V1__TakeResult build_take_result(const struct owners_taken *taken)
 
 /** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for OWNERS_DONE. If out of memory, the
  *  connection is closed instead. */
-static void reply_to_waiter(struct lock_service *locks, struct kept *kept, enum owners_says outcome, Mcomp__V1__Response__ResultCase which, void *result)
+static void reply_to_waiter(struct lock_service *locks, struct retained_request *kept, enum owners_result outcome, Mcomp__V1__Response__ResultCase which,
+                            void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(kept->request.message.id, which, result);
     kept->status = refusals[outcome].status;
@@ -143,20 +144,20 @@ static void reply_to_waiter(struct lock_service *locks, struct kept *kept, enum 
     request_return(kept);
 }
 
-static void taken_cb(void *arg, void *request, enum owners_says outcome, const struct owners_taken *taken)
+static void taken_cb(void *arg, void *request, enum owners_result outcome, const struct owners_grant *taken)
 {
     Mcomp__V1__TakeResult result = build_take_result(taken);
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
-static void seen_cb(void *arg, void *request, enum owners_says outcome, const struct owners_lock *lock)
+static void seen_cb(void *arg, void *request, enum owners_result outcome, const struct owners_lock *lock)
 {
-    struct kept *kept = request;
+    struct retained_request *kept = request;
     struct owners_view view;
-    struct owners_holder holder[OWNERS_TOLD_MAX];
-    owners_look(lock, &view, holder);
+    struct owners_holder holder[OWNERS_REPLY_MAX];
+    owners_describe_lock(lock, &view, holder);
     Mcomp__V1__HoldersResult result = MCOMP__V1__HOLDERS_RESULT__INIT;
-    Mcomp__V1__Holder *one = malloc((view.count + 1) * sizeof *one), *list[OWNERS_TOLD_MAX];
+    Mcomp__V1__Holder *one = malloc((view.count + 1) * sizeof *one), *list[OWNERS_REPLY_MAX];
     uint64_t now_ns = clock_mono_ns();
     for (size_t i = 0; one && i < view.count; i++) {
         list[i] = &one[i];
@@ -175,7 +176,7 @@ static void seen_cb(void *arg, void *request, enum owners_says outcome, const st
     result.unclaimed = view.unclaimed;
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
-        kept->position = segment_journal_seen(node->segment, kept->request.message.address - node->base, 8);
+        kept->position = segment_journal_horizon(node->segment, kept->request.message.address - node->base, 8);
     reply_to_waiter(arg, kept, one ? outcome : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
@@ -212,7 +213,7 @@ static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t param
 static uint64_t reserve_cb(void *arg, uint64_t least, uint64_t count)
 {
     struct lock_service *locks = arg;
-    return state_note_reserve_lock_numbers(&locks->node->lost->note, locks->node->segment, least, count);
+    return node_state_reserve_lock_numbers(&locks->node->lost->note, locks->node->segment, least, count);
 }
 
 static bool read_cb(void *arg, uint64_t address, uint64_t *found)
@@ -225,7 +226,7 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
     return true;
 }
 
-static bool may_hold_cb(void *arg UNUSED, const struct owners_contact *contact, uint64_t address)
+static bool may_hold_cb(void *arg UNUSED, const struct owners_conn *contact, uint64_t address)
 {
     const struct conn *conn = (const struct conn *)(const void *)((const char *)contact - offsetof(struct conn, contact));
     struct err err;
@@ -243,24 +244,24 @@ static struct owners_id owner_id_of(const struct caller *caller, const ProtobufC
 }
 
 /** Returns the connection's lock state, marking it as in use. */
-static struct owners_contact *contact_of(const struct caller *caller)
+static struct owners_conn *contact_of(const struct caller *caller)
 {
     caller->conn->contact.number = caller->connection;
     return &caller->conn->contact;
 }
 
 /** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many waiting requests. */
-static struct kept *retain_request(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+static struct retained_request *retain_request(const struct executor *with, const struct wire_request *request, const struct reply *reply)
 {
     const struct request args = {.message = *request};
-    struct kept *kept = request_retain(reply->caller->conn, &args, NULL, false);
+    struct retained_request *kept = request_retain(reply->caller->conn, &args, NULL, false);
     if (!kept || waiting_hold(with->node->waiting, kept))
         return kept;
     request_free(kept);
     return NULL;
 }
 
-enum executed run_take(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_take(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
     const struct caller *caller = reply->caller;
@@ -269,13 +270,13 @@ enum executed run_take(const struct executor *with, const struct wire_request *r
                                         .memory = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
                                         .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
                                         .user = caller->client.who};
-    struct owners_taken taken = {0};
+    struct owners_grant taken = {0};
     struct owners_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
     acquire_service(locks, with->writer);
-    enum owners_says outcome = owners_take(locks->owners, contact_of(caller), &args, now_ns, &taken, &ticket);
-    if (outcome == OWNERS_WAITS) {
-        struct kept *kept = retain_request(with, request, reply);
+    enum owners_result outcome = owners_acquire(locks->owners, contact_of(caller), &args, now_ns, &taken, &ticket);
+    if (outcome == OWNERS_WAITING) {
+        struct retained_request *kept = retain_request(with, request, reply);
         bool held;
         if (kept)
             owners_attach(ticket, kept);
@@ -283,13 +284,13 @@ enum executed run_take(const struct executor *with, const struct wire_request *r
             outcome = owners_release(locks->owners, contact_of(caller), &args, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
     }
     release_service(locks);
-    if (outcome == OWNERS_WAITS)
+    if (outcome == OWNERS_WAITING)
         return EXECUTED_KEPT;
     Mcomp__V1__TakeResult result = build_take_result(&taken);
     return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(with, request, reply, outcome);
 }
 
-enum executed run_release(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_release(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
     const Mcomp__V1__Release *params = request->full->release;
@@ -297,44 +298,44 @@ enum executed run_release(const struct executor *with, const struct wire_request
                                         .value = params->value, .memory = params->memory};
     bool held;
     acquire_service(locks, with->writer);
-    enum owners_says outcome = owners_release(locks->owners, contact_of(reply->caller), &args, clock_mono_ns(), &held);
+    enum owners_result outcome = owners_release(locks->owners, contact_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
     return outcome == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(with, request, reply, outcome);
 }
 
 uint64_t size_keep_owner_reply(const struct wire_request *request UNUSED)
 {
-    return REPLY_SMALL_BYTES + OWNERS_TOLD_MAX * TICKET_BYTES;
+    return REPLY_SMALL_BYTES + OWNERS_REPLY_MAX * TICKET_BYTES;
 }
 
-enum executed run_keep_owner(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_keep_owner(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
     const Mcomp__V1__KeepOwner *params = request->full->keep_owner;
     const struct owners_id id = owner_id_of(reply->caller, &params->owner);
     Mcomp__V1__KeepOwnerResult result = MCOMP__V1__KEEP_OWNER_RESULT__INIT;
-    uint64_t lost[OWNERS_TOLD_MAX];
+    uint64_t lost[OWNERS_REPLY_MAX];
     bool known;
     acquire_service(locks, with->writer);
-    enum owners_says outcome = owners_keep(locks->owners, contact_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    enum owners_result outcome = owners_renew(locks->owners, contact_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
     release_service(locks);
     result.known = known;
     result.lost = lost;
     return outcome == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : reply_error(with, request, reply, outcome);
 }
 
-enum executed run_holders(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_holders(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = with->node->locks;
     const Mcomp__V1__Holders *params = request->full->holders;
-    struct kept *kept = retain_request(with, request, reply);
+    struct retained_request *kept = retain_request(with, request, reply);
     if (!kept)
         return reply_error(with, request, reply, OWNERS_FULL);
     acquire_service(locks, with->writer);
-    enum owners_says outcome =
+    enum owners_result outcome =
         owners_watch(locks->owners, contact_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), kept);
     release_service(locks);
-    if (outcome == OWNERS_WAITS)
+    if (outcome == OWNERS_WAITING)
         return EXECUTED_KEPT;
     waiting_release(with->node->waiting, kept);
     request_free(kept);
@@ -342,7 +343,7 @@ enum executed run_holders(const struct executor *with, const struct wire_request
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
-static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_contact *contact, uint64_t now_ns))
+static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_conn *contact, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
     if (!conn->contact.number)
@@ -398,7 +399,7 @@ static void run_timers(struct task *task, const struct executor *with)
         owners_tick(locks->owners, now_ns);
     } else if (!ticket) { /* during a restore, leases cannot be renewed and lock words cannot be written */
         locks->closed_until_ns = now_ns + RESTORE_POLL_NS;
-        owners_extend_leases(locks->owners, now_ns + OWNERS_AWAY_NS);
+        owners_extend_leases(locks->owners, now_ns + OWNERS_RECONNECT_NS);
     }
     atomic_store(&locks->tick.rang, false);
     locks->tick_ns = UINT64_MAX;
@@ -414,7 +415,7 @@ static uint64_t memory_id_of(const struct segment *segment)
 {
     struct segment_restore last;
     (void)segment_restore_get(segment, &last);
-    uint64_t original = segment_copy_of(segment); /* as in Hello, both processes of a node use the same ID */
+    uint64_t original = segment_source_id(segment); /* as in Hello, both processes of a node use the same ID */
     uint64_t id = original ? original : segment_info(segment).id;
     return id ^ (last.id * UINT64_C(0x9e3779b97f4a7c15)) ^ (segment_start_file(segment) * UINT64_C(0xd6e8feb86659fd93));
 }
@@ -427,7 +428,7 @@ static bool is_unrestored_copy(const struct segment *segment)
 {
     struct segment_restore last;
     return segment_restore_get(segment, &last) == SEGMENT_RESTORE_NONE && last.id == 0 && last.file == 0 && segment_start_file(segment) == 0 &&
-           segment_copy_of(segment) != 0;
+           segment_source_id(segment) != 0;
 }
 
 void lock_service_restored(struct lock_service *locks, uint32_t writer)
@@ -474,7 +475,7 @@ void lock_service_stop(struct lock_service *locks)
     if (!locks)
         return;
     LOCK_GUARD(&locks->lock);
-    owners_end(locks->owners);
+    owners_shut_down(locks->owners);
     locks->stopping = true;
     waiting_set_alarm(locks->node->waiting, &locks->tick, UINT64_MAX);
 }

@@ -85,7 +85,7 @@ static enum mcomp_status check_drop(const struct node *node, const struct rights
 {
     uint64_t grid_bytes = config_grid_bytes(node->config), header = region_header_address(grid_bytes);
     struct region_entry entry = {0};
-    if (item->length != REGION_ENTRY_BYTES || item->address >= header || item->address < region_entry_address(grid_bytes, REGION_PLACES_MAX) ||
+    if (item->length != REGION_ENTRY_BYTES || item->address >= header || item->address < region_entry_address(grid_bytes, REGION_SLOTS_MAX) ||
         (header - item->address) % REGION_ENTRY_BYTES || region_entry_decode(item->data, item->address, &entry, err) != MCOMP_OK ||
         entry.state != REGION_DROPPED)
         return MCOMP_OK;
@@ -114,8 +114,8 @@ static enum mcomp_status check_admin(const struct rights *rights, const char *ac
 static enum mcomp_status check_recovery(const struct rights *rights, const struct wire_request *request, struct err *err)
 {
     if (request->full->recover->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED || request->full->recover->back_round)
-        return rights_check_may(rights, MAY_RESTORE, "decide about lost memory", err);
-    return rights_check_may(rights, MAY_MONITOR, "see what became of lost memory", err);
+        return rights_check_privilege(rights, MAY_RESTORE, "decide about lost memory", err);
+    return rights_check_privilege(rights, MAY_MONITOR, "see what became of lost memory", err);
 }
 
 /** Checks the rights to each step's region and to the transaction's other items. */
@@ -168,9 +168,9 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
         to = config_grid_bytes(node->config);
         return rights_check(rights, true, to - PAGE_BYTES, to, err);
     case RIGHT_TO_MONITOR:
-        return rights_check_may(rights, MAY_MONITOR, "see statistics and diagnosis", err);
+        return rights_check_privilege(rights, MAY_MONITOR, "see statistics and diagnosis", err);
     case RIGHT_TO_RESTORE:
-        return rights_check_may(rights, MAY_RESTORE, "restore snapshots", err);
+        return rights_check_privilege(rights, MAY_RESTORE, "restore snapshots", err);
     case RIGHT_TO_RECOVER:
         return check_recovery(rights, request, err);
     case RIGHT_TO_MANAGE:

@@ -33,34 +33,34 @@ uint64_t size_read_reply(const struct wire_request *request)
     return WIRE_HEADER_BYTES + request->length;
 }
 
-enum executed run_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     uint8_t *data = wire_put_read_result_header(reply->at, request->id, request->length);
     enum segment_outcome outcome = segment_read(with->node->segment, offset_of(with->node, request), request->length, data, with->may_sleep);
-    return outcome == SEGMENT_DONE ? reply_end(reply, data + request->length) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_DONE ? reply_end(reply, data + request->length) : reply_defer(reply, outcome);
 }
 
-enum executed run_write(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_write(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     enum segment_outcome outcome =
         segment_write(with->node->segment, with->writer, offset_of(with->node, request), request->length, request->data, with->may_sleep);
-    return outcome == SEGMENT_DONE ? reply_end(reply, wire_put_write_result(reply->at, request->id)) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_DONE ? reply_end(reply, wire_put_write_result(reply->at, request->id)) : reply_defer(reply, outcome);
 }
 
-enum executed run_fetch_add(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_fetch_add(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     uint64_t before;
     enum segment_outcome outcome =
         segment_add(with->node->segment, with->writer, offset_of(with->node, request), request->operand, &before, with->may_sleep);
-    return outcome == SEGMENT_DONE ? reply_end(reply, wire_put_fetch_add_result(reply->at, request->id, before)) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_DONE ? reply_end(reply, wire_put_fetch_add_result(reply->at, request->id, before)) : reply_defer(reply, outcome);
 }
 
-enum executed run_compare_and_swap(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_compare_and_swap(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     uint64_t found, expected = request->operand;
     enum segment_outcome outcome =
         segment_cas(with->node->segment, with->writer, offset_of(with->node, request), expected, request->desired, &found, with->may_sleep);
     if (outcome != SEGMENT_DONE)
-        return reply_not_yet(reply, outcome);
+        return reply_defer(reply, outcome);
     return reply_end(reply, wire_put_compare_and_swap_result(reply->at, request->id, found == expected, found));
 }

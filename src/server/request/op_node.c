@@ -18,7 +18,7 @@
 static bool may_read_directly(const struct node *node, const struct rights *rights)
 {
     struct err err;
-    return !context_own() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
+    return !context_get_default() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
 }
 
 /** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
@@ -36,10 +36,10 @@ static void record_end_use(const struct node *node, const struct rights *rights,
     segment_set_end_used(node->segment, use == MCOMP__V1__END_USE__END_USE_OWN && !has_directory);
 }
 
-enum executed run_hello(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_hello(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
-    uint64_t original = segment_copy_of(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
+    uint64_t original = segment_source_id(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
     Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
     record_end_use(node, reply->caller->rights, request->full->hello->end_use);
     result.protocol_version = 1;
@@ -69,7 +69,7 @@ enum executed run_hello(const struct executor *with, const struct wire_request *
 
 uint64_t size_status_reply(const struct wire_request *request)
 {
-    return size_small(request) + (context_own() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
+    return size_small(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
@@ -104,7 +104,7 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->partial = true;
 }
 
-enum executed run_status(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_status(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     Mcomp__V1__OperationCount counts[STATUS_COUNTS];
@@ -132,7 +132,7 @@ static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])
              node->config->node[node->number].address.text);
 }
 
-enum executed run_end_copies(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_copies(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     Mcomp__V1__EndCopiesResult result = MCOMP__V1__END_COPIES_RESULT__INIT;

@@ -19,7 +19,7 @@ typedef enum mcomp_status operation_check(const struct node *node, const struct 
 typedef uint64_t operation_size(const struct wire_request *request);
 
 /** Executes a validated request and writes its reply. */
-typedef enum executed operation_run(const struct executor *with, const struct wire_request *request, struct reply *reply);
+typedef enum execute_result operation_run(const struct executor *with, const struct wire_request *request, struct reply *reply);
 
 /** Flags that describe an operation. */
 enum operation_is {
@@ -88,7 +88,8 @@ operation_size size_items, size_items_reply, size_multi_reply, size_list_reply;
 operation_run run_multi, run_open_session, run_close_session, run_items, run_outcome, run_list;
 void prefetch_items(const struct node *node, const struct wire_txn *txn);
 /** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies with that instead. */
-enum executed refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);
+enum execute_result refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
+                                 const char *text);
 /** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if it is too large.
  *  Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy, struct err *err);

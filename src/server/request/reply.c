@@ -47,24 +47,24 @@ uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wir
     return wire_put_message_within(out, REPLY_SMALL_BYTES, &response.base);
 }
 
-enum executed reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
+enum execute_result reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
 {
     reply->status = status;
     return reply_end(reply, reply_put_error(node, reply->at, request, status, text));
 }
 
-enum executed reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply)
+enum execute_result reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply)
 {
     return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
 }
 
-enum executed reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+enum execute_result reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
     return reply_end(reply, wire_put_message_within(reply->at, server_operations[request->op].reply(request), &response.base));
 }
 
-enum executed reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
+enum execute_result reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, which, result);
     return reply_end(reply, wire_put_message_within(reply->at, (size_t)(reply->limit - reply->at), &response.base));

@@ -15,7 +15,7 @@
 #define REPLY_SMALL_BYTES 2048u /* Enough for any reply without segment data. Asserted when encoding. */
 #define REPLY_NO_MEMORY_TEXT "the node is out of memory"
 
-enum executed {
+enum execute_result {
     EXECUTED_DONE,   /* The reply, possibly an error, is complete. */
     EXECUTED_WAIT,   /* No effect; the request must wait for reply->wait. */
     EXECUTED_WORKER, /* No effect; a worker must run it, because it is large or would block. Never returned on workers. */
@@ -23,7 +23,7 @@ enum executed {
 };
 
 struct caller;
-struct kept;
+struct retained_request;
 
 /** A reply under construction. The caller sets the fields marked "in", and execute() sets the others. */
 struct reply {
@@ -31,7 +31,7 @@ struct reply {
     uint8_t *at, *limit;         /* in: buffer of at least REPLY_SMALL_BYTES. After EXECUTED_DONE, `at` is the end of the reply. */
     /** in: enlarges the buffer to `bytes` and rewinds `at`. Returns NULL or an error message. Set only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);
-    struct kept *kept;           /* in: the retained request, if `grow` is set */
+    struct retained_request *kept;           /* in: the retained request, if `grow` is set */
     struct wait_for wait;        /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */
     const void *data;            /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until execute_sent(). */
     uint64_t data_bytes;
@@ -42,26 +42,26 @@ struct reply {
 };
 
 /** Completes a reply that ends at `end`. */
-static inline enum executed reply_end(struct reply *reply, uint8_t *end)
+static inline enum execute_result reply_end(struct reply *reply, uint8_t *end)
 {
     reply->at = end;
     return EXECUTED_DONE;
 }
 
 /** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. */
-static inline enum executed reply_not_yet(struct reply *reply, enum segment_outcome met)
+static inline enum execute_result reply_defer(struct reply *reply, enum segment_outcome met)
 {
     reply->wait.kind = met == SEGMENT_FROZEN ? WAIT_THAW : WAIT_LINE;
     return met == SEGMENT_BUSY ? EXECUTED_WORKER : EXECUTED_WAIT;
 }
 
-enum executed reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);
-enum executed reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply);
+enum execute_result reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);
+enum execute_result reply_fail_memory(const struct node *node, const struct wire_request *request, struct reply *reply);
 
 /** Writes a successful reply containing `result`. Asserts that it fits the operation's reply size. */
-enum executed reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
+enum execute_result reply_put(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
 /** Like reply_put(), for a larger reply. The caller must have enlarged the buffer. */
-enum executed reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
+enum execute_result reply_put_long(const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which, void *result);
 
 /** Writes an error reply to `out`, which must hold REPLY_SMALL_BYTES, and returns its end. A WRONG_NODE reply names the correct node. */
 uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wire_request *request, enum mcomp_status status, const char *text);

@@ -12,7 +12,7 @@
 /** Implements reply->grow. */
 static const char *grow_reply(struct reply *reply, uint64_t bytes)
 {
-    struct kept *kept = reply->kept;
+    struct retained_request *kept = reply->kept;
     struct buffers *buffers = &kept->conn->io->server->buffers;
     _Atomic uint64_t *tenant_bytes = &kept->caller.tenant->buffered;
     if (buffers_are_full(buffers, tenant_bytes))
@@ -36,7 +36,7 @@ static bool may_write(const struct rights *rights, const struct wire_request *me
 }
 
 /** Sets kept->refusal if the client has lost rights or the deadline has passed. */
-static void check_deadline_and_rights(struct kept *kept)
+static void check_deadline_and_rights(struct retained_request *kept)
 {
     if (kept->refusal == MCOMP_OK && atomic_load_explicit(&kept->conn->revocations, memory_order_relaxed) != kept->revocations) {
         kept->refusal = MCOMP_UNAVAILABLE;
@@ -50,10 +50,10 @@ static void check_deadline_and_rights(struct kept *kept)
 /** Executes a retained request on a worker. */
 static void run_request(struct task *task, const struct executor *with)
 {
-    struct kept *kept = (struct kept *)task;
+    struct retained_request *kept = (struct retained_request *)task;
     struct wire_request message;
     struct reply reply = {.caller = &kept->caller, .grow = grow_reply, .kept = kept, .wait = kept->waiter.wait, .position = UINT64_MAX};
-    enum executed executed = EXECUTED_DONE;
+    enum execute_result executed = EXECUTED_DONE;
     kept->reply = reply.at = malloc(kept->room);
     if (kept->reply) {
         reply.limit = reply.at + kept->room;
@@ -77,7 +77,7 @@ static void run_request(struct task *task, const struct executor *with)
         kept->reply = NULL;
     } else {
         if (kept->waiter.row)
-            waiting_end_turn(with->node->waiting, kept);
+            waiting_job_done(with->node->waiting, kept);
         stats_batch(with->stats, clock_mono_ns() - kept->received_ns);
         free(kept->frame); /* it may be large */
         kept->frame = NULL;
@@ -85,21 +85,21 @@ static void run_request(struct task *task, const struct executor *with)
     request_return(kept);
 }
 
-static void adjust_in_flight(struct kept *kept, uint32_t change)
+static void adjust_in_flight(struct retained_request *kept, uint32_t change)
 {
     kept->conn->in_flight += change;
     kept->conn->io->in_flight += change;
     kept->caller.tenant->part[kept->conn->io->index].in_flight += change;
 }
 
-struct kept *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight)
+struct retained_request *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight)
 {
     const struct wire_request *message = &request->message;
     uint64_t bytes = (uint64_t)(request->end - request->body), reply_bytes = server_operations[message->op].reply(message);
-    struct kept *kept = malloc(sizeof *kept + (frame ? 0 : bytes));
+    struct retained_request *kept = malloc(sizeof *kept + (frame ? 0 : bytes));
     if (!kept)
         return NULL;
-    *kept = (struct kept){.task = {.run = run_request, .line = &conn->caller.tenant->jobs},
+    *kept = (struct retained_request){.task = {.run = run_request, .line = &conn->caller.tenant->jobs},
                           .request = *request,
                           .conn = conn,
                           .caller = conn->caller,
@@ -133,13 +133,13 @@ struct kept *request_retain(struct conn *conn, const struct request *request, ui
     return kept;
 }
 
-void request_end_in_flight(struct kept *kept)
+void request_end_in_flight(struct retained_request *kept)
 {
     adjust_in_flight(kept, 0u - kept->in_flight);
     kept->in_flight = false;
 }
 
-void request_return(struct kept *kept)
+void request_return(struct retained_request *kept)
 {
     struct io_thread *io = kept->conn->io;
     kept->task.next = NULL;
@@ -150,7 +150,7 @@ void request_return(struct kept *kept)
     ev_async_send(io->loop, &io->wake);
 }
 
-void request_free(struct kept *kept)
+void request_free(struct retained_request *kept)
 {
     struct conn *conn = kept->conn;
     MC_ASSERT(conn->kept > 0 && conn->io->kept > 0);

@@ -23,9 +23,9 @@ struct tenant;
 struct request {
     struct wire_request message; /* Allocated in the arena of the thread that decoded it. */
     const uint8_t *body, *end;   /* the encoded message */
-    uint32_t id_bytes;           /* Nonzero if decoded by wire_take_short_request(); `message` then lacks the ID and timeout. */
+    uint32_t id_bytes;           /* Nonzero if decoded by wire_decode_short_request(); `message` then lacks the ID and timeout. */
     bool is_valid;               /* The frame was decoded successfully. */
-    bool has_key;                /* Decoded by wire_key_take(); only `message.op` is set. */
+    bool has_key;                /* Decoded by wire_decode_key_request(); only `message.op` is set. */
 };
 
 /** The client that sent a request. Owned by its connection; a retained request has a copy. */
@@ -46,7 +46,7 @@ struct caller {
 
 /** A retained request, which outlives its batch. One thread owns it at a time: it passes from its I/O thread through the wait list and a
  *  worker back to its I/O thread. */
-struct kept {
+struct retained_request {
     struct task task;          /* Worker task that executes or rejects it. */
     struct request request;    /* Only the scalar fields of `message` are valid. Each thread decodes the rest again. */
     struct conn *conn;         /* borrowed; outlives the request */
@@ -72,15 +72,15 @@ struct kept {
 
 /** Retains a validated request and accounts for it. If `frame` is not NULL, takes over the malloc()ed buffer that holds the request and
  *  clears *frame; otherwise copies the request. Returns NULL if out of memory. I/O thread only. */
-struct kept *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
+struct retained_request *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
 
 /** Stops counting the request as in flight. I/O thread only. */
-void request_end_in_flight(struct kept *kept);
+void request_end_in_flight(struct retained_request *kept);
 
 /** Hands the request back to its I/O thread, which sends the reply. Thread-safe. */
-void request_return(struct kept *kept);
+void request_return(struct retained_request *kept);
 
 /** Frees a retained request. I/O thread only. */
-void request_free(struct kept *kept);
+void request_free(struct retained_request *kept);
 
 #endif

@@ -20,7 +20,7 @@ enum { IS_REQUEST, IS_ALARM, IS_FIFO };  /* struct timer.kind */
 /** The fields of a waiter that scans need, packed for cache locality. */
 struct entry {
     uint64_t place, seen, region_epoch;
-    struct kept *kept;
+    struct retained_request *kept;
     enum wait_kind kind;
 };
 
@@ -28,8 +28,8 @@ struct entry {
 struct job_fifo {
     struct job_fifo *next;
     uint64_t place, seen;        /* as in struct wait_for */
-    struct kept *first, *last;
-    const struct kept *woken; /* The request that was woken and is still running, or NULL. */
+    struct retained_request *first, *last;
+    const struct retained_request *woken; /* The request that was woken and is still running, or NULL. */
     struct timer timer;          /* Fires when the next job is due. */
 };
 
@@ -42,7 +42,7 @@ struct wait_list {
     pthread_cond_t changed;
     struct entry *entry;     /* owned; all waiters, unordered */
     uint32_t count, capacity;
-    struct kept **bucket;    /* owned; LINE waiters, hashed by line */
+    struct retained_request **bucket;    /* owned; LINE waiters, hashed by line */
     struct job_fifo *rows;       /* owned */
     uint64_t seed;           /* Hash seed, so that clients cannot force collisions. */
     struct timers timers;
@@ -53,16 +53,16 @@ struct wait_list {
 
 /* ---- buckets and shares; the lock is held ---- */
 
-static struct kept **bucket_of(const struct wait_list *list, uint64_t line)
+static struct retained_request **bucket_of(const struct wait_list *list, uint64_t line)
 {
     uint64_t hash = (line + list->seed) * UINT64_C(0x9e3779b97f4a7c15);
     hash = (hash ^ hash >> 32) * (list->seed | 1);
     return &list->bucket[hash >> (64 - BUCKETS_SHIFT)];
 }
 
-static void share_add(struct wait_list *list, struct kept *kept)
+static void share_add(struct wait_list *list, struct retained_request *kept)
 {
-    struct share *share = kept->waiter.share;
+    struct waiting_share *share = kept->waiter.share;
     kept->waiter.newer = NULL;
     kept->waiter.older = share->newest;
     *(share->newest ? &share->newest->waiter.newer : &share->oldest) = kept;
@@ -71,10 +71,10 @@ static void share_add(struct wait_list *list, struct kept *kept)
     list->bytes += kept->bytes;
 }
 
-static void share_remove(struct wait_list *list, struct kept *kept)
+static void share_remove(struct wait_list *list, struct retained_request *kept)
 {
     struct waiter *waiter = &kept->waiter;
-    struct share *share = waiter->share;
+    struct waiting_share *share = waiter->share;
     *(waiter->older ? &waiter->older->waiter.newer : &share->oldest) = waiter->newer;
     *(waiter->newer ? &waiter->newer->waiter.older : &share->newest) = waiter->older;
     share->bytes -= kept->bytes;
@@ -120,7 +120,7 @@ static void free_fifo_if_empty(struct waiting *waiting, struct job_fifo *row)
 }
 
 /** Detaches a request that could not be inserted, and frees its FIFO if that is empty. */
-static void detach_from_fifo(struct waiting *waiting, struct kept *kept)
+static void detach_from_fifo(struct waiting *waiting, struct retained_request *kept)
 {
     struct job_fifo *row = kept->waiter.row;
     if (!row || row->woken == kept)
@@ -143,7 +143,7 @@ static void update_fifo(struct wait_list *list, struct job_fifo *row, const stru
 }
 
 /** Appends the request to waiter.row, or puts it back in front if it was just woken from there. */
-static void fifo_add(struct wait_list *list, struct kept *kept)
+static void fifo_add(struct wait_list *list, struct retained_request *kept)
 {
     struct waiter *waiter = &kept->waiter;
     struct job_fifo *row = waiter->row;
@@ -158,7 +158,7 @@ static void fifo_add(struct wait_list *list, struct kept *kept)
     *(waiter->fifo_next ? &waiter->fifo_next->waiter.fifo_prev : &row->last) = kept;
 }
 
-static void fifo_remove(struct waiting *waiting, struct kept *kept)
+static void fifo_remove(struct waiting *waiting, struct retained_request *kept)
 {
     struct waiter *waiter = &kept->waiter;
     struct job_fifo *row = waiter->row;
@@ -188,7 +188,7 @@ static bool reserve_entry(struct wait_list *list)
     return true;
 }
 
-static void add_waiter(struct waiting *waiting, struct kept *kept)
+static void add_waiter(struct waiting *waiting, struct retained_request *kept)
 {
     struct wait_list *list = waiting->list;
     struct waiter *waiter = &kept->waiter;
@@ -217,7 +217,7 @@ static void add_waiter(struct waiting *waiting, struct kept *kept)
         pthread_cond_signal(&list->changed);
 }
 
-static void remove_waiter(struct waiting *waiting, struct kept *kept)
+static void remove_waiter(struct waiting *waiting, struct retained_request *kept)
 {
     struct wait_list *list = waiting->list;
     struct waiter *waiter = &kept->waiter;
@@ -239,7 +239,7 @@ static void remove_waiter(struct waiting *waiting, struct kept *kept)
 }
 
 /** Removes the request from the list and passes it to the workers. */
-static void wake_waiter(struct waiting *waiting, struct kept *kept)
+static void wake_waiter(struct waiting *waiting, struct retained_request *kept)
 {
     remove_waiter(waiting, kept);
     workers_put(waiting->list->workers, &kept->task);
@@ -248,7 +248,7 @@ static void wake_waiter(struct waiting *waiting, struct kept *kept)
 /** Wakes the head of the FIFO, unless a request from it is still running. */
 static void wake_first(struct waiting *waiting, struct job_fifo *row)
 {
-    struct kept *kept = row->first;
+    struct retained_request *kept = row->first;
     if (row->woken || !kept)
         return;
     row->woken = kept;
@@ -256,12 +256,12 @@ static void wake_first(struct waiting *waiting, struct job_fifo *row)
     wake_waiter(waiting, kept);
 }
 
-static bool exceeds_share(const struct wait_list *list, const struct share *share)
+static bool exceeds_share(const struct wait_list *list, const struct waiting_share *share)
 {
     return share->oldest != share->newest && share->bytes + list->bytes > list->bytes_max; /* a single request may always wait */
 }
 
-static void reject_waiter(struct waiting *waiting, struct kept *kept, enum mcomp_status status, const char *text)
+static void reject_waiter(struct waiting *waiting, struct retained_request *kept, enum mcomp_status status, const char *text)
 {
     kept->refusal = status;
     kept->refusal_text = text;
@@ -269,10 +269,10 @@ static void reject_waiter(struct waiting *waiting, struct kept *kept, enum mcomp
 }
 
 /** Evicts a tenant's oldest waiters until it is within its share. Lock waiters stay, so that they keep their place in the queue. */
-static void trim_share(struct waiting *waiting, struct share *share)
+static void trim_share(struct waiting *waiting, struct waiting_share *share)
 {
     struct wait_list *list = waiting->list;
-    for (struct kept *kept = share->oldest, *newer; kept && exceeds_share(list, share); kept = newer) {
+    for (struct retained_request *kept = share->oldest, *newer; kept && exceeds_share(list, share); kept = newer) {
         newer = kept->waiter.newer;
         if (kept->waiter.wait.kind == WAIT_LINE) {
             reject_waiter(waiting, kept, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
@@ -361,7 +361,7 @@ void waiting_unlocked_all(struct waiting *waiting)
 static void scan_line(struct waiting *waiting, uint64_t line)
 {
     struct wait_list *list = waiting->list;
-    for (struct kept *kept = *bucket_of(list, line), *next; kept; kept = next) {
+    for (struct retained_request *kept = *bucket_of(list, line), *next; kept; kept = next) {
         next = kept->waiter.bucket_next;
         if (kept->waiter.wait.place == line && is_ready(list, &list->entry[kept->waiter.index]))
             wake_waiter(waiting, kept);
@@ -400,10 +400,10 @@ void waiting_request_scan(struct waiting *waiting)
 
 /* ---- requests ---- */
 
-void waiting_put(struct waiting *waiting, struct kept *kept)
+void waiting_put(struct waiting *waiting, struct retained_request *kept)
 {
     struct wait_list *list = waiting->list;
-    struct share *share = kept->waiter.share;
+    struct waiting_share *share = kept->waiter.share;
     bool is_job = kept->waiter.wait.kind == WAIT_JOB;
     pthread_mutex_lock(&list->lock);
     if (is_job && !kept->waiter.row)
@@ -428,7 +428,7 @@ void waiting_put(struct waiting *waiting, struct kept *kept)
     pthread_mutex_unlock(&list->lock);
 }
 
-bool waiting_hold(struct waiting *waiting, struct kept *kept)
+bool waiting_hold(struct waiting *waiting, struct retained_request *kept)
 {
     struct wait_list *list = waiting->list;
     kept->waiter.wait.kind = WAIT_LOCK;
@@ -444,14 +444,14 @@ bool waiting_hold(struct waiting *waiting, struct kept *kept)
     return fits;
 }
 
-void waiting_release(struct waiting *waiting, struct kept *kept)
+void waiting_release(struct waiting *waiting, struct retained_request *kept)
 {
     pthread_mutex_lock(&waiting->list->lock);
     remove_waiter(waiting, kept);
     pthread_mutex_unlock(&waiting->list->lock);
 }
 
-bool waiting_has_row(struct waiting *waiting, uint64_t place)
+bool waiting_has_job_waiters(struct waiting *waiting, uint64_t place)
 {
     struct wait_list *list = waiting->list;
     if (atomic_load(&waiting->rows) == 0)
@@ -462,7 +462,7 @@ bool waiting_has_row(struct waiting *waiting, uint64_t place)
     return has_row;
 }
 
-void waiting_end_turn(struct waiting *waiting, struct kept *kept)
+void waiting_job_done(struct waiting *waiting, struct retained_request *kept)
 {
     struct wait_list *list = waiting->list;
     struct job_fifo *row = kept->waiter.row;
@@ -493,13 +493,13 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
 }
 
 /** Refuses the connection's requests that were checked before its `revocations`-th loss of rights, or all of them if that is 0. */
-static void refuse_watching(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations)
+static void refuse_watching(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
 {
     struct wait_list *list = waiting->list;
     if (atomic_load(&waiting->watching) == 0)
         return;
     pthread_mutex_lock(&list->lock);
-    for (struct kept *kept = share->oldest, *newer; kept; kept = newer) {
+    for (struct retained_request *kept = share->oldest, *newer; kept; kept = newer) {
         newer = kept->waiter.newer;
         if (kept->conn == conn && waiting_is_watching(kept->waiter.wait.kind) && (!revocations || kept->revocations < revocations))
             reject_waiter(waiting, kept, MCOMP_UNAVAILABLE, revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
@@ -507,12 +507,12 @@ static void refuse_watching(struct waiting *waiting, const struct conn *conn, st
     pthread_mutex_unlock(&list->lock);
 }
 
-void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share)
+void waiting_disconnect(struct waiting *waiting, const struct conn *conn, struct waiting_share *share)
 {
     refuse_watching(waiting, conn, share, 0);
 }
 
-void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations)
+void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
 {
     if (revocations > 0)
         refuse_watching(waiting, conn, share, revocations);
@@ -528,7 +528,7 @@ static void fire_timer(struct waiting *waiting, struct timer *timer)
         return;
     }
     if (timer->kind == IS_REQUEST) {
-        wake_waiter(waiting, (struct kept *)(void *)((char *)timer - offsetof(struct kept, waiter.timer)));
+        wake_waiter(waiting, (struct retained_request *)(void *)((char *)timer - offsetof(struct retained_request, waiter.timer)));
         return;
     }
     struct alarm *alarm = (struct alarm *)(void *)((char *)timer - offsetof(struct alarm, timer));
@@ -559,7 +559,7 @@ static void *waiting_main(void *arg)
         if (atomic_load(&waiting->watching) == 0)
             scan_ns = UINT64_MAX;
         if (now_ns >= due_ns) {
-            fire_timer(waiting, timers_take(&list->timers, now_ns));
+            fire_timer(waiting, timers_pop_expired(&list->timers, now_ns));
         } else if (now_ns >= scan_ns) {
             atomic_store(&list->scan_requested, false);
             scan_fifos(waiting);
@@ -588,7 +588,7 @@ enum mcomp_status waiting_start(struct waiting *waiting, struct segment *segment
 {
     struct wait_list *list = calloc(1, sizeof *list);
     if (list) {
-        list->bucket = calloc((size_t)1 << BUCKETS_SHIFT, sizeof(struct kept *));
+        list->bucket = calloc((size_t)1 << BUCKETS_SHIFT, sizeof(struct retained_request *));
     }
     if (!list || !list->bucket || !reserve_entry(list)) {
         if (list)

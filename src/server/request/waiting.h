@@ -19,7 +19,7 @@
 #include "server/request/workers.h"
 
 struct conn;
-struct kept;
+struct retained_request;
 struct layout_lock;
 struct segment;
 
@@ -55,18 +55,18 @@ static inline bool waiting_is_watching(enum wait_kind kind)
 }
 
 /** A tenant's waiting requests. A zeroed struct is empty. */
-struct share {
-    struct kept *oldest, *newest;
+struct waiting_share {
+    struct retained_request *oldest, *newest;
     uint64_t bytes;
 };
 
 /** The wait list's state in a retained request. */
 struct waiter {
     struct wait_for wait;
-    struct share *share;
-    struct kept *older, *newer;            /* Links in the tenant's list. */
-    struct kept *bucket_next, **bucket_link; /* LINE: links in the hash bucket. */
-    struct kept *fifo_prev, *fifo_next;          /* JOB: links in the FIFO. */
+    struct waiting_share *share;
+    struct retained_request *older, *newer;            /* Links in the tenant's list. */
+    struct retained_request *bucket_next, **bucket_link; /* LINE: links in the hash bucket. */
+    struct retained_request *fifo_prev, *fifo_next;          /* JOB: links in the FIFO. */
     struct job_fifo *row;                       /* JOB: the FIFO that it waits in or was woken from. */
     uint32_t index;                        /* Index in the array of all waiters. */
     struct timer timer;
@@ -95,32 +95,32 @@ void waiting_refuse_all(struct waiting *waiting);
 void waiting_stop(struct waiting *waiting);
 
 /** Takes ownership of a request whose waiter.wait and waiter.share are set. Rechecks the condition after inserting it, so that no wakeup is lost. */
-void waiting_put(struct waiting *waiting, struct kept *kept);
+void waiting_put(struct waiting *waiting, struct retained_request *kept);
 
 /** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_release(). Returns false if the tenant's share is full. */
-bool waiting_hold(struct waiting *waiting, struct kept *kept);
-void waiting_release(struct waiting *waiting, struct kept *kept);
+bool waiting_hold(struct waiting *waiting, struct retained_request *kept);
+void waiting_release(struct waiting *waiting, struct retained_request *kept);
 
 /* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job queue changes or the
  * next job is due. No other request in that FIFO is woken until it completes or waits again. */
 
 /** Returns true if requests are waiting for this job queue. A new request must then join them, with due_ns set to 1. */
-bool waiting_has_row(struct waiting *waiting, uint64_t place);
+bool waiting_has_job_waiters(struct waiting *waiting, uint64_t place);
 
 /** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it; the next waiter is
  *  woken when that changes. */
-void waiting_end_turn(struct waiting *waiting, struct kept *kept);
+void waiting_job_done(struct waiting *waiting, struct retained_request *kept);
 
 /** Sets or moves the alarm; UINT64_MAX cancels it. Has no effect while it has fired and its task has not run. Only one alarm is supported,
  *  used by one thread at a time. */
 void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at_ns);
 
 /** Rejects a closing connection's PAGE and JOB waiters. Requests that wait for a line or a thaw are still executed as soon as possible. */
-void waiting_end(struct waiting *waiting, const struct conn *conn, struct share *share);
+void waiting_disconnect(struct waiting *waiting, const struct conn *conn, struct waiting_share *share);
 
-/** Like waiting_end(), but refuses only the requests that were checked before the client last lost rights. The client repeats them.
+/** Like waiting_disconnect(), but refuses only the requests that were checked before the client last lost rights. The client repeats them.
  *  `revocations` is the connection's current count. */
-void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct share *share, uint32_t revocations);
+void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations);
 
 /* The following functions are thread-safe. */
 

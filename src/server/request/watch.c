@@ -188,7 +188,7 @@ static bool has_all_versions(const struct watch *watch)
     return true;
 }
 
-enum executed run_watch(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_watch(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct conn *conn = reply->caller->conn;
     struct io_thread *io = conn->io;

@@ -20,7 +20,7 @@ struct workers {
     pthread_mutex_t lock;  /* Guards the fields below. */
     pthread_cond_t changed;
     struct fair_queue queue;
-    struct fair_line internal;  /* Tasks that belong to no tenant. */
+    struct fair_fifo internal;  /* Tasks that belong to no tenant. */
     uint32_t waiting;
     bool stopping;
     struct worker worker[];
@@ -33,7 +33,7 @@ static void *worker_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "worker");
     pthread_mutex_lock(&workers->lock);
     for (;;) {
-        struct task *task = (struct task *)fair_take(&workers->queue);
+        struct task *task = (struct task *)fair_queue_pop(&workers->queue);
         if (!task && workers->stopping)
             break;
         if (!task) {
@@ -79,7 +79,7 @@ void workers_put(struct workers *workers, struct task *task)
 {
     LOCK_GUARD(&workers->lock);
     MC_ASSERT(!workers->stopping);
-    fair_put(&workers->queue, task->line ? task->line : &workers->internal, &task->place);
+    fair_queue_push(&workers->queue, task->line ? task->line : &workers->internal, &task->place);
     workers->waiting++;
     pthread_cond_signal(&workers->changed);
 }

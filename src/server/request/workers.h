@@ -17,7 +17,7 @@ struct workers;
 /** A unit of work, embedded as the first member of the struct that it operates on. */
 struct task {
     struct fair_item place;                                     /* Link in the workers' queue. */
-    struct fair_line *line;                                     /* The tenant's FIFO, or NULL for the server's own tasks. */
+    struct fair_fifo *line;                                     /* The tenant's FIFO, or NULL for the server's own tasks. */
     struct task *next;                                          /* Free for the task's owner to use while it is not queued. */
     void (*run)(struct task *task, const struct executor *with); /* Called on a worker. Takes back ownership of the task. */
 };

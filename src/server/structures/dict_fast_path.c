@@ -56,7 +56,7 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     const struct node *node = batch->with->node;
     struct batch_target *target = &batch->target;
     const struct rights *rights = batch->caller->rights;
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_HEADER_BYTES];
     struct err err;
     *target = (struct batch_target){.at = {part->address - node->base, part->length, part->id, kind}};
     if (target->at.offset >= node->size || part->length > node->size - target->at.offset || part->length < DICT_CLOCK_END ||
@@ -82,14 +82,14 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
 static void locate_log_block(const struct batch *batch, struct key_location *location)
 {
     const struct batch_target *target = &batch->target;
-    uint64_t block = dict_block_at(&target->dict, target->dict.current);
+    uint64_t block = dict_block_offset(&target->dict, target->dict.current);
     location->glance = target->glance;
     location->offset = target->at.offset + block;
     location->block = target->region + block;
 }
 
 /** Finds the block of a key, and prefetches the head of its chain. */
-static void locate_key(struct batch *batch, const struct wire_key *key, struct key_location *location)
+static void locate_key(struct batch *batch, const struct wire_key_request *key, struct key_location *location)
 {
     const struct segment *segment = batch->with->node->segment;
     struct batch_target *target = &batch->target;
@@ -109,15 +109,15 @@ static void locate_key(struct batch *batch, const struct wire_key *key, struct k
     location->hash = dict_hash(dict, key->key, key->key_bytes);
     location->glance = target->glance;
     uint32_t slot = dict_slot(dict, location->hash);
-    uint64_t word = target->at.offset + dict_slot_at(slot);
+    uint64_t word = target->at.offset + dict_slot_offset(slot);
     if (word / DICT_BLOCK_BYTES != target->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->glance, word, DICT_WORD_BYTES))
         return;
-    uint32_t block = dict_block_of(dict, slot, le32_get(target->region + dict_slot_at(slot)));
+    uint32_t block = dict_block_of(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
     atomic_signal_fence(memory_order_seq_cst); /* The word may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return;
-    location->offset = target->at.offset + dict_block_at(dict, block);
-    location->block = target->region + dict_block_at(dict, block);
+    location->offset = target->at.offset + dict_block_offset(dict, block);
+    location->block = target->region + dict_block_offset(dict, block);
     if (key->kind == WIRE_STEP_GET)
         segment_prefetch(segment, location->offset);
     else
@@ -126,7 +126,8 @@ static void locate_key(struct batch *batch, const struct wire_key *key, struct k
 }
 
 /** Locates and prefetches the keys of the leading requests that have one. Returns the number of these requests. */
-static unsigned prefetch_batch(struct batch *batch, const struct request *requests, const struct wire_key *keys, unsigned count, struct key_location *locations)
+static unsigned prefetch_batch(struct batch *batch, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+                               struct key_location *locations)
 {
     unsigned found = 0;
     for (; found < count && requests[found].has_key; found++)
@@ -139,7 +140,7 @@ static unsigned prefetch_batch(struct batch *batch, const struct request *reques
 
 /* ---- execution: a function that returns false has done nothing, and leaves the request to execute() ---- */
 
-static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key *key, const struct key_location *location)
+static __attribute__((noinline)) bool load_clock(struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
 {
     struct dict_clock clock;
     if (key->kind == WIRE_STEP_APPEND) {
@@ -155,23 +156,23 @@ static __attribute__((noinline)) bool load_clock(struct batch *batch, const stru
 }
 
 /** Sets batch->time to the time of the key's dictionary, or to the wall-clock time for a log. Returns false if the clock was being saved. */
-static inline bool read_clock(struct batch *batch, const struct wire_key *key, const struct key_location *location)
+static inline bool read_clock(struct batch *batch, const struct wire_key_request *key, const struct key_location *location)
 {
     return batch->time_region == location->region || load_clock(batch, key, location);
 }
 
-static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key *key, struct key_location *location, uint8_t **out)
+static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location, uint8_t **out)
 {
     const struct segment *segment = batch->with->node->segment;
     struct dict_entry entry;
-    struct wire_found found;
+    struct wire_dict_entry found;
     if (!segment_look(segment, &location->glance, location->offset, DICT_BLOCK_BYTES))
         return false;
     enum dict_status status = dict_get(location->block, location->hash, key->key, key->key_bytes, 0, &entry);
     if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* A limiter or a long value. */
         return false;
     if (status == DICT_DONE)
-        found = (struct wire_found){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
+        found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
     if (status == DICT_DONE && entry.end_ms) { /* Most entries never expire, and need no clock. */
         if (!read_clock(batch, key, location))
             return false;
@@ -179,7 +180,7 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
         found.left_ms = entry.end_ms - now_ms;
         status = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
-    uint8_t *end = wire_put_key_found(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
+    uint8_t *end = wire_put_get_response(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
     if (!segment_stood_still(segment, &location->glance))
         return false;
     if (__builtin_expect(batch->reads && status == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
@@ -191,30 +192,30 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
 }
 
 /** Evaluates a put or add, stores the changes and records the result. The block must be locked. */
-static bool execute_change(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct key_location *location,
+static bool execute_change(const struct batch *batch, const struct fast_step *change, const struct wire_key_request *key, const struct key_location *location,
                            uint8_t *record)
 {
     const struct dict_step step = {.kind = (enum dict_step_kind)key->kind, .key = key->key, .key_bytes = key->key_bytes, .hash = location->hash,
                                    .value = {(enum dict_type)key->value_type, key->value_bytes, key->value}, .expire_ms = key->expire_ms};
-    struct step_store stores[SHORT_STORES_MAX];
+    struct step_store stores[FAST_STORES_MAX];
     struct dict_change changes;
-    struct dict_answer answer;
+    struct dict_step_result answer;
     if (!segment_stood_still(change->segment, &location->glance) || /* The key may have moved to another block. */
-        dict_do(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.gone.id)
+        dict_eval_step(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.gone.id)
         return false;
     for (uint32_t i = 0; i < changes.store_count; i++)
         stores[i] = (struct step_store){location->offset + changes.store[i].at, changes.store[i].bytes, changes.store[i].data};
     wire_put_key_record(record, answer.found, answer.version, (enum wire_value_type)answer.value.type, answer.has_value ? answer.value.data : NULL);
-    segment_short_store(change, &key->lane, stores, changes.store_count, record);
+    fast_step_commit(change, &key->lane, stores, changes.store_count, record);
     return true;
 }
-_Static_assert(DICT_STORES_MAX <= SHORT_STORES_MAX && WIRE_KEY_RECORD_BYTES == SHORT_ANSWER_BYTES, "all of it fits");
+_Static_assert(DICT_STORES_MAX <= FAST_STORES_MAX && WIRE_KEY_RECORD_BYTES == FAST_REPLY_BYTES, "all of it fits");
 
-static bool execute_append(const struct batch *batch, const struct segment_short *change, const struct wire_key *key, const struct key_location *location,
+static bool execute_append(const struct batch *batch, const struct fast_step *change, const struct wire_key_request *key, const struct key_location *location,
                            uint8_t *record)
 {
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
-    struct step_store stores[SHORT_STORES_MAX];
+    struct step_store stores[FAST_STORES_MAX];
     struct events_change changes;
     if (!segment_stood_still(change->segment, &location->glance) || /* The log may have advanced to another block. */
         events_append(location->block, &value, batch->time.now_us / 1000, &changes) != DICT_DONE)
@@ -223,27 +224,28 @@ static bool execute_append(const struct batch *batch, const struct segment_short
     for (; count < EVENTS_STORES && changes.store[count].bytes > 0; count++)
         stores[count] = (struct step_store){location->offset + changes.store[count].at, changes.store[count].bytes, changes.store[count].data};
     wire_put_append_record(record, changes.number);
-    segment_short_store(change, &key->lane, stores, count, record);
+    fast_step_commit(change, &key->lane, stores, count, record);
     return true;
 }
-_Static_assert(EVENTS_STORES <= SHORT_STORES_MAX, "all of it fits");
+_Static_assert(EVENTS_STORES <= FAST_STORES_MAX, "all of it fits");
 
-static bool change_in_session(struct batch *batch, const struct wire_key *key, const struct key_location *location, uint8_t *record)
+static bool change_in_session(struct batch *batch, const struct wire_key_request *key, const struct key_location *location, uint8_t *record)
 {
     const struct executor *with = batch->with;
     struct txn_sessions *sessions = with->node->sessions;
-    struct segment_short fast_step;
-    if (!txn_sessions_begins(sessions, &key->lane, batch->caller->owner) ||
-        !segment_short_begin(&fast_step, with->node->segment, with->writer, location->offset))
+    struct fast_step fast_step;
+    if (!txn_sessions_starts_new(sessions, &key->lane, batch->caller->owner) ||
+        !fast_step_begin(&fast_step, with->node->segment, with->writer, location->offset))
         return false;
     bool done = (key->kind == WIRE_STEP_APPEND ? execute_append : execute_change)(batch, &fast_step, key, location, record);
-    segment_short_end(&fast_step);
+    fast_step_end(&fast_step);
     if (done && batch->session != key->lane.session)
         txn_sessions_touch(sessions, batch->session = key->lane.session, batch->caller->connection, true);
     return done;
 }
 
-static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key *key, struct key_location *location, uint8_t **out)
+static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location,
+                              uint8_t **out)
 {
     struct segment *segment = batch->with->node->segment;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
@@ -258,7 +260,7 @@ static bool put_add_or_append(struct batch *batch, const struct request *request
         return false;
     batch->changes++;
     batch->written_bytes += key->kind == WIRE_STEP_PUT ? key->key_bytes + key->value_bytes : key->value_bytes;
-    *out = wire_put_key_done(*out, request->body, key->id_bytes, record);
+    *out = wire_put_step_response(*out, request->body, key->id_bytes, record);
     return true;
 }
 
@@ -278,7 +280,8 @@ static void update_stats(const struct batch *batch)
     }
 }
 
-unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key *keys, unsigned count, struct reply *reply)
+unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+                                struct reply *reply)
 {
     const struct node *node = with->node;
     struct batch batch = {.with = with, .caller = reply->caller, .session = UINT32_MAX};

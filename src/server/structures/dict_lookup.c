@@ -27,7 +27,7 @@ static const struct {
 
 enum mcomp_status dict_lookup_parse_header(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err)
 {
-    enum mcomp_status code = dict_read_head(head, at->length, dict, err);
+    enum mcomp_status code = dict_parse_header(head, at->length, dict, err);
     if (code != MCOMP_OK)
         return code;
     if (at->id && dict->id != at->id)
@@ -66,7 +66,7 @@ enum segment_outcome dict_lookup_find(struct dict_lookup *lookup)
     outcome = load_header(lookup); /* The block may have come into use since the header was read. */
     if (outcome != SEGMENT_DONE || lookup->block < lookup->dict.used)
         return outcome;
-    dict_lookup_set_damaged(with, lookup->at->offset + dict_slot_at(lookup->slot), lookup->err);
+    dict_lookup_set_damaged(with, lookup->at->offset + dict_slot_offset(lookup->slot), lookup->err);
     return SEGMENT_UNDONE;
 }
 
@@ -80,15 +80,16 @@ const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_
         if (dict_lookup_parse_header(lookup->at, region, dict, lookup->err) != MCOMP_OK)
             return NULL;
     }
-    lookup->moved = dict->slots != slots || dict_block_of(dict, slot, le32_get(region + dict_slot_at(slot))) != lookup->block || lookup->block >= dict->used;
-    return lookup->moved ? NULL : region + dict_block_at(dict, lookup->block);
+    lookup->moved =
+        dict->slots != slots || dict_block_of(dict, slot, le32_get(region + dict_slot_offset(slot))) != lookup->block || lookup->block >= dict->used;
+    return lookup->moved ? NULL : region + dict_block_offset(dict, lookup->block);
 }
 
 uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write)
 {
     uint64_t offset = lookup->at->offset;
-    span[0] = (struct step_span){offset + dict_slot_at(lookup->slot), DICT_WORD_BYTES, false};
-    span[1] = (struct step_span){offset + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, write};
+    span[0] = (struct step_span){offset + dict_slot_offset(lookup->slot), DICT_WORD_BYTES, false};
+    span[1] = (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, write};
     return 2;
 }
 
@@ -108,17 +109,17 @@ struct compaction_state {
     struct long_garbage gone; /* Unreferenced long values, whose pieces are discarded. */
 };
 
-static bool read_candidate(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static bool read_candidate(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
 {
     struct compaction_state *state = arg;
     const struct dict_lookup *lookup = state->lookup;
-    uint64_t offset = lookup->at->offset + dict_block_at(&lookup->dict, block);
-    bool is_seen = segment_read(lookup->with->node->segment, offset, DICT_BLOCK_HEAD_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
+    uint64_t offset = lookup->at->offset + dict_block_offset(&lookup->dict, block);
+    bool is_seen = segment_read(lookup->with->node->segment, offset, DICT_BLOCK_HEADER_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
     state->skipped_block |= !is_seen;
     return is_seen;
 }
 
-static enum step_says run_free_space(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_free_space(struct segment_step *step, const uint8_t *bytes)
 {
     struct compaction_state *state = step->arg;
     struct dict_lookup *lookup = state->lookup;
@@ -127,7 +128,7 @@ static enum step_says run_free_space(struct segment_step *step, const uint8_t *b
     const uint8_t *region = bytes + lookup->at->offset, *from = dict_lookup_locked_block(lookup, bytes);
     if (!from || dict->used != state->dict.used)
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
-    const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_at(dict, state->to),
+    const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_offset(dict, state->to),
                                    region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->gone.id, state->gone.count,
                                    cache_reads_of(lookup->with->node, dict, (uint64_t)(from - bytes)), long_is_claimed};
     state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
@@ -138,7 +139,7 @@ static enum step_says run_free_space(struct segment_step *step, const uint8_t *b
         return STEP_DONE;
     state->used = state->to < dict->used ? dict->used : state->to + 1;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(full.to_block - bytes), room->to_bytes, room->to};
-    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_slot_at(room->slot), room->words * DICT_WORD_BYTES, room->word};
+    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_slot_offset(room->slot), room->words * DICT_WORD_BYTES, room->word};
     step->store[step->store_count++] = (struct step_store){lookup->at->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
     if (dict->attempts) { /* The full block keeps its due time, which is allowed to be too early. */
         uint64_t here_us = le64_get(region + dict_due_offset(dict, lookup->block)), there_us = le64_get(region + dict_due_offset(dict, state->to));
@@ -183,13 +184,13 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->skipped_block = false;
     state->gone.count = 0;
     state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
-    uint64_t offset = lookup->at->offset, block_at = offset + dict_block_at(&lookup->dict, lookup->block);
+    uint64_t offset = lookup->at->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
     struct dict_reads *reads = cache_reads_of(with->node, &lookup->dict, block_at);
     struct segment_step step = {.span = {{offset, dict_table_end(&lookup->dict), true},
                                          {block_at, DICT_BLOCK_BYTES, true}},
                                 .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
     if (state->to != DICT_NO_BLOCK)
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
+        step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
     struct segment_items items = {.step = &step};
     struct lane_view view;
     state->room.needed_count = 0;

@@ -46,7 +46,7 @@ struct dict_lookup {
     bool is_owner;         /* Look up the entry that owns the piece, not the piece itself. */
     uint32_t entry_bytes;  /* Maximum size of the key and value that the step stores. */
     /* Results: */
-    uint8_t head[DICT_HEAD_BYTES]; /* The region's header as last read. */
+    uint8_t head[DICT_HEADER_BYTES]; /* The region's header as last read. */
     struct dict dict;      /* The parsed header. */
     uint64_t hash;         /* Hash of the key. */
     uint32_t slot, block;  /* Location of the key when it was last looked up. */
@@ -85,7 +85,7 @@ MUST_CHECK const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, c
 /** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other dictionaries. */
 static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const uint8_t *block, const uint8_t *key)
 {
-    struct dict_reads *reads = cache_reads_of(lookup->with->node, &lookup->dict, lookup->at->offset + dict_block_at(&lookup->dict, lookup->block));
+    struct dict_reads *reads = cache_reads_of(lookup->with->node, &lookup->dict, lookup->at->offset + dict_block_offset(&lookup->dict, lookup->block));
     if (reads)
         dict_reads_mark(reads, block, key);
 }

@@ -13,11 +13,11 @@ MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, stru
 struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__Part *part);
 
 /** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the request. */
-enum executed dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
+enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err);
 
 /** Like reply_put(), for the result of a scan. Enlarges the reply for long values, and counts its bytes as read by the client. Workers only. */
-enum executed dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
+enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result);
 
 /* In step_message.c. */

@@ -19,7 +19,7 @@
 
 enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
 {
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_HEADER_BYTES];
     enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof head, head, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -33,9 +33,9 @@ enum segment_outcome dictionary_read_header(const struct executor *with, const s
 static enum segment_outcome create_structure(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
                                  struct err *err)
 {
-    static const uint8_t zeros[DICT_HEAD_BYTES];
+    static const uint8_t zeros[DICT_HEADER_BYTES];
     const struct node *node = with->node;
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_HEADER_BYTES];
     uint64_t id = at->id, address = node->base + at->offset;
     struct lane_view view;
     while (id == 0)
@@ -76,7 +76,7 @@ struct needs_context {
     uint32_t needs;
 };
 
-static enum step_says run_add_needs(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_add_needs(struct segment_step *step, const uint8_t *bytes)
 {
     struct needs_context *context = step->arg;
     const uint8_t *head = bytes + context->at->offset;
@@ -91,7 +91,7 @@ static enum step_says run_add_needs(struct segment_step *step, const uint8_t *by
 enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err)
 {
     struct needs_context context = {.at = at, .err = err, .needs = needs};
-    struct segment_step step = {.span = {{at->offset, DICT_HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs, .run = run_add_needs,
+    struct segment_step step = {.span = {{at->offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs, .run = run_add_needs,
                                 .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
@@ -119,7 +119,7 @@ struct key_context {
     struct dict_change change;
 };
 
-static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_get(struct segment_step *step, const uint8_t *bytes)
 {
     struct key_context *context = step->arg;
     struct dictionary_value *value = context->value;
@@ -141,15 +141,15 @@ static enum step_says run_get(struct segment_step *step, const uint8_t *bytes)
     return STEP_DONE;
 }
 
-static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_step(struct segment_step *step, const uint8_t *bytes)
 {
     struct key_context *context = step->arg;
     struct dict_change *change = &context->change;
-    struct dict_answer answer;
+    struct dict_step_result answer;
     const uint8_t *block = dict_lookup_locked_block(&context->lookup, bytes);
     if (!block)
         return STEP_NOTHING;
-    enum dict_status status = dict_do(block, &context->step->dict, context->lookup.now_us, change, &answer);
+    enum dict_status status = dict_eval_step(block, &context->step->dict, context->lookup.now_us, change, &answer);
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
@@ -182,7 +182,7 @@ static bool try_optimistic_get(struct key_context *context)
     struct dict *dict = &lookup->dict;
     struct segment_glance glance = {0};
     struct dict_clock clock;
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_HEADER_BYTES];
     const uint8_t *bytes = segment_look(segment, &glance, lookup->at->offset, DICT_CLOCK_END);
     if (!bytes)
         return false;
@@ -216,7 +216,7 @@ static bool try_optimistic_get(struct key_context *context)
 /** Sets up a segment step that reads the header and the slot's word, and reads or writes the block. */
 static void init_segment_step(struct segment_step *step, struct key_context *context, bool write)
 {
-    step->span[0] = (struct step_span){context->lookup.at->offset, DICT_HEAD_BYTES, false};
+    step->span[0] = (struct step_span){context->lookup.at->offset, DICT_HEADER_BYTES, false};
     step->span_count = 1 + dict_lookup_spans(&context->lookup, step->span + 1, write);
     step->answer_bytes = 0;
     step->store_bytes = 0;
@@ -229,9 +229,9 @@ static uint64_t journal_position(const struct key_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     struct segment *segment = lookup->with->node->segment;
-    uint64_t region = lookup->at->offset, header = segment_journal_seen(segment, region, DICT_HEAD_BYTES);
-    uint64_t word = segment_journal_seen(segment, region + dict_slot_at(lookup->slot), DICT_WORD_BYTES);
-    uint64_t block = segment_journal_seen(segment, region + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
+    uint64_t region = lookup->at->offset, header = segment_journal_horizon(segment, region, DICT_HEADER_BYTES);
+    uint64_t word = segment_journal_horizon(segment, region + dict_slot_offset(lookup->slot), DICT_WORD_BYTES);
+    uint64_t block = segment_journal_horizon(segment, region + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
     uint64_t last = header > word ? header : word;
     return block > last ? block : last;
 }
@@ -327,8 +327,8 @@ static enum segment_outcome read_words_and_block(const struct executor *with, co
     const struct node *node = with->node;
     uint64_t address = node->base + at->offset;
     const struct txn_item items[] = {
-        {.address = address + dict_slot_at(run->slot), .length = (run->until - run->slot) * DICT_WORD_BYTES, .kind = TXN_ITEM_READ},
-        {.address = address + dict_block_at(&run->dict, block), .length = block_bytes, .kind = TXN_ITEM_READ}};
+        {.address = address + dict_slot_offset(run->slot), .length = (run->until - run->slot) * DICT_WORD_BYTES, .kind = TXN_ITEM_READ},
+        {.address = address + dict_block_offset(&run->dict, block), .length = block_bytes, .kind = TXN_ITEM_READ}};
     struct segment_items both = {.items = items, .count = 2, .base = node->base, .answer = answer};
     struct lane_view view;
     return segment_execute(node->segment, with->writer, NULL, &both, &view, with->may_sleep);
@@ -346,17 +346,17 @@ static uint32_t trim_run(struct dictionary_run *run, const uint8_t *words)
 
 enum segment_outcome dictionary_read_run(const struct executor *with, const struct dictionary *at, struct dictionary_run *run, struct err *err)
 {
-    uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEAD_BYTES];
+    uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEADER_BYTES];
     struct dict_counts counts;
     enum segment_outcome outcome = dictionary_read_header(with, at, &run->dict, err);
     run->block = NULL;
     if (outcome != SEGMENT_DONE)
         return outcome;
     run->until = run->dict.slots - run->slot < RUN_SLOTS_MAX ? run->dict.slots : run->slot + RUN_SLOTS_MAX;
-    outcome = segment_read(with->node->segment, at->offset + dict_slot_at(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words, with->may_sleep);
+    outcome = segment_read(with->node->segment, at->offset + dict_slot_offset(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEAD_BYTES;
+    uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEADER_BYTES;
     uint8_t *answer = words;
     while (block < run->dict.used) { /* Repeat until the copy covers all used bytes of the block. */
         uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
@@ -381,6 +381,6 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
             return SEGMENT_UNDONE;
         }
     }
-    dict_lookup_set_damaged(with, at->offset + dict_slot_at(run->slot), err);
+    dict_lookup_set_damaged(with, at->offset + dict_slot_offset(run->slot), err);
     return SEGMENT_UNDONE;
 }

@@ -30,7 +30,7 @@ struct structure_time {
 
 /** For the functions below, any outcome other than SEGMENT_DONE means that nothing was changed. With SEGMENT_UNDONE, *err has the reason. */
 
-/** Reads and parses the region's header. Errors: as dict_read_head(), and NOT_FOUND if the id differs. */
+/** Reads and parses the region's header. Errors: as dict_parse_header(), and NOT_FOUND if the id differs. */
 MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err);
 
 /** Creates a dictionary if the region's header is all zeros, and otherwise does nothing. Its id is at->id, or random if that is 0. */
@@ -52,7 +52,7 @@ MUST_CHECK enum segment_outcome dictionary_prepare_for(const struct executor *wi
 struct dictionary_value {
     struct dict_entry entry; /* Its key is not valid. */
     struct structure_time time; /* When it was read. May be all zero if the entry never expires. */
-    uint64_t position;       /* Journal position of the last change to the data read (see segment_journal_seen). */
+    uint64_t position;       /* Journal position of the last change to the data read (see segment_journal_horizon). */
     uint8_t bytes[DICT_STORED_BYTES_MAX];
 };
 /** Looks up a key and copies its entry to *value. Sets *found to whether the key exists. */

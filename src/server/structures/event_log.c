@@ -17,7 +17,7 @@
 
 static uint64_t block_offset(const struct dict_lookup *lookup, uint32_t block)
 {
-    return lookup->at->offset + dict_block_at(&lookup->dict, block);
+    return lookup->at->offset + dict_block_offset(&lookup->dict, block);
 }
 
 static enum segment_outcome report_damage(const struct dict_lookup *lookup, uint32_t block)
@@ -66,7 +66,7 @@ struct append_context {
     struct events_change change;
 };
 
-static enum step_says run_append(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_append(struct segment_step *step, const uint8_t *bytes)
 {
     struct append_context *append = step->arg;
     struct events_change *change = &append->change;
@@ -81,7 +81,7 @@ static enum step_says run_append(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     for (uint32_t i = 0; i < EVENTS_STORES && change->store[i].bytes > 0; i++)
         step->store[step->store_count++] = (struct step_store){place + change->store[i].at, change->store[i].bytes, change->store[i].data};
-    append->txn->steps->encode(append->txn->steps, &(struct dict_answer){.number = change->number}, NULL);
+    append->txn->steps->encode(append->txn->steps, &(struct dict_step_result){.number = change->number}, NULL);
     return STEP_DONE;
 }
 _Static_assert(EVENTS_STORES <= STEP_STORES_MAX, "all stores of an append fit");
@@ -91,7 +91,7 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
     struct append_context *append = arg;
     const struct dict_lookup *lookup = &append->lookup;
     struct step_txn *txn = append->txn;
-    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEAD_BYTES, false}, {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES, true}},
+    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEADER_BYTES, false}, {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES, true}},
                                 .span_count = 2, .answer_bytes = txn->answer_bytes, .store_bytes = sizeof append->change + txn->steps->dict.value.bytes,
                                 .run = run_append, .arg = append};
     struct segment_items items = {.step = &step, .answer = txn->answer};
@@ -108,7 +108,7 @@ struct advance_context {
     struct events_block closed, opened;
 };
 
-static enum step_says run_advance(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_advance(struct segment_step *step, const uint8_t *bytes)
 {
     struct advance_context *advance = step->arg;
     struct dict_lookup *lookup = advance->lookup;
@@ -134,7 +134,7 @@ enum segment_outcome event_log_advance(struct dict_lookup *lookup)
     if (advance.ring.used == lookup->dict.used &&
         !structure_table_is_confirmed(with->node->structures, lookup->dict.id, lookup->at->offset, segment_region_epoch(with->node->segment)))
         return report_grown(lookup);
-    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEAD_BYTES, true},
+    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEADER_BYTES, true},
                                          {block_offset(lookup, lookup->dict.current), sizeof advance.closed, true},
                                          {block_offset(lookup, advance.ring.current), sizeof advance.opened, true}},
                                 .span_count = 3, .store_bytes = sizeof advance, .run = run_advance, .arg = &advance};
@@ -168,10 +168,10 @@ enum segment_outcome event_log_append(const struct executor *with, struct step_t
 
 /* ---- reading ---- */
 
-static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
 {
     const struct dict_lookup *lookup = arg;
-    return segment_read(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_HEAD_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
+    return segment_read(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_HEADER_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
 }
 
 /** Reads the header of the current block. Returns UNDONE without an error if the log has advanced meanwhile. */
@@ -195,7 +195,7 @@ static enum segment_outcome report_no_memory(const struct dict_lookup *lookup)
 /** Returns the later of `position` and the journal position of the block's last change. */
 static uint64_t journal_position(const struct dict_lookup *lookup, uint32_t block, uint64_t position)
 {
-    uint64_t seen = lookup->with->node->journal ? segment_journal_seen(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES) : 0;
+    uint64_t seen = lookup->with->node->journal ? segment_journal_horizon(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES) : 0;
     return seen > position ? seen : position;
 }
 
@@ -279,7 +279,7 @@ static enum segment_outcome verify_position(struct dict_lookup *lookup, struct e
         return outcome;
     if (run.entries == 0)
         return SEGMENT_UNDONE;
-    bool is_there = run.number == query->after && events_take(copy, copy + (run.end - run.at), &event);
+    bool is_there = run.number == query->after && events_parse_entry(copy, copy + (run.end - run.at), &event);
     if (!is_there || query->after_ms == 0 || query->after_ms == event.time_ms) {
         query->after_ms = is_there ? event.time_ms : 0;
         return SEGMENT_DONE;

@@ -30,11 +30,11 @@ struct event_log_query {
     uint32_t most;        /* In: maximum number of entries, or 0 for as many as fit into a reply. */
     uint32_t entries;     /* Out, like all fields below: number of entries read. */
     uint64_t number;      /* Number of the first entry read. */
-    const uint8_t *bytes; /* The encoded entries in the arena, for events_take(). */
+    const uint8_t *bytes; /* The encoded entries in the arena, for events_parse_entry(). */
     const uint8_t *end;
     uint64_t next;        /* Number that the next appended entry will get. */
     uint64_t place, seen; /* Segment offset that the next append writes, and its segment_page_writes() before the read. */
-    uint64_t position;    /* Journal position of the last change to the data read (see segment_journal_seen). */
+    uint64_t position;    /* Journal position of the last change to the data read (see segment_journal_horizon). */
     struct events_block newest;
 };
 /** Reads entries of a log. Errors: as dictionary_read_header(), and OUT_OF_RANGE if entry `after` does not exist yet or has a different time. */

@@ -58,7 +58,7 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
         if (dict_lookup_parse_header(lookup->at, region, &dict, lookup->err) != MCOMP_OK)
             return NULL;
         lookup->moved = dict.slots != lookup->dict.slots || le64_get(region + dict_due_offset(&dict, lookup->block)) != context->due_us;
-        view->block = lookup->moved ? NULL : region + dict_block_at(&dict, lookup->block);
+        view->block = lookup->moved ? NULL : region + dict_block_offset(&dict, lookup->block);
     }
     if (!view->block)
         return NULL;
@@ -96,7 +96,7 @@ static bool record_long_values(struct job_context *context)
                           is_take(context) ? &change->job.value : NULL, &change->gone);
 }
 
-static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_step(struct segment_step *step, const uint8_t *bytes)
 {
     struct job_context *context = step->arg;
     struct jobs_view view;
@@ -119,7 +119,7 @@ static enum step_says run_step(struct segment_step *step, const uint8_t *bytes)
     return STEP_DONE;
 }
 
-static enum step_says run_tidy(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes)
 {
     struct job_context *context = step->arg;
     struct jobs_view view;
@@ -134,7 +134,7 @@ static enum step_says run_tidy(struct segment_step *step, const uint8_t *bytes)
     return STEP_DONE;
 }
 
-static enum step_says run_without_job(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_without_job(struct segment_step *step, const uint8_t *bytes)
 {
     (void)bytes;
     step->refusal = DICT_NO_JOB;
@@ -153,7 +153,7 @@ static struct segment_step build_segment_step(struct job_context *context)
     step.run = run_step;
     step.span[step.span_count++] = (struct step_span){offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES, true};
     if (is_take(context))
-        step.span[step.span_count++] = (struct step_span){offset + dict_block_at(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
+        step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, true};
     else
         step.span_count += dict_lookup_spans(lookup, step.span + step.span_count, true);
     return step;

@@ -105,7 +105,7 @@ static struct region_state *find_region(struct txn_context *context, const struc
 static struct block_state *block_of(struct txn_context *context, const struct step_state *state)
 {
     const struct dict_lookup *lookup = &state->lookup;
-    uint64_t region_offset = lookup->at->offset, offset = region_offset + dict_block_at(&lookup->dict, lookup->block);
+    uint64_t region_offset = lookup->at->offset, offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
     struct block_state *block = context->block, *end = block + context->block_count;
     while (block < end && block->offset != offset)
         block++;
@@ -169,9 +169,9 @@ static void collect_spans(struct txn_context *context)
     const struct step_txn *txn = context->txn;
     context->span_count = 0;
     for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        add_span(context, region->at->offset, region->is_log ? DICT_HEAD_BYTES : HEAD_BYTES, region->is_queue);
+        add_span(context, region->at->offset, region->is_log ? DICT_HEADER_BYTES : HEAD_BYTES, region->is_queue);
     for (const struct step_state *state = context->state; state < context->state + txn->step_count; state++)
-        add_span(context, state->lookup.at->offset + dict_slot_at(state->lookup.slot), is_append(state) ? 0 : DICT_WORD_BYTES, false);
+        add_span(context, state->lookup.at->offset + dict_slot_offset(state->lookup.slot), is_append(state) ? 0 : DICT_WORD_BYTES, false);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
@@ -248,7 +248,7 @@ static uint32_t used_bytes(const struct step_state *state, const uint8_t *block)
     struct dict_counts counts;
     struct events_block events;
     if (is_append(state))
-        return events_look(block, &events) ? events.end : DICT_BLOCK_BYTES;
+        return events_parse_header(block, &events) ? events.end : DICT_BLOCK_BYTES;
     return dict_count(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
 }
 
@@ -272,7 +272,7 @@ static void apply_stores(struct txn_context *context, struct step_state *state, 
 }
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
-static bool record_long_values(const struct step_state *state, struct dict_value *value, const struct dict_long *gone)
+static bool record_long_values(const struct step_state *state, struct dict_value *value, const struct dict_long_ref *gone)
 {
     const struct dict_lookup *lookup = &state->lookup;
     return !lookup->dict.has_pieces || long_refs_record(&state->step->refs, lookup->with->may_sleep, lookup->hash, value, gone);
@@ -300,8 +300,8 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
 
 static enum dict_status eval_entry(struct txn_context *context, struct step_state *state, uint32_t *refusal)
 {
-    struct dict_answer answer;
-    enum dict_status status = dict_do(state->block->now, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
+    struct dict_step_result answer;
+    enum dict_status status = dict_eval_step(state->block->now, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
     if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.gone))
         return status == DICT_DONE ? DICT_TIDY : status;
@@ -316,13 +316,13 @@ static enum dict_status eval_append(struct txn_context *context, struct step_sta
     enum dict_status status = events_append(state->block->now, &state->step->dict.value, state->lookup.now_us / 1000, change);
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? DICT_DAMAGED : status; /* The current block must not be closed. */
-    state->step->encode(state->step, &(struct dict_answer){.number = change->number}, NULL);
+    state->step->encode(state->step, &(struct dict_step_result){.number = change->number}, NULL);
     apply_stores(context, state, change->store, EVENTS_STORES);
     return DICT_DONE;
 }
 
 /** Evaluates one step. A new kind of structure needs a case here and in find_step_block(). */
-static enum step_says eval_step(struct txn_context *context, struct step_state *state, const uint8_t *bytes, uint32_t *refusal)
+static enum step_result eval_step(struct txn_context *context, struct step_state *state, const uint8_t *bytes, uint32_t *refusal)
 {
     struct dict_lookup *lookup = &state->lookup;
     bool is_next = state->step->job.kind == JOB_PUT && !state->step->job.number;
@@ -418,7 +418,7 @@ static void collect_locks(struct txn_context *context)
         add_lock(context, item->address - context->with->node->base, item->length, txn_item_changes(item));
 }
 
-static enum step_says run_transaction(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_transaction(struct segment_step *step, const uint8_t *bytes)
 {
     struct txn_context *context = step->arg;
     const struct step_txn *txn = context->txn;
@@ -431,7 +431,7 @@ static enum step_says run_transaction(struct segment_step *step, const uint8_t *
         uint32_t refusal = 0;
         uint64_t length;
         state->step->answer = answer;
-        enum step_says status = eval_step(context, state, bytes, &refusal);
+        enum step_result status = eval_step(context, state, bytes, &refusal);
         step->refusal = multi_step_pack_refusal(i, refusal);
         if (status != STEP_DONE)
             return status;
@@ -475,7 +475,7 @@ static enum segment_outcome attempt_steps(void *arg, enum step_retry *retry)
     return outcome;
 }
 
-static enum step_says run_abort(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_abort(struct segment_step *step, const uint8_t *bytes)
 {
     (void)step;
     (void)bytes;

@@ -68,13 +68,13 @@ struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__
     return (struct dictionary){.offset = part->address - node->base, .length = part->length, .id = part->id};
 }
 
-enum executed dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
+enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err)
 {
-    return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_UNDONE ? reply_fail(node, request, reply, err->code, err->text) : reply_defer(reply, outcome);
 }
 
-enum executed dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
+enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result)
 {
     struct err err;
@@ -82,7 +82,7 @@ enum executed dict_reply_scan(const struct node *node, const struct wire_request
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(node, request, reply, outcome, &err);
     const uint8_t *begin = reply->at;
-    enum executed executed = reply_put_long(request, reply, which, result);
+    enum execute_result executed = reply_put_long(request, reply, which, result);
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
 }
@@ -116,7 +116,7 @@ static enum segment_outcome open_or_create(const struct executor *with, const st
     return outcome == SEGMENT_DONE ? dictionary_read_header(with, at, dict, err) : outcome;
 }
 
-enum executed run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
     struct dictionary at = dict_region_of_part(with->node, open->part);
@@ -158,7 +158,7 @@ static __attribute__((noinline)) enum segment_outcome long_get(const struct exec
     return outcome == SEGMENT_DONE && *found ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
 }
 
-enum executed run_dict_get(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_get(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const Mcomp__V1__DictGet *get = request->full->dict_get;
@@ -176,7 +176,7 @@ enum executed run_dict_get(const struct executor *with, const struct wire_reques
     const uint8_t *begin = reply->at;
     if (found)
         entry_message_init(&message, &value.entry, value.time.now_us, value.time.wall_offset_us);
-    enum executed executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
+    enum execute_result executed = reply_end(reply, wire_put_dict_get_result(reply->at, request->id, found ? &message.entry : NULL));
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
 }
@@ -217,7 +217,7 @@ enum segment_outcome dict_scan(const struct executor *with, const struct diction
         if (outcome != SEGMENT_DONE || !run.block)
             continue;
         bytes += run.block_bytes;
-        if (dict_each(&run.dict, run.block, now_ms, visit_if_in_run, &visitor) != DICT_DONE) {
+        if (dict_for_each(&run.dict, run.block, now_ms, visit_if_in_run, &visitor) != DICT_DONE) {
             (void)err_set(err, MCOMP_DATA_LOSS, "a block is damaged: a program wrote over it");
             outcome = SEGMENT_UNDONE;
         }
@@ -270,7 +270,7 @@ static bool add_entry(void *arg, const struct dict_entry *entry)
     return dict_list_add(context->arena, &context->list, &message->entry);
 }
 
-enum executed run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
     const struct dictionary at = dict_region_of_part(with->node, scan->part);

@@ -42,7 +42,7 @@ static bool set_up_wait(const struct wire_request *request, const struct event_l
 }
 
 /** Writes the reply, enlarging the buffer only when needed. Most replies are short, and waiting requests should not hold large buffers. */
-static enum executed write_reply(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
+static enum execute_result write_reply(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__LogReadResult *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(request->id, MCOMP__V1__RESPONSE__RESULT_LOG_READ, result);
     size_t bytes = WIRE_HEADER_BYTES + mcomp__v1__response__get_packed_size(&response);
@@ -54,12 +54,12 @@ static enum executed write_reply(const struct node *node, const struct wire_requ
             return reply_fail(node, request, reply, MCOMP_RESOURCE_EXHAUSTED, reason);
     }
     const uint8_t *begin = reply->at;
-    enum executed executed = reply_end(reply, wire_put_message_within(reply->at, bytes, &response.base));
+    enum execute_result executed = reply_end(reply, wire_put_message_within(reply->at, bytes, &response.base));
     stat_add(&reply->caller->traffic->count[TRAFFIC_READ_BYTES], (uint64_t)(reply->at - begin));
     return executed;
 }
 
-enum executed run_log_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_log_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     struct dictionary at = dict_region_of_part(with->node, read->part);

@@ -126,7 +126,7 @@ static bool add_job(void *arg, const struct dict_entry *entry)
     return dict_list_add(context->arena, &context->list, &message->job);
 }
 
-enum executed run_job_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_job_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__JobScan *scan = request->full->job_scan;
     struct dictionary at = dict_region_of_part(with->node, scan->part);

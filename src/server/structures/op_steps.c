@@ -201,7 +201,7 @@ static bool add_answer(const struct executor *with, const struct wire_request *r
 }
 
 /** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
-static enum executed write_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
+static enum execute_result write_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
 {
     const struct txn_answer *says = &txn->said.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
@@ -240,7 +240,7 @@ static bool find_recorded_outcome(const struct executor *with, struct step_txn *
     const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
     segment_lane_view(with->node->segment, txn->id->session, txn->id->lane, &view);
     return view.generation == txn->id->generation && view.sequence >= txn->id->sequence &&
-           txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said) == SEGMENT_DONE;
+           txn_sessions_apply(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said) == SEGMENT_DONE;
 }
 
 /** Reports when the queue's next job is due, for the requests that wait for one. */
@@ -254,7 +254,7 @@ static void set_wakeup(const struct step_txn *txn, struct wait_for *wait)
 }
 
 /** Runs the transaction and writes the reply. Its session, if it has one, must be locked. */
-static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     struct err err;
     enum segment_outcome outcome = long_steps_execute(with, reply, txn, &err);
@@ -280,14 +280,14 @@ static enum executed run_locked(const struct executor *with, const struct wire_r
 static bool must_queue_up(const struct executor *with, const struct step_txn *txn, const struct reply *reply)
 {
     bool is_first = reply->grow && reply->kept->waiter.row; /* reply->kept is valid only if reply->grow is set. */
-    return !is_first && waiting_has_row(with->node->waiting, job_queue_header_offset(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
+    return !is_first && waiting_has_job_waiters(with->node->waiting, job_queue_header_offset(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
 }
 
-static enum executed run_txn(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_txn(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     const struct node *node = with->node;
     if (txn->id && !txn_sessions_has_session(node->sessions, txn->id->session)) {
-        txn->said = (struct txn_said){.answer.says = TXN_NO_SESSION};
+        txn->said = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
         return write_outcome(with, request, reply, txn);
     }
     if (txn->may_wait && must_queue_up(with, txn, reply)) {
@@ -299,7 +299,7 @@ static enum executed run_txn(const struct executor *with, const struct wire_requ
             return EXECUTED_WORKER;
         segment_session_lock(node->segment, txn->id->session);
     }
-    enum executed executed = run_locked(with, request, reply, txn);
+    enum execute_result executed = run_locked(with, request, reply, txn);
     if (txn->id)
         segment_session_unlock(node->segment, txn->id->session);
     return executed;
@@ -315,7 +315,7 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_for *wait)
 }
 
 /** Runs an execute_steps request that has one step and nothing else. Needs no memory from the arena. */
-static enum executed run_single_step(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static enum execute_result run_single_step(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__Execute *execute = request->full->execute_steps;
     uint8_t answer[STEP_RESULT_BYTES + DICT_VALUE_BYTES_MAX];
@@ -332,7 +332,7 @@ static enum executed run_single_step(const struct executor *with, const struct w
     return run_txn(with, request, reply, &txn);
 }
 
-enum executed run_steps(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_steps(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *wire = request->txn;
     if (!wire)

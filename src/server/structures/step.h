@@ -16,7 +16,7 @@ struct step {
     struct dict_step dict;      /* Operation on a dictionary or log; its kind is 0 for a queue. The executor sets its hash. */
     struct job_step job;        /* Operation on a job queue; its kind is 0 for other structures. */
     /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`, any other gets `result`. Must not block. */
-    void (*encode)(const struct step *step, const struct dict_answer *result, const struct job *job);
+    void (*encode)(const struct step *step, const struct dict_step_result *result, const struct job *job);
     uint8_t *answer;            /* This step's part of the transaction's answer. Set by the executor. */
     uint32_t answer_bytes;
     bool is_full;               /* The region is known to be full, so refuse the step if it needs space. */
@@ -49,7 +49,7 @@ struct step_txn {
     bool may_wait;                               /* JOB_TAKE: if no job is due, set must_wait and return UNDONE instead of aborting. */
     bool must_wait;                              /* Out. */
     struct job_wakeup wakeup;                    /* Out: set if JOB_TAKE succeeded or must wait. */
-    struct txn_said said;                        /* Out: the outcome. failed_compare is a compare's index, or a refusal with the bit STEP_REFUSAL. */
+    struct txn_sessions_result said;                        /* Out: the outcome. failed_compare is a compare's index, or a refusal with the bit STEP_REFUSAL. */
 };
 
 /** Returns true if the transaction is one step and nothing else, and is not being prepared. */
@@ -71,7 +71,7 @@ static inline enum segment_outcome step_txn_submit(const struct executor *with, 
         return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &txn->said);
     const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .items = items,
                                   .participants = txn->participants, .participant_count = txn->participant_count, .owner = txn->owner};
-    return txn_sessions_act(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+    return txn_sessions_apply(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
 }
 
 /* ---- the retry loop ---- */

@@ -176,7 +176,7 @@ static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
-static void encode_job_result(const struct step *step, const struct dict_answer *answer UNUSED, const struct job *job)
+static void encode_job_result(const struct step *step, const struct dict_step_result *answer UNUSED, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     struct job_message message;
@@ -190,7 +190,7 @@ static void encode_job_result(const struct step *step, const struct dict_answer 
     encode_answer(step, &result);
 }
 
-static void encode(const struct step *step, const struct dict_answer *answer, const struct job *job UNUSED)
+static void encode(const struct step *step, const struct dict_step_result *answer, const struct job *job UNUSED)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
@@ -210,7 +210,7 @@ static void encode(const struct step *step, const struct dict_answer *answer, co
         result.entry = &entry;
     }
     if (!result.entry && !dict_step_is_allow(&step->dict)) { /* The common results have a faster, hand-written encoder. */
-        uint8_t *end = wire_put_step_answer(step->answer, &result);
+        uint8_t *end = wire_put_step_record(step->answer, &result);
         memset(end, 0, (size_t)(step->answer + step->answer_bytes - end));
         return;
     }

@@ -39,7 +39,7 @@ struct save_context {
     struct dict_clock clock;
 };
 
-static enum step_says run_save(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_save(struct segment_step *step, const uint8_t *bytes)
 {
     struct save_context *context = step->arg;
     const uint8_t *region = bytes + context->at->offset;
@@ -103,5 +103,5 @@ void structure_clock_sync_all(const struct executor *with)
     }
     restore_gate_leave(node->gate, with->writer, ticket);
     if (has_saved && node->feed) /* No reply waits for these changes, so nothing else would wake the journal or the backup. */
-        (void)feed_ask_all(node->feed, feed_position(node->feed), false);
+        (void)feed_request_all(node->feed, feed_position(node->feed), false);
 }

@@ -19,7 +19,7 @@ static enum segment_outcome count_block(const struct executor *with, const struc
     const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(with->node, time) : 0, !time->is_unused};
     if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) != STRUCTURE_DAMAGED)
         return source.outcome;
-    dict_lookup_set_damaged(with, at->offset + dict_block_at(dict, block), err);
+    dict_lookup_set_damaged(with, at->offset + dict_block_offset(dict, block), err);
     return SEGMENT_UNDONE;
 }
 

@@ -33,12 +33,12 @@ static void write_names(FILE *out, const struct node *node)
     for (size_t i = 0; i < directory.count; i++) {
         const struct region_entry *entry = &directory.entries[i];
         const struct mcomp_region_info *region = &entry->info;
-        if (entry->state != REGION_IN_USE || !region_is_for_structure(region->name))
+        if (entry->state != REGION_IN_USE || !region_is_structure_name(region->name))
             continue;
         fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* Names need no escaping. */
         const struct dictionary at = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;
-        if (region->address >= node->base && region->bytes >= DICT_HEAD_BYTES && region->address + region->bytes <= node->base + node->size)
+        if (region->address >= node->base && region->bytes >= DICT_HEADER_BYTES && region->address + region->bytes <= node->base + node->size)
             (void)!dictionary_read_header(&with, &at, &dict, &err);
     }
     region_directory_free(&directory);

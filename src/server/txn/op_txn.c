@@ -85,7 +85,7 @@ _Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED ==
                "so have outcomes");
 
 /** Adds the failed compares and the bytes that they found to the result. Returns false if out of memory. */
-static bool add_failed_compares(const struct txn_said *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
+static bool add_failed_compares(const struct txn_sessions_result *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
 {
     uint32_t count = said->fresh ? items->difference_count : 1;
     MC_ASSERT(count > 0);
@@ -104,7 +104,7 @@ static bool add_failed_compares(const struct txn_said *said, const struct segmen
     return true;
 }
 
-static enum executed put_result(const struct node *node, const struct wire_request *request, struct reply *reply, const struct wire_txn_result *result)
+static enum execute_result put_result(const struct node *node, const struct wire_request *request, struct reply *reply, const struct wire_txn_result *result)
 {
     size_t bytes = wire_txn_result_frame_bytes(request->id, result);
     reply->aborted = result->outcome != TXN_COMMITTED && result->outcome != TXN_PREPARED;
@@ -128,7 +128,7 @@ static uint8_t *put_success_header(const struct wire_request *request, uint8_t *
     return wire_put_txn_done_header(out, request->id, outcome, wire_txn_answer_bytes(request->txn));
 }
 
-static bool is_fresh_success(const struct txn_said *said)
+static bool is_fresh_success(const struct txn_sessions_result *said)
 {
     return said->fresh && (said->answer.says == TXN_COMMITTED || said->answer.says == TXN_PREPARED);
 }
@@ -171,7 +171,7 @@ static void add_recorded_answer(const struct node *node, const struct wire_reque
 }
 
 /** Replies that a step was refused, and why. `recorded` is the failed_compare value, with STEP_REFUSAL set. */
-static enum executed put_refused(const struct wire_request *request, struct reply *reply, uint32_t recorded)
+static enum execute_result put_refused(const struct wire_request *request, struct reply *reply, uint32_t recorded)
 {
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
     result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED;
@@ -182,8 +182,8 @@ static enum executed put_refused(const struct wire_request *request, struct repl
 }
 
 /** Replies with the transaction's outcome, whether new or previously recorded. */
-static ALWAYS_INLINE enum executed put_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply,
-                                               const struct segment_items *items, const struct txn_said *said)
+static ALWAYS_INLINE enum execute_result put_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply,
+                                               const struct segment_items *items, const struct txn_sessions_result *said)
 {
     if (items && is_fresh_success(said))
         return reply_end(reply, items->answer + wire_txn_answer_bytes(request->txn));
@@ -198,14 +198,14 @@ static ALWAYS_INLINE enum executed put_outcome(const struct executor *with, cons
 }
 
 /** Executes a transaction message and writes the reply. The session must be locked. */
-static enum executed run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct txn_work *work,
+static enum execute_result run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct txn_work *work,
                                 const struct refusal *refusal)
 {
     const struct node *node = with->node;
-    struct txn_said said;
-    enum segment_outcome outcome = txn_sessions_act(node->sessions, with->writer, with->may_sleep, work, &said);
+    struct txn_sessions_result said;
+    enum segment_outcome outcome = txn_sessions_apply(node->sessions, with->writer, with->may_sleep, work, &said);
     if (outcome != SEGMENT_DONE)
-        return reply_not_yet(reply, outcome);
+        return reply_defer(reply, outcome);
     if (said.later)
         return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the transaction's Prepare may still arrive; ask again");
     if (said.answer.says != TXN_NO_SESSION)
@@ -225,7 +225,7 @@ static bool lock_session(const struct executor *with, uint32_t session)
 }
 
 /** Executes a message for a transaction that has an ID. */
-static enum executed run_message(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items,
+static enum execute_result run_message(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items,
                                  const struct refusal *refusal)
 {
     const struct node *node = with->node;
@@ -243,35 +243,35 @@ static enum executed run_message(const struct executor *with, const struct wire_
     }
     if (!lock_session(with, txn->id.session))
         return EXECUTED_WORKER;
-    enum executed executed = run_locked(with, request, reply, &work, refusal);
+    enum execute_result executed = run_locked(with, request, reply, &work, refusal);
     segment_session_unlock(node->segment, txn->id.session);
     return executed;
 }
 
 /** Applies one decision, and stores the transaction's outcome in *says. */
-static enum executed apply_decision(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
+static enum execute_result apply_decision(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
 {
     const struct node *node = with->node;
     uint32_t session = work->id.session;
-    struct txn_said said;
+    struct txn_sessions_result said;
     *says = TXN_NO_SESSION;
     if (!txn_sessions_has_session(node->sessions, session))
         return EXECUTED_DONE;
     if (!lock_session(with, session))
         return EXECUTED_WORKER;
-    enum segment_outcome outcome = txn_sessions_act(node->sessions, with->writer, with->may_sleep, work, &said);
+    enum segment_outcome outcome = txn_sessions_apply(node->sessions, with->writer, with->may_sleep, work, &said);
     if (outcome == SEGMENT_DONE && said.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(node->sessions, session, reply->caller->connection, false);
     segment_session_unlock(node->segment, session);
     if (outcome != SEGMENT_DONE)
-        return reply_not_yet(reply, outcome);
+        return reply_defer(reply, outcome);
     *says = (uint8_t)said.answer.says;
     return EXECUTED_DONE;
 }
 
 /** Executes a Decide for several transactions. If one is blocked, the whole request is retried later, which is safe because decisions are
  *  idempotent. */
-static enum executed run_decisions(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static enum execute_result run_decisions(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const struct wire_txn *txn = request->txn;
@@ -280,7 +280,7 @@ static enum executed run_decisions(const struct executor *with, const struct wir
     if (!says)
         return reply_fail_memory(node, request, reply);
     struct txn_work work = {.message = message_of(request), .owner = caller_owner(reply->caller, request)};
-    enum executed executed = EXECUTED_DONE;
+    enum execute_result executed = EXECUTED_DONE;
     for (uint32_t i = 0; executed == EXECUTED_DONE && i < count; i++) {
         work.id = i ? txn->more[i - 1] : txn->id;
         executed = apply_decision(with, reply, &work, &says[i]);
@@ -289,11 +289,11 @@ static enum executed run_decisions(const struct executor *with, const struct wir
     return executed == EXECUTED_DONE ? put_result(node, request, reply, &result) : executed;
 }
 
-static enum executed run_once(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items)
+static enum execute_result run_once(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items)
 {
-    struct txn_said said;
+    struct txn_sessions_result said;
     enum segment_outcome outcome = txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &said);
-    return outcome == SEGMENT_DONE ? put_outcome(with, request, reply, items, &said) : reply_not_yet(reply, outcome);
+    return outcome == SEGMENT_DONE ? put_outcome(with, request, reply, items, &said) : reply_defer(reply, outcome);
 }
 
 bool txn_is_new(const struct node *node, const struct lane_id *id)
@@ -345,10 +345,10 @@ static bool has_to_wait(const struct node *node, const struct wire_txn *txn, str
     return fails && (!txn->has_id || txn_is_new(node, &txn->id));
 }
 
-enum executed run_items(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_items(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     struct segment_items items;
-    enum executed executed;
+    enum execute_result executed;
     do {
         if (request->txn->wait_ms && has_to_wait(with->node, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;
@@ -364,7 +364,8 @@ enum executed run_items(const struct executor *with, const struct wire_request *
     return executed;
 }
 
-enum executed refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text)
+enum execute_result refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
+                                 const char *text)
 {
     if (!request->txn->has_id)
         return reply_fail(with->node, request, reply, status, text);
@@ -372,12 +373,12 @@ enum executed refuse_items(const struct executor *with, const struct wire_reques
 }
 
 /** Executes a Decide or a Resolve. */
-enum executed run_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     return request->txn->more_count ? run_decisions(with, request, reply) : run_message(with, request, reply, NULL, NULL);
 }
 
-enum executed run_multi(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_multi(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *txn = request->txn;
     struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = with->node->base};
@@ -387,13 +388,13 @@ enum executed run_multi(const struct executor *with, const struct wire_request *
         return reply_fail_memory(with->node, request, reply);
     enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
     if (outcome != SEGMENT_DONE)
-        return reply_not_yet(reply, outcome);
+        return reply_defer(reply, outcome);
     return reply_end(reply, wire_put_multi_result(reply->at, request->id, txn->items, txn->of_kind[TXN_ITEM_READ], items.answer));
 }
 
 /* ---- sessions ---- */
 
-enum executed run_open_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     Mcomp__V1__OpenSessionResult result = MCOMP__V1__OPEN_SESSION_RESULT__INIT;
@@ -409,7 +410,7 @@ enum executed run_open_session(const struct executor *with, const struct wire_re
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_SESSION, &result);
 }
 
-enum executed run_close_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_close_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = with->node;
     const Mcomp__V1__CloseSession *close = request->full->close_session;
@@ -426,13 +427,13 @@ enum executed run_close_session(const struct executor *with, const struct wire_r
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_CLOSE_SESSION, &result);
 }
 
-enum executed run_list(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_list(const struct executor *with, const struct wire_request *request, struct reply *reply)
 {
     Mcomp__V1__ListTransactionsResult result = MCOMP__V1__LIST_TRANSACTIONS_RESULT__INIT;
     void *memory = txn_sessions_list(with->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
     if (!memory)
         return reply_fail_memory(with->node, request, reply);
-    enum executed executed = reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_TRANSACTIONS, &result);
+    enum execute_result executed = reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_TRANSACTIONS, &result);
     free(memory);
     return executed;
 }

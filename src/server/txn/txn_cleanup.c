@@ -175,11 +175,11 @@ static void apply_outcome(struct task *task, const struct executor *with)
     const struct node *node = with->node;
     uint32_t writer = with->writer;
     struct txn_work work = {.message = doubt->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = doubt->id};
-    struct txn_said said;
+    struct txn_sessions_result said;
     uint32_t ticket = restore_gate_enter(node->gate, writer);
     if (ticket) {
         segment_session_lock(node->segment, doubt->id.session);
-        enum segment_outcome outcome = txn_sessions_act(node->sessions, writer, true, &work, &said);
+        enum segment_outcome outcome = txn_sessions_apply(node->sessions, writer, true, &work, &said);
         segment_session_unlock(node->segment, doubt->id.session);
         restore_gate_leave(node->gate, writer, ticket);
         MC_ASSERT(outcome == SEGMENT_DONE);
@@ -204,7 +204,7 @@ static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn 
 /** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other users' transactions. */
 static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
 {
-    return context_own() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
+    return context_get_default() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
 }
 
 static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)
@@ -256,7 +256,7 @@ static bool advance_collection(struct txn_cleanup *cleanup, struct collection *c
         if (!collection->generation)
             collection->generation = view.generation;
         over = view.generation == 0 || view.generation != collection->generation ||
-               txn_sessions_contact_ns(node->sessions, collection->session) != collection->active_ns;
+               txn_sessions_last_active_ns(node->sessions, collection->session) != collection->active_ns;
         if (!over) {
             feed_lane(cleanup, collection, &view, now_ns);
             over = collector->done;
@@ -284,7 +284,7 @@ static struct collection *start_collection(const struct txn_cleanup *cleanup, ui
     if (!collection)
         return NULL;
     collection->session = session;
-    collection->active_ns = txn_sessions_contact_ns(cleanup->node->sessions, session);
+    collection->active_ns = txn_sessions_last_active_ns(cleanup->node->sessions, session);
     collector_start(&collection->collector);
     return collection;
 }
@@ -299,7 +299,7 @@ static void collect_all(struct txn_cleanup *cleanup, uint64_t now_ns)
     cleanup->collects = false;
     for (uint32_t i = 0; i < cleanup->sessions; i++) {
         struct collection **at = &cleanup->collection[i];
-        if (searches && !*at && txn_sessions_is_forsaken(cleanup->node->sessions, i, now_ns))
+        if (searches && !*at && txn_sessions_is_abandoned(cleanup->node->sessions, i, now_ns))
             *at = start_collection(cleanup, i);
         if (*at && !advance_collection(cleanup, *at, now_ns)) {
             free(*at);
@@ -394,7 +394,7 @@ static void prepared_cb(void *arg)
 
 void txn_cleanup_disconnect(struct txn_cleanup *cleanup, uint64_t conn)
 {
-    txn_sessions_lose(cleanup->node->sessions, conn, clock_mono_ns());
+    txn_sessions_disconnect(cleanup->node->sessions, conn, clock_mono_ns());
     atomic_store(&cleanup->has_lost, true);
     ev_async_send(cleanup->loop, &cleanup->wake);
 }

@@ -20,7 +20,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct txn_peers *peers = arg;
     struct peer *peer = &peers->peer[node];
-    if (dialler_is_news(&peers->dialler, node, err)) {
+    if (dialler_should_log(&peers->dialler, node, err)) {
         const struct config_node *at = &peers->config->node[node];
         bool replicated = at->second_address.port != 0;
         char keys[32];
@@ -118,7 +118,7 @@ void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_ca
     MC_ASSERT(node < peers->config->nodes && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
     struct peer *peer = &peers->peer[node];
     struct peer_call numbered = *call;
-    if (dialler_rests(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
+    if (dialler_is_backing_off(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
         return;
     numbered.id = peer->last_id + 1;
     struct peer_call *slot = &peer->call[numbered.id % PEER_CALLS_MAX];
@@ -152,7 +152,7 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer, void *arg,
                                  struct feed *feed, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_callbacks calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed, .peer = calloc(config->nodes, sizeof *peers->peer)};
     if (!peers->peer)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);

@@ -239,7 +239,7 @@ static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
         uint32_t idlest = UINT32_MAX;
         uint64_t idlest_ns = UINT64_MAX;
         for (uint32_t i = 0; i < sessions->sessions; i++) {
-            uint64_t active_ns = txn_sessions_contact_ns(sessions, i);
+            uint64_t active_ns = txn_sessions_last_active_ns(sessions, i);
             if (tenant_of(sessions, i) == largest && active_ns > before_ns && active_ns < idlest_ns && !is_revoked(sessions, i)) {
                 idlest_ns = active_ns;
                 idlest = i;
@@ -285,7 +285,7 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
     return code;
 }
 
-void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)
+void txn_sessions_disconnect(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < sessions->sessions; i++) {
         struct session_client *contact = &sessions->contact[i];
@@ -304,14 +304,14 @@ bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session)
     return atomic_load_explicit(&sessions->contact[session].conn, memory_order_relaxed) == 0;
 }
 
-uint64_t txn_sessions_contact_ns(const struct txn_sessions *sessions, uint32_t session)
+uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32_t session)
 {
     return atomic_load_explicit(&sessions->contact[session].active_ns, memory_order_relaxed);
 }
 
-bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
+bool txn_sessions_is_abandoned(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
 {
-    uint64_t active_ns = txn_sessions_contact_ns(sessions, session);
+    uint64_t active_ns = txn_sessions_last_active_ns(sessions, session);
     uint64_t lost_ns = atomic_load_explicit(&sessions->contact[session].lost_ns, memory_order_relaxed);
     uint64_t refused_ns = atomic_load_explicit(&sessions->refused_ns, memory_order_relaxed);
     if (active_ns && !lost_ns && is_revoked(sessions, session) && now_ns > active_ns + REVOKED_NS)
@@ -359,11 +359,11 @@ static bool is_prepare_expected(struct txn_sessions *sessions, const struct txn_
 /* ---- messages ---- */
 
 /** Reports and counts an outcome that was just recorded. */
-static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_said *said)
+static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_sessions_result *said)
 {
     struct txn_counters *counts = &sessions->counts[writer];
     MC_ASSERT(writer < sessions->actors);
-    *said = (struct txn_said){.answer = participant_answer(view), .fresh = true};
+    *said = (struct txn_sessions_result){.answer = participant_answer(view), .fresh = true};
     if (view->state == LANE_COMMITTED)
         stat_add(&counts->committed, 1);
     if (view->state != LANE_ABORTED)
@@ -408,7 +408,7 @@ static bool starts_new_txn(const struct lane_view *view, const struct txn_work *
     return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
 }
 
-bool txn_sessions_begins(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner)
+bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner)
 {
     struct lane_view view;
     if (id->lane >= LANES || is_revoked(sessions, id->session) || (owner && txn_sessions_owner(sessions, id->session) != owner))
@@ -423,24 +423,25 @@ void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer
     stat_add(&sessions->counts[writer].committed, count);
 }
 
-enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work, struct txn_said *said)
+enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
+                                        struct txn_sessions_result *said)
 {
     struct lane_view view;
     segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
     bool is_own = !work->owner || txn_sessions_owner(sessions, work->id.session) == work->owner;
     if (!is_own || (is_revoked(sessions, work->id.session) && starts_new_txn(&view, work))) {
-        *said = (struct txn_said){.answer.says = TXN_NO_SESSION};
+        *said = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
         return SEGMENT_DONE;
     }
     struct participant_decision decision = participant_decide(&view, &work->id, work->message);
     if (decision.action == PARTICIPANT_ANSWER) {
-        *said = (struct txn_said){.answer = decision.answer};
+        *said = (struct txn_sessions_result){.answer = decision.answer};
         if (said->answer.says == TXN_NO_SESSION && segment_session_ended_before(sessions->segment, &work->id))
             said->answer.reason = LANE_TOLD;
         return SEGMENT_DONE;
     }
     if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_prepare_expected(sessions, work)) {
-        *said = (struct txn_said){.later = true};
+        *said = (struct txn_sessions_result){.later = true};
         return SEGMENT_DONE;
     }
     MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* a commit holds the session's lock throughout */
@@ -451,7 +452,7 @@ enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t wr
 }
 
 enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
-                                               struct txn_said *said)
+                                               struct txn_sessions_result *said)
 {
     struct lane_view view = {0};
     enum segment_outcome outcome = segment_execute(sessions->segment, writer, NULL, items, &view, may_wait);

@@ -62,21 +62,21 @@ void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id
 MUST_CHECK enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint32_t session, uint64_t generation, uint64_t owner, struct err *err);
 
 /** Marks the sessions of connection `conn` (not 0) as disconnected since `now_ns`. */
-void txn_sessions_lose(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns);
+void txn_sessions_disconnect(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns);
 
 /** Returns true if the client has been disconnected or idle long enough for its session to be collected. Idle clients get less time while
  *  sessions are scarce. */
-bool txn_sessions_is_forsaken(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns);
+bool txn_sessions_is_abandoned(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns);
 /** Returns true if the session has no open connection, because that closed or the server restarted, and the client has not returned. */
 bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session);
 /** Returns the monotonic time of the session's last activity. */
-uint64_t txn_sessions_contact_ns(const struct txn_sessions *sessions, uint32_t session);
+uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32_t session);
 
 /* ---- messages ---- */
 
-/** Returns true if an Execute with this ID starts a new transaction, which is the common case. Otherwise use txn_sessions_act(). The
+/** Returns true if an Execute with this ID starts a new transaction, which is the common case. Otherwise use txn_sessions_apply(). The
  *  session must be valid and locked. A caller that then executes it directly must call txn_sessions_count_committed(). */
-MUST_CHECK bool txn_sessions_begins(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner);
+MUST_CHECK bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner);
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count);
 
 struct txn_work {
@@ -89,7 +89,7 @@ struct txn_work {
     uint64_t conn; /* For RESOLVE, the requester's connection number, or 0 if the reply cannot be deferred. */
 };
 
-struct txn_said {
+struct txn_sessions_result {
     struct txn_answer answer;
     bool later; /* No outcome yet: the Prepare may still arrive. */
     bool fresh; /* This call created the record, so `items` holds the results and failed compares. */
@@ -97,12 +97,12 @@ struct txn_said {
 
 /** Applies a transaction message. The caller holds the session's lock. Returns SEGMENT_DONE and sets *said to the recorded outcome, or else
  *  returns what blocked it, with no effect. Never returns SEGMENT_BUSY if `may_wait` is set. `writer` is the calling thread's index. */
-MUST_CHECK enum segment_outcome txn_sessions_act(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
-                                                 struct txn_said *said);
+MUST_CHECK enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
+                                                 struct txn_sessions_result *said);
 
 /** Executes a transaction without recording its outcome. Needs no session. */
 MUST_CHECK enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
-                                                          struct txn_said *said);
+                                                          struct txn_sessions_result *said);
 
 /* ---- for the cleanup thread ---- */
 

@@ -17,7 +17,7 @@
 #include "storage/snapshot/copies.h"
 #include "storage/snapshot/file.h"
 
-#define COPYING_SILENCE_NS 60000000000ull /* response timeout; generous, since the peer may have a slow disk or a busy CPU */
+#define COPYING_TIMEOUT_NS 60000000000ull /* response timeout; generous, since the peer may have a slow disk or a busy CPU */
 
 /** The file currently open for other nodes and clients. It stays readable even if retention deletes it. */
 struct open_file {
@@ -72,13 +72,13 @@ MUST_CHECK enum mcomp_status files_open(struct files *files, const char *name, s
 char *files_path(const struct files *files, const char *name);
 
 /** Sends a request to another node. Returns its newly assigned id, or 0 if out of memory. */
-uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
+uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request);
 
 /* ---- offer.c ---- */
 
-void offer_on_time(struct files *files, uint64_t now_ns);
+void offer_on_timer(struct files *files, uint64_t now_ns);
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns);
-void offer_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns);
+void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);
 /** Handles the loss of the connection to the offer's target node. */
 void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns);
 
@@ -86,11 +86,11 @@ void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns);
 
 /** Handles a Copy request and sets the task's reply. */
 void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns);
-void fetch_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns);
+void fetch_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);
 void fetch_on_lost(struct files *files, const struct err *err);
-void fetch_on_time(struct files *files, uint64_t now_ns);
+void fetch_on_timer(struct files *files, uint64_t now_ns);
 uint64_t fetch_next_ns(const struct files *files);
 /** Discards any partial copy and resets the fetch. */
-void fetch_end(struct fetch *fetch);
+void fetch_reset(struct fetch *fetch);
 
 #endif

@@ -21,7 +21,7 @@ typedef Mcomp__Snapshot__V1__CopyResult__Outcome Outcome;
 #define SHARED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED
 #define UNWANTED MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_UNWANTED
 
-void fetch_end(struct fetch *fetch)
+void fetch_reset(struct fetch *fetch)
 {
     snapshot_writer_discard(fetch->writer);
     mcomp__snapshot__v1__request__free_unpacked(fetch->request, NULL);
@@ -116,7 +116,7 @@ static void request_chunks(struct files *files, uint64_t now_ns)
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE;
     request.pull_file = &params;
     fetch->sent_ns = now_ns;
-    fetch->id = files_ask(files, fetch->request->copy->node, &request);
+    fetch->id = files_send_request(files, fetch->request->copy->node, &request);
     if (!fetch->id)
         err_set(&fetch->err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
@@ -126,7 +126,7 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
 {
     struct fetch *fetch = &files->fetch;
     const Copy *copy = task->request->copy;
-    fetch_end(fetch);
+    fetch_reset(fetch);
     fetch->request = task->request;
     fetch->requested_ns = now_ns;
     task->request = NULL;
@@ -148,13 +148,13 @@ static enum mcomp_status handle_copy(struct files *files, struct task *task, uin
     enum mcomp_status code;
     *outcome = COPYING;
     if (!current || current->node != copy->node || strcmp(current->name, copy->name) != 0) {
-        if (fetch->writer && now_ns < fetch->requested_ns + COPYING_SILENCE_NS)
+        if (fetch->writer && now_ns < fetch->requested_ns + COPYING_TIMEOUT_NS)
             return err_set(err, MCOMP_ABORTED, "it is making a copy of %s", current->name);
         code = classify_offer(files, copy, outcome, err);
         if (code == MCOMP_OK && *outcome == COPYING)
             code = start_fetch(files, task, now_ns, err);
         if (code != MCOMP_OK)
-            fetch_end(fetch);
+            fetch_reset(fetch);
         return code;
     }
     fetch->requested_ns = now_ns;
@@ -163,7 +163,7 @@ static enum mcomp_status handle_copy(struct files *files, struct task *task, uin
         *err = fetch->err;
         fetch->err.code = MCOMP_OK;
         if (!fetch->writer)
-            fetch_end(fetch);
+            fetch_reset(fetch);
     } else if (!fetch->id) {
         request_chunks(files, now_ns);
     }
@@ -199,14 +199,14 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
         return code;
     fetch->writer = NULL;
     log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name, copy->node);
-    fetch_end(fetch);
+    fetch_reset(fetch);
     struct err ignored;
     if (files_retain(files->config, &ignored) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "retain", "", &ignored);
     return MCOMP_OK;
 }
 
-void fetch_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns)
+void fetch_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)
 {
     struct fetch *fetch = &files->fetch;
     struct exchange_pull part;
@@ -238,16 +238,16 @@ void fetch_on_lost(struct files *files, const struct err *err)
 
 /* ---- timeouts ---- */
 
-void fetch_on_time(struct files *files, uint64_t now_ns)
+void fetch_on_timer(struct files *files, uint64_t now_ns)
 {
     struct fetch *fetch = &files->fetch;
     struct err err;
-    if (fetch->id && now_ns >= fetch->sent_ns + COPYING_SILENCE_NS) {
+    if (fetch->id && now_ns >= fetch->sent_ns + COPYING_TIMEOUT_NS) {
         err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
         dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* calls fetch_on_lost */
     }
-    if (fetch->request && !fetch->id && now_ns >= fetch->requested_ns + COPYING_SILENCE_NS)
-        fetch_end(fetch);
+    if (fetch->request && !fetch->id && now_ns >= fetch->requested_ns + COPYING_TIMEOUT_NS)
+        fetch_reset(fetch);
 }
 
 uint64_t fetch_next_ns(const struct files *files)
@@ -255,5 +255,5 @@ uint64_t fetch_next_ns(const struct files *files)
     const struct fetch *fetch = &files->fetch;
     if (!fetch->request)
         return UINT64_MAX;
-    return (fetch->id ? fetch->sent_ns : fetch->requested_ns) + COPYING_SILENCE_NS;
+    return (fetch->id ? fetch->sent_ns : fetch->requested_ns) + COPYING_TIMEOUT_NS;
 }

@@ -155,7 +155,7 @@ static void handle_newest(struct files *files, struct task *task)
 
 /* ---- peer connections ---- */
 
-uint64_t files_ask(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request)
+uint64_t files_send_request(struct files *files, uint32_t node, Mcomp__Snapshot__V1__Request *request)
 {
     request->id = files->last_id + 1;
     request->grid = (char *)files->config->grid;
@@ -184,9 +184,9 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         else
             dialler_refuse(&files->dialler, node, &err);
     } else if (valid && response.id != 0 && response.id == files->offer.id) {
-        offer_on_answer(files, &response, now_ns);
+        offer_on_response(files, &response, now_ns);
     } else if (valid && response.id != 0 && response.id == files->fetch.id) {
-        fetch_on_answer(files, &response, now_ns);
+        fetch_on_response(files, &response, now_ns);
     } else {
         err_set(&err, MCOMP_INTERNAL, "unexpected response");
         dialler_refuse(&files->dialler, node, &err);
@@ -223,9 +223,9 @@ static void due_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     uint64_t now_ns = clock_mono_ns();
     if (files->open_file.reader && now_ns >= files->open_file.used_ns + IDLE_NS)
         close_file(&files->open_file);
-    fetch_on_time(files, now_ns);
-    offer_on_time(files, now_ns);
-    past_on_time(files->past, now_ns);
+    fetch_on_timer(files, now_ns);
+    offer_on_timer(files, now_ns);
+    past_on_timer(files->past, now_ns);
     uint64_t next_ns = min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_next_ns(files->past));
     if (files->open_file.reader)
         next_ns = min_ns(next_ns, files->open_file.used_ns + IDLE_NS);
@@ -280,7 +280,7 @@ void files_put(struct files *files, struct task *task)
     inbox_put(&files->inbox, task);
 }
 
-void files_look(struct files *files, bool leads)
+void files_rescan(struct files *files, bool leads)
 {
     atomic_store(&files->leads, leads);
     atomic_store(&files->rescan, true);
@@ -292,7 +292,7 @@ void files_look(struct files *files, bool leads)
 static void destroy(struct files *files)
 {
     past_free(files->past);
-    fetch_end(&files->fetch);
+    fetch_reset(&files->fetch);
     close_file(&files->open_file);
     dialler_close(&files->dialler);
     inbox_close(&files->inbox);
@@ -319,7 +319,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     files->due.data = files;
     files->past = past_create(snapd, &files->inbox);
     copies_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
-    struct dialler_calls calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
+    struct dialler_callbacks calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK && !files->past)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

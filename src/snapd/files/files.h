@@ -24,7 +24,7 @@ void files_stop(struct files *files);
 void files_put(struct files *files, struct task *task);
 
 /** Requests a rescan of the directory for new files. Set `leads` if this node is responsible for replicating them. Thread-safe. */
-void files_look(struct files *files, bool leads);
+void files_rescan(struct files *files, bool leads);
 
 /** Returns the configured retention policy. */
 struct retention files_retention(const struct config *config);

@@ -40,7 +40,7 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     log_outcome(files, outcome, err);
     offer->in_progress = false;
     offer->id = 0;
-    copies_on_end(&files->copies, offer->file, offer->node, outcome, now_ns);
+    copies_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
     board_post_copies(&files->snapd->board, copies_missing(&files->copies), offer->failed && err ? err->text : "");
 }
 
@@ -88,8 +88,8 @@ static void send_offer(struct files *files, uint64_t now_ns)
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY;
     request.copy = &copy;
-    offer->id = files_ask(files, offer->node, &request);
-    offer->due_ns = now_ns + (offer->id ? COPYING_SILENCE_NS : POLL_NS);
+    offer->id = files_send_request(files, offer->node, &request);
+    offer->due_ns = now_ns + (offer->id ? COPYING_TIMEOUT_NS : POLL_NS);
 }
 
 static void scan_directory(struct files *files, uint64_t now_ns)
@@ -99,11 +99,11 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "list", "", &err);
-    copies_see(&files->copies, entries, count, now_ns);
+    copies_set_files(&files->copies, entries, count, now_ns);
     free(entries);
 }
 
-void offer_on_time(struct files *files, uint64_t now_ns)
+void offer_on_timer(struct files *files, uint64_t now_ns)
 {
     struct offer *offer = &files->offer;
     bool leads = atomic_load(&files->leads) && files->copies.wanted > 0;
@@ -134,7 +134,7 @@ uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
     return atomic_load(&files->leads) && files->copies.wanted > 0 ? copies_next_ns(&files->copies, now_ns) : UINT64_MAX;
 }
 
-void offer_on_answer(struct files *files, const struct exchange_response *response, uint64_t now_ns)
+void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)
 {
     struct err err;
     files->offer.id = 0;

@@ -137,7 +137,7 @@ static uint64_t phase_deadline(const struct marker *marker)
     return marker->began_ns + (marker->phase == MARKER_NOTING ? NOTE_NS : HOLD_NS);
 }
 
-void marker_on_time(struct marker *marker, bool may_start, uint64_t now_ns)
+void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns)
 {
     uint32_t late = 0;
     if (marker->phase == MARKER_IDLE) {
@@ -178,7 +178,7 @@ static bool process_result(struct marker *marker, const struct exchange_response
     return done;
 }
 
-void marker_on_answer(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns)
+void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns)
 {
     if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != step_of(marker->phase) || marker->answered[node])
         return;

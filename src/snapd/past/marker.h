@@ -46,7 +46,7 @@ struct marker {
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers);
 
 /** Starts a mark if one is due, and handles timeouts. Set `may_start` if this node is the leader and no snapshot is pausing the writers. */
-void marker_on_time(struct marker *marker, bool may_start, uint64_t now_ns);
+void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns);
 uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns);
 
 /** Returns true while a mark is in progress. */
@@ -55,7 +55,7 @@ static inline bool marker_is_busy(const struct marker *marker)
     return marker->phase != MARKER_IDLE;
 }
 
-void marker_on_answer(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns);
+void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns);
 void marker_on_lost(struct marker *marker, uint32_t node, const struct err *err, uint64_t now_ns);
 
 #endif

@@ -184,7 +184,7 @@ void past_on_pull(struct past *past, struct task *task, uint64_t now_ns)
 
 /* ---- timers ---- */
 
-void past_on_time(struct past *past, uint64_t now_ns)
+void past_on_timer(struct past *past, uint64_t now_ns)
 {
     struct task_list waiting = past->waiting;
     bool must_reply = now_ns >= past->progress_ns;

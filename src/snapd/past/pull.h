@@ -22,7 +22,7 @@ void past_free(struct past *past);
 /** Takes ownership of a PullFile task, and returns it with its reply, either now or later. */
 void past_on_pull(struct past *past, struct task *task, uint64_t now_ns);
 
-void past_on_time(struct past *past, uint64_t now_ns);
+void past_on_timer(struct past *past, uint64_t now_ns);
 uint64_t past_next_ns(const struct past *past);
 
 #endif

@@ -97,7 +97,7 @@ static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *jour
         first_ns = first_ns ? first_ns : block.time_ns;
         rebuild->last_block_ns = block.time_ns;
         update_progress(rebuild, first_ns, block.time_ns);
-        if (segment_past_is_whole(&rebuild->past))
+        if (segment_past_is_consistent(&rebuild->past))
             rebuild->restore_ns = block.time_ns;
         code = segment_past_apply(&rebuild->past, block.records, block.bytes, err);
         if (code == MCOMP_OK)
@@ -180,7 +180,7 @@ static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *
 {
     const struct config *config = rebuild->config;
     close_store(rebuild);
-    enum mcomp_status code = segment_past_begin(&rebuild->past, journal_facts(journal)->segment, err);
+    enum mcomp_status code = segment_past_init(&rebuild->past, journal_get_info(journal)->segment, err);
     if (code == MCOMP_OK && (rebuild->past.size != config->segment_size || rebuild->past.nodes != config->nodes))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the journal is of a grid with another segment_size or number of nodes");
     if (code == MCOMP_OK)
@@ -204,7 +204,7 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     if (code == MCOMP_OK)
         code = apply_journal(rebuild, journal, err);
     /* A time during a restore resolves to the last point before the restore, as it does with marks. */
-    while (code == MCOMP_OK && !segment_past_is_whole(&rebuild->past)) {
+    while (code == MCOMP_OK && !segment_past_is_consistent(&rebuild->past)) {
         rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
         if (rebuild->config->nodes > 1 || journal_open_past(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns, err) != MCOMP_OK)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "

@@ -29,7 +29,7 @@ struct window_store {
 static enum mcomp_status map_file(struct window_store *store, struct err *err)
 {
     char path[PATH_MAX], size[UNITS_TEXT_BYTES];
-    if (!durable_file_make_folder(store->directory))
+    if (!durable_file_create_directory(store->directory))
         return err_sys(err, errno, "create the directory %s", store->directory);
     if (snprintf(path, sizeof path, "%s/.past-XXXXXX", store->directory) >= (int)sizeof path)
         return err_sys(err, ENAMETOOLONG, "create a file in %s", store->directory);

@@ -231,7 +231,7 @@ static void round_ended(void *arg, const struct err *why, bool again)
         snprintf(board->last_file, sizeof board->last_file, "%s", runner->file);
         board->last = runner->header;
         board->has_last = true;
-        files_look(director->snapd->files, director->led);
+        files_rescan(director->snapd->files, director->led);
     } else {
         log_failed(director, why, schedule_on_failed(&director->schedule, random_u64(), now_ns));
         board->rounds_failed++;
@@ -291,7 +291,7 @@ static void note_leadership(struct director *director)
     if (now == director->led)
         return;
     director->led = now;
-    files_look(director->snapd->files, director->led);
+    files_rescan(director->snapd->files, director->led);
     if (!director->led && director->leader.leads)
         log_line(LOG_INFO, "leader", "yield", "", "the node's other process serves it: the snapshot process beside that one leads");
     else if (!director->led)
@@ -357,7 +357,7 @@ static void due_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UN
         if (!director->led && director->waiting.first && !runner_is_running(&director->runner))
             visit_waiting(director, keep_none, NULL);
     }
-    marker_on_time(&director->marker, director->led && !director->stopping && !holds_writers(director), now_ns);
+    marker_on_timer(&director->marker, director->led && !director->stopping && !holds_writers(director), now_ns);
     /* Not while writers are held: a directory may be slow. */
     bool quick = holds_writers(director) || marker_is_busy(&director->marker);
     struct task *list = quick ? NULL : task_list_take(&director->lists);
@@ -415,7 +415,7 @@ static void answer_cb(void *arg, uint32_t node, const struct peer_call *call, co
     else
         leader_on_heard(&director->leader, node);
     runner_on_answer(&director->runner, node, call, response, clock_mono_ns());
-    marker_on_answer(&director->marker, node, call, response, clock_mono_ns());
+    marker_on_response(&director->marker, node, call, response, clock_mono_ns());
     settle_soon(director);
 }
 
@@ -430,7 +430,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 static void *director_main(void *arg)
 {
     struct director *director = arg;
-    files_look(director->snapd->files, director->led);
+    files_rescan(director->snapd->files, director->led);
     settle_soon(director);
     ev_run(director->loop, 0);
     for (struct task *task; (task = task_list_take(&director->lists));) {

@@ -363,11 +363,11 @@ static void give_way(struct member *member)
                                             .size = config->segment_size,
                                             .preserved = capture_preserved(member->capture) * SNAPSHOT_PAGE_BYTES,
                                             .limit = config->snapshot.preserve_limit};
-    atomic_store(&member->snapd->hurries, yield_has_to_hurry(&progress));
+    atomic_store(&member->snapd->hurries, yield_is_urgent(&progress));
     if (config->snapshot.rate_limit)
         return;
-    yield_look(&member->yield, now_ns, capture_server_ns(member->capture));
-    member->rest_end_ns = now_ns + yield_rest_ns(&member->yield, &progress);
+    yield_sample(&member->yield, now_ns, capture_server_ns(member->capture));
+    member->rest_end_ns = now_ns + yield_pause_ns(&member->yield, &progress);
 }
 
 /** Capture the next window of the Pull under way. */

@@ -215,7 +215,7 @@ void peers_reset(struct peers *peers, uint32_t node, const char *why)
 void peers_forget(struct peers *peers, uint32_t node)
 {
     MC_ASSERT(!peers_are_connected(peers, node));
-    dialler_forget(&peers->dialler, node);
+    dialler_discard_queued(&peers->dialler, node);
     peers->peer[node].calls = 0;
 }
 
@@ -234,7 +234,7 @@ void peers_trim(struct peers *peers)
 enum mcomp_status peers_open(struct peers *peers, struct snapd *snapd, struct ev_loop *loop, const struct peers_calls *callbacks, struct err *err)
 {
     const struct config *config = snapd->config;
-    const struct dialler_calls calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_callbacks calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct peers){.snapd = snapd, .config = config, .callbacks = *callbacks};
     peers->peer = calloc(config->nodes, sizeof *peers->peer);
     if (!peers->peer)

@@ -168,7 +168,7 @@ static bool has_to_hurry(const struct runner *runner)
     for (uint32_t i = 0; i < config->nodes; i++) {
         progress.position = runner->collect.node[i].got;
         progress.preserved = runner->preserved[i] * SNAPSHOT_PAGE_BYTES;
-        if (progress.position < progress.size && yield_has_to_hurry(&progress))
+        if (progress.position < progress.size && yield_is_urgent(&progress))
             return true;
     }
     return false;

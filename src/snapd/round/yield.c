@@ -15,7 +15,7 @@ void yield_begin(struct yield *yield, uint64_t interval_ns)
 }
 
 /** Reads the system's CPU times from /proc/stat. Returns false on failure. */
-static bool read_cpu_times(struct yield_use *use)
+static bool read_cpu_times(struct cpu_sample *use)
 {
     uint64_t user, nice, system, idle, disk, interrupt, soft, stolen;
     FILE *file = fopen("/proc/stat", "re");
@@ -31,20 +31,20 @@ static bool read_cpu_times(struct yield_use *use)
     return true;
 }
 
-void yield_look(struct yield *yield, uint64_t now_ns, uint64_t server_ns)
+void yield_sample(struct yield *yield, uint64_t now_ns, uint64_t server_ns)
 {
-    struct yield_use use = {.now_ns = now_ns, .server_ns = server_ns};
-    if (now_ns < yield->seen.now_ns + YIELD_LOOK_NS)
+    struct cpu_sample use = {.now_ns = now_ns, .server_ns = server_ns};
+    if (now_ns < yield->seen.now_ns + YIELD_SAMPLE_NS)
         return;
     if (!read_cpu_times(&use))
         use.server_ns = 0;
-    yield_note(yield, &use);
+    yield_add_sample(yield, &use);
 }
 
-void yield_note(struct yield *yield, const struct yield_use *use)
+void yield_add_sample(struct yield *yield, const struct cpu_sample *use)
 {
-    const struct yield_use *seen = &yield->seen;
-    bool comparable = seen->server_ns && use->server_ns >= seen->server_ns && use->now_ns < seen->now_ns + 10 * YIELD_LOOK_NS;
+    const struct cpu_sample *seen = &yield->seen;
+    bool comparable = seen->server_ns && use->server_ns >= seen->server_ns && use->now_ns < seen->now_ns + 10 * YIELD_SAMPLE_NS;
     bool server_busy = comparable && (use->server_ns - seen->server_ns) * SERVER_PART >= use->now_ns - seen->now_ns;
     yield->busy = server_busy && (use->idle - seen->idle) * IDLE_PART < use->all - seen->all;
     yield->seen = *use;
@@ -58,22 +58,22 @@ static bool has_preserve_space(const struct yield_progress *progress)
 }
 
 /** The threshold is quadratic because most pages are preserved early. Later writes mostly hit pages that are already captured or preserved. */
-bool yield_has_to_hurry(const struct yield_progress *progress)
+bool yield_is_urgent(const struct yield_progress *progress)
 {
     double left = 1 - (double)progress->position / (double)progress->size;
     return progress->limit < progress->size && (double)progress->preserved > (1 - left * left) * (double)progress->limit;
 }
 
-uint64_t yield_rest_ns(struct yield *yield, const struct yield_progress *progress)
+uint64_t yield_pause_ns(struct yield *yield, const struct yield_progress *progress)
 {
     uint64_t budget_ns = (progress->elapsed_ns - yield->rested_ns) * YIELD_PART;
     if (budget_ns > yield->all_ns)
         budget_ns = yield->all_ns;
-    if (!yield->busy || !has_preserve_space(progress) || budget_ns < yield->rested_ns + YIELD_REST_NS_MIN)
+    if (!yield->busy || !has_preserve_space(progress) || budget_ns < yield->rested_ns + YIELD_PAUSE_NS_MIN)
         return 0;
     uint64_t pause_ns = budget_ns - yield->rested_ns;
-    if (pause_ns > YIELD_REST_NS_MAX)
-        pause_ns = YIELD_REST_NS_MAX;
+    if (pause_ns > YIELD_PAUSE_NS_MAX)
+        pause_ns = YIELD_PAUSE_NS_MAX;
     yield->rested_ns += pause_ns;
     return pause_ns;
 }

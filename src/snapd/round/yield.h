@@ -9,22 +9,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define YIELD_LOOK_NS 100000000ull    /* CPU sampling interval; the server publishes its usage twice as often */
-#define YIELD_REST_NS_MIN 5000000ull  /* shortest pause that is worth its overhead */
-#define YIELD_REST_NS_MAX 50000000ull
+#define YIELD_SAMPLE_NS 100000000ull    /* CPU sampling interval; the server publishes its usage twice as often */
+#define YIELD_PAUSE_NS_MIN 5000000ull  /* shortest pause that is worth its overhead */
+#define YIELD_PAUSE_NS_MAX 50000000ull
 #define YIELD_PART 2u                 /* total pause is at most this multiple of the capture's running time */
 #define YIELD_ALL_NS_MAX 5000000000ull /* absolute limit on the total pause */
 #define YIELD_INTERVAL_PART 4u        /* total pause is at most the snapshot interval divided by this */
 
 /** A sample of cumulative CPU times. Only the differences between samples matter. */
-struct yield_use {
+struct cpu_sample {
     uint64_t now_ns;
     uint64_t server_ns; /* the server's CPU time; 0 if unknown, which counts as idle */
     uint64_t idle, all; /* idle and total time of all CPUs, in ticks */
 };
 
 struct yield {
-    struct yield_use seen; /* the latest sample */
+    struct cpu_sample seen; /* the latest sample */
     bool busy;             /* that sample showed CPU contention */
     uint64_t rested_ns;    /* total pause in this capture */
     uint64_t all_ns;       /* limit on the total pause */
@@ -41,17 +41,17 @@ struct yield_progress {
 void yield_begin(struct yield *yield, uint64_t interval_ns);
 
 /** Samples CPU usage if a sample is due. `server_ns` is the server's CPU time, or 0 if unknown. */
-void yield_look(struct yield *yield, uint64_t now_ns, uint64_t server_ns);
+void yield_sample(struct yield *yield, uint64_t now_ns, uint64_t server_ns);
 
 /* ---- policy, without I/O ---- */
 
 /** Updates the contention state from a new sample. */
-void yield_note(struct yield *yield, const struct yield_use *use);
+void yield_add_sample(struct yield *yield, const struct cpu_sample *use);
 
 /** Returns true if preserve_limit will run out before the capture finishes, at the current write rate. Capture and collection must then speed up. */
-bool yield_has_to_hurry(const struct yield_progress *progress);
+bool yield_is_urgent(const struct yield_progress *progress);
 
 /** Returns how long the caller should pause now, and charges that to the budget. */
-uint64_t yield_rest_ns(struct yield *yield, const struct yield_progress *progress);
+uint64_t yield_pause_ns(struct yield *yield, const struct yield_progress *progress);
 
 #endif

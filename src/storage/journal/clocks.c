@@ -67,18 +67,18 @@ uint64_t journal_get_mark_timeline(const struct journal *journal, struct timelin
     return later_of(journal->newest_mark_ns, timeline_newest_ns(timeline));
 }
 
-enum mcomp_status journal_note_times(struct journal *journal, struct err *err)
+enum mcomp_status journal_record_times(struct journal *journal, struct err *err)
 {
-    const struct journal_start *newest = &journal->facts.start[0];
+    const struct journal_checkpoint *newest = &journal->facts.start[0];
     uint64_t now_ns = journal_now(journal);
     bool begins_serving = newest->base.offset && !newest->served_ns && !journal->paused;
     bool has_first_mark = newest->base.offset && !newest->first_mark_ns && journal->last_mark.first_ns && journal->last_mark.position >= newest->end;
     if (!begins_serving && !has_first_mark && !journal->clocks_changed)
         return MCOMP_OK;
-    struct journal_facts facts = journal->facts;
+    struct journal_info facts = journal->facts;
     if (begins_serving)
         facts.start[0].served_ns = now_ns;
     if (has_first_mark)
         facts.start[0].first_mark_ns = journal->last_mark.first_ns;
-    return journal_note(journal, &facts, err);
+    return journal_write_info(journal, &facts, err);
 }

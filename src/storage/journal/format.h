@@ -21,7 +21,7 @@ struct journal_stored_start {
 };
 
 /** Fields of a base that were added after version 0.3.0. */
-struct journal_stored_moments {
+struct journal_stored_times {
     uint64_t served_ns, first_mark_ns;
 };
 
@@ -57,7 +57,7 @@ struct journal_header {
     uint8_t unused[392];
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_start start[JOURNAL_STARTS]; /* all zero in files from development versions */
-    struct journal_stored_moments moments[JOURNAL_STARTS];
+    struct journal_stored_times moments[JOURNAL_STARTS];
     struct journal_clocks clocks;
     uint8_t unused_too[112];
 };

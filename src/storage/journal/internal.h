@@ -9,8 +9,8 @@
 #define JOURNAL_STAGING (JOURNAL_BLOCK_BYTES + JOURNAL_PAGE) /* size of the largest block, unless it holds one oversized record */
 
 /** The read or write cursor of a journal. */
-struct journal_tip {
-    struct journal_place next; /* location of the next block */
+struct journal_cursor {
+    struct journal_location next; /* location of the next block */
     uint64_t last;             /* offset of the previous block, or 0 */
     bool fills;                /* the cursor is inside a gap, after FILL and before FULL */
 };
@@ -21,13 +21,13 @@ struct journal {
     uint8_t *staging;              /* owned; aligned buffer of JOURNAL_STAGING bytes for direct I/O */
     char path[JOURNAL_PATH_BYTES];
     struct journal_header header;  /* the newest durable header */
-    struct journal_facts facts;    /* `header`, decoded */
+    struct journal_info facts;    /* `header`, decoded */
     uint32_t header_page;          /* a page that holds `header`; the other one is written first */
     bool allows_damage;            /* opened for salvage: a truncated file or a doubtful header is no error */
     uint64_t expected_position;    /* from journal_expect_position() */
     uint64_t bytes;                /* file size */
-    struct journal_tip tip;
-    struct journal_tip synced;     /* `tip` as of the last sync */
+    struct journal_cursor tip;
+    struct journal_cursor synced;     /* `tip` as of the last sync */
     uint64_t promised;             /* durable position; a replay that stops earlier has found damage */
     uint64_t fresh;                /* from this offset on, the file may be allocated but unwritten */
     uint64_t last_ns;              /* time of the last block that was read, or written with records */
@@ -69,19 +69,19 @@ MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, co
 MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err);
 
 /** Sets *found to the valid block that continues the chain at `place`, or NULL. It is valid until the next call. Errors: UNIMPLEMENTED; those of read(2). */
-MUST_CHECK enum mcomp_status journal_load(struct journal *journal, const struct journal_place *place, const struct journal_block_header **found,
+MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *place, const struct journal_block_header **found,
                                           struct err *err);
 
 /** Discards the read buffer, so that the next read sees the current file. */
-static inline void journal_forget(struct journal *journal)
+static inline void journal_drop_buffer(struct journal *journal)
 {
     journal->buffer_end = journal->buffer_at;
 }
 
 /** Moves the cursor to the first retained block. */
-void journal_begin(struct journal *journal);
+void journal_rewind(struct journal *journal);
 
 /** Returns the location of the block that follows `block`. */
-struct journal_place journal_behind(const struct journal_place *place, const struct journal_block_header *block);
+struct journal_location journal_location_after(const struct journal_location *place, const struct journal_block_header *block);
 
 #endif

@@ -108,7 +108,7 @@ static uint32_t header_checksum(const struct journal_header *header)
     return crc32c(0, (const uint8_t *)header + JOURNAL_CHECKED_FROM, sizeof *header - JOURNAL_CHECKED_FROM);
 }
 
-static void encode_header(struct journal_header *header, const struct journal_facts *facts, uint64_t sequence)
+static void encode_header(struct journal_header *header, const struct journal_info *facts, uint64_t sequence)
 {
     memset(header, 0, sizeof *header);
     header->magic = JOURNAL_HEADER_MAGIC;
@@ -124,14 +124,14 @@ static void encode_header(struct journal_header *header, const struct journal_fa
     header->ended = facts->ended;
     header->lags = facts->lags;
     for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
-        const struct journal_start *start = &facts->start[i];
+        const struct journal_checkpoint *start = &facts->start[i];
         header->start[i] = (struct journal_stored_start){.offset = start->base.offset,
                                                          .position = start->base.position,
                                                          .end = start->end,
                                                          .since_ns = start->since_ns,
                                                          .before = start->base.before,
                                                          .follows_damage = start->follows_damage};
-        header->moments[i] = (struct journal_stored_moments){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
+        header->moments[i] = (struct journal_stored_times){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
     }
     memcpy(header->segment, facts->segment, sizeof header->segment);
 }
@@ -139,8 +139,8 @@ static void encode_header(struct journal_header *header, const struct journal_fa
 static void decode_header(struct journal *journal)
 {
     const struct journal_header *header = &journal->header;
-    struct journal_facts *facts = &journal->facts;
-    *facts = (struct journal_facts){.id = header->id,
+    struct journal_info *facts = &journal->facts;
+    *facts = (struct journal_info){.id = header->id,
                                     .bytes_id = header->bytes_id,
                                     .redo_bytes = header->redo_bytes,
                                     .base = {header->base_offset, header->base_position, header->base_before},
@@ -149,7 +149,7 @@ static void decode_header(struct journal *journal)
                                     .lags = header->lags != 0};
     for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
         const struct journal_stored_start *start = &header->start[i];
-        facts->start[i] = (struct journal_start){.base = {start->offset, start->position, start->before},
+        facts->start[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->before},
                                                  .end = start->end,
                                                  .since_ns = start->since_ns,
                                                  .served_ns = header->clocks.origin_ns ? header->moments[i].served_ns : start->since_ns,
@@ -168,7 +168,7 @@ static bool write_header_page(const struct journal *journal, struct journal_head
 }
 
 /** Writes both pages, starting with the one that may be outdated or damaged. */
-static enum mcomp_status write_header(struct journal *journal, const struct journal_facts *facts, uint64_t sequence, struct err *err)
+static enum mcomp_status write_header(struct journal *journal, const struct journal_info *facts, uint64_t sequence, struct err *err)
 {
     const struct journal_header *old = &journal->header;
     bool advances = journal->promised > old->synced_position;
@@ -235,7 +235,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
     return MCOMP_OK;
 }
 
-uint64_t journal_noted_position(const struct journal *journal)
+uint64_t journal_recorded_position(const struct journal *journal)
 {
     return journal->header.synced_position;
 }
@@ -271,19 +271,19 @@ enum mcomp_status journal_verify_file(const struct journal *journal, struct err 
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err)
+enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *facts, struct err *err)
 {
     MC_ASSERT(facts->id == journal->facts.id && (facts->base.offset == 0 || is_block_offset(journal, facts->base.offset)));
     return write_header(journal, facts, journal->header.sequence + 1, err);
 }
 
-void journal_facts_start(struct journal_facts *facts, const struct journal_start *start)
+void journal_info_add_base(struct journal_info *facts, const struct journal_checkpoint *start)
 {
     memmove(&facts->start[1], &facts->start[0], sizeof facts->start - sizeof facts->start[0]);
     facts->start[0] = *start;
 }
 
-const struct journal_facts *journal_facts(const struct journal *journal)
+const struct journal_info *journal_get_info(const struct journal *journal)
 {
     return &journal->facts;
 }
@@ -308,7 +308,7 @@ uint64_t journal_bytes(const struct journal *journal)
     return journal->bytes - JOURNAL_FIRST;
 }
 
-uint64_t journal_room(const struct journal *journal)
+uint64_t journal_free_bytes(const struct journal *journal)
 {
     uint64_t kept = retained_offset(journal), at = journal->tip.next.offset;
     uint64_t room = at >= kept ? journal->bytes - at + kept - JOURNAL_FIRST : kept - at;
@@ -346,19 +346,19 @@ static enum mcomp_status grow_file(struct journal *journal, uint64_t bytes, stru
     if (!sync_file(journal->fd)) /* the header must never claim more than the file has */
         return err_sys(err, errno, "extend %s", journal->path);
     journal->bytes = bytes;
-    return journal_note(journal, &journal->facts, err);
+    return journal_write_info(journal, &journal->facts, err);
 }
 
 /** The records from the newest base on lie before `bytes`. Bases from an earlier lap of the ring depend on the end of the file, and are dropped with it. */
 static enum mcomp_status shrink_file(struct journal *journal, uint64_t bytes, struct err *err)
 {
-    struct journal_facts facts = journal->facts;
+    struct journal_info facts = journal->facts;
     uint32_t kept = 1;
     while (kept < JOURNAL_STARTS && facts.start[kept].base.offset != 0 && facts.start[kept].base.offset <= facts.start[kept - 1].base.offset)
         kept++;
     memset(facts.start + kept, 0, (JOURNAL_STARTS - kept) * sizeof facts.start[0]);
     journal->bytes = bytes;
-    enum mcomp_status code = journal_note(journal, &facts, err);
+    enum mcomp_status code = journal_write_info(journal, &facts, err);
     if (code == MCOMP_OK && ftruncate(journal->fd, (off_t)bytes) != 0)
         return err_sys(err, errno, "make %s shorter", journal->path);
     return code;
@@ -378,9 +378,9 @@ enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct
 
 /* ---- writing ---- */
 
-struct journal_place journal_behind(const struct journal_place *place, const struct journal_block_header *block)
+struct journal_location journal_location_after(const struct journal_location *place, const struct journal_block_header *block)
 {
-    return (struct journal_place){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST : place->offset + block->length,
+    return (struct journal_location){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST : place->offset + block->length,
                                   .position = place->position + block->bytes,
                                   .before = block->checksum};
 }
@@ -400,7 +400,7 @@ static bool link_block(struct journal *journal, struct journal_block_header *blo
         return false;
     journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
     journal->tip.last = journal->tip.next.offset;
-    journal->tip.next = journal_behind(&journal->tip.next, block);
+    journal->tip.next = journal_location_after(&journal->tip.next, block);
     journal->tip.fills = (journal->tip.fills || block->flags & JOURNAL_FILL) && !(block->flags & JOURNAL_FULL);
     return true;
 }
@@ -470,7 +470,7 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     }
     (void)journal_now(journal);
-    if (journal->clocks_changed && journal_note(journal, &journal->facts, err) != MCOMP_OK) { /* before the block, whose time depends on the timeline */
+    if (journal->clocks_changed && journal_write_info(journal, &journal->facts, err) != MCOMP_OK) { /* before the block, whose time depends on the timeline */
         discard_unsynced(journal);
         return err->code;
     }
@@ -507,12 +507,12 @@ enum mcomp_status journal_sync(struct journal *journal, struct err *err)
     return MCOMP_OK;
 }
 
-const struct journal_place *journal_next(const struct journal *journal)
+const struct journal_location *journal_next_location(const struct journal *journal)
 {
     return &journal->tip.next;
 }
 
-uint64_t journal_synced(const struct journal *journal)
+uint64_t journal_synced_offset(const struct journal *journal)
 {
     return journal->synced.last;
 }
@@ -559,10 +559,10 @@ static enum mcomp_status lock_file(const struct journal *journal, struct err *er
     return err_sys(err, errno, "lock the journal %s", journal->path);
 }
 
-void journal_begin(struct journal *journal)
+void journal_rewind(struct journal *journal)
 {
-    const struct journal_place first = {.offset = JOURNAL_FIRST};
-    journal->tip = journal->synced = (struct journal_tip){.next = journal->facts.base.offset ? journal->facts.base : first};
+    const struct journal_location first = {.offset = JOURNAL_FIRST};
+    journal->tip = journal->synced = (struct journal_cursor){.next = journal->facts.base.offset ? journal->facts.base : first};
     journal->promised = journal->facts.base_end;
 }
 
@@ -577,12 +577,12 @@ static enum mcomp_status publish_file(struct journal *journal, const char *folde
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_create(struct journal **out, const char *folder, const char *name, uint64_t bytes, const struct journal_facts *facts, struct err *err)
+enum mcomp_status journal_create(struct journal **out, const char *folder, const char *name, uint64_t bytes, const struct journal_info *facts, struct err *err)
 {
     struct journal *journal;
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && facts->id != 0);
     *out = NULL;
-    if (!durable_file_make_folder(folder))
+    if (!durable_file_create_directory(folder))
         return err_sys(err, errno, "make the folder %s", folder);
     enum mcomp_status code = open_file(&journal, folder, name, ".new", O_CREAT, err);
     if (code != MCOMP_OK)
@@ -605,7 +605,7 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
         journal_close(journal);
         return code;
     }
-    journal_begin(journal);
+    journal_rewind(journal);
     *out = journal;
     return MCOMP_OK;
 }
@@ -640,7 +640,7 @@ static enum mcomp_status open_existing(struct journal **out, const char *folder,
     /* The page cache may hold data that the kernel failed to write. Drop it. */
     (void)sync_file(journal->fd);
     (void)posix_fadvise(journal->fd, 0, 0, POSIX_FADV_DONTNEED);
-    journal_begin(journal);
+    journal_rewind(journal);
     *out = journal;
     return MCOMP_OK;
 }
@@ -674,7 +674,7 @@ enum mcomp_status journal_remove(const char *folder, const char *name, struct er
     char path[JOURNAL_PATH_BYTES];
     if (snprintf(path, sizeof path, "%s/%s", folder, name) >= (int)sizeof path)
         return err_sys(err, ENAMETOOLONG, "remove the journal in %s", folder);
-    if (unlink(path) == 0 ? !durable_file_sync_folder(folder) : errno != ENOENT)
+    if (unlink(path) == 0 ? !durable_file_sync_directory(folder) : errno != ENOENT)
         return err_sys(err, errno, "remove the journal %s", path);
     return MCOMP_OK;
 }

@@ -29,15 +29,15 @@
 struct journal;
 
 /** The location of a block, in the file and in the stream of records. */
-struct journal_place {
+struct journal_location {
     uint64_t offset; /* offset in the file, or 0 for no block */
     uint64_t position; /* total size of all earlier records, since the journal was created */
     uint32_t before; /* checksum of the previous block */
 };
 
 /** A base at which a replay can start. */
-struct journal_start {
-    struct journal_place base; /* first block of the base; its offset is 0 in an unused entry */
+struct journal_checkpoint {
+    struct journal_location base; /* first block of the base; its offset is 0 in an unused entry */
     uint64_t end;              /* position after the base's last record */
     uint64_t since_ns;         /* when the base was completed; it can be used to rebuild any later time */
     uint64_t served_ns;        /* first time after that at which the node served clients, or 0 if it never did before the next base */
@@ -55,15 +55,15 @@ struct journal_mark {
 #define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
 
 /** The decoded contents of the file's header. */
-struct journal_facts {
+struct journal_info {
     uint64_t id;         /* random, nonzero id of the journal */
     uint64_t bytes_id;   /* id of the segment data that the journal belongs to */
     uint64_t redo_bytes; /* length of the longest possible write */
-    struct journal_place base; /* where a replay starts; the offset is 0 until the first base is complete */
+    struct journal_location base; /* where a replay starts; the offset is 0 until the first base is complete */
     uint64_t base_end;   /* position after the base's last record; a replay that stops earlier is incomplete */
     bool ended;          /* the journal is outdated, because the node has run without it */
     bool lags;           /* acknowledged changes may be missing at the end */
-    struct journal_start start[JOURNAL_STARTS]; /* recent bases for reading the past, newest first; older ones may be overwritten */
+    struct journal_checkpoint start[JOURNAL_STARTS]; /* recent bases for reading the past, newest first; older ones may be overwritten */
     uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* fixed part of the segment's header, needed to interpret offsets in records */
 };
 
@@ -72,7 +72,7 @@ const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32
 
 /** Creates a durable journal of `bytes` (at least JOURNAL_BYTES_MIN), replacing any existing file. Creates the directory if necessary.
  *  Errors: RESOURCE_EXHAUSTED, with the space needed; those of open(2) and other file calls, with the path. */
-MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *folder, const char *name, uint64_t bytes, const struct journal_facts *facts,
+MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *folder, const char *name, uint64_t bytes, const struct journal_info *facts,
                                             struct err *err);
 
 /** Opens and locks a journal, and positions it at its newest base, if it has one.
@@ -87,14 +87,14 @@ void journal_close(struct journal *journal);
 /** Deletes the journal. Succeeds if it does not exist. */
 MUST_CHECK enum mcomp_status journal_remove(const char *folder, const char *name, struct err *err);
 
-const struct journal_facts *journal_facts(const struct journal *journal);
+const struct journal_info *journal_get_info(const struct journal *journal);
 
 /** Writes and syncs a new header with the same id. This frees the space before its base. After an error, the disk may have the old or the new header.
  *  Errors: those of write(2) and fsync(2). */
-MUST_CHECK enum mcomp_status journal_note(struct journal *journal, const struct journal_facts *facts, struct err *err);
+MUST_CHECK enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *facts, struct err *err);
 
-/** Returns the durable position recorded in the header. journal_note() advances it to journal_durable_position(). */
-uint64_t journal_noted_position(const struct journal *journal);
+/** Returns the durable position recorded in the header. journal_write_info() advances it to journal_durable_position(). */
+uint64_t journal_recorded_position(const struct journal *journal);
 
 /** Returns the position that a replay would reach after a power cut. */
 uint64_t journal_durable_position(const struct journal *journal);
@@ -107,7 +107,7 @@ MUST_CHECK enum mcomp_status journal_expect_position(struct journal *journal, ui
 MUST_CHECK enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err);
 
 /** Inserts a newly completed base at the front of the list of bases, dropping the oldest. */
-void journal_facts_start(struct journal_facts *facts, const struct journal_start *start);
+void journal_info_add_base(struct journal_info *facts, const struct journal_checkpoint *start);
 
 /** Grows the file, or shrinks it if the retained blocks fit. Drops older bases whose records are cut off. Errors: as journal_create(). */
 MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err);
@@ -157,7 +157,7 @@ struct journal_time {
 MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
                                                struct journal_time *time, struct err *err);
 
-/** Opens the journal read-only. journal_read() then returns the blocks from the newest base before `until_ns` up to that time, and journal_facts() describes
+/** Opens the journal read-only. journal_read() then returns the blocks from the newest base before `until_ns` up to that time, and journal_get_info() describes
  *  that base. Errors: as journal_get_past(); OUT_OF_RANGE if the journal does not reach back that far. */
 MUST_CHECK enum mcomp_status journal_open_past(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct err *err);
 
@@ -170,25 +170,25 @@ MUST_CHECK enum mcomp_status journal_open_mark(struct journal **journal, const c
                                                bool *is_final, struct err *err);
 
 /** A mark, with the amount of later work that a return to it would lose. */
-struct journal_marked {
+struct journal_mark_entry {
     struct journal_mark mark;
     uint64_t later_ns; /* time that the node served from the mark to its last change, or 0 if nothing changed */
 };
-#define JOURNAL_MARKED 16u
+#define JOURNAL_LISTED_MARKS 16u
 
-/** Lists up to JOURNAL_MARKED of the newest marks, newest first. Sets *age_ns to the time from the oldest base that was read to the last change. Reads the
- *  journal from one of its recent bases to the end. Errors: as journal_get_past() and journal_read(). */
-MUST_CHECK enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_marked marks[JOURNAL_MARKED], uint32_t *count,
+/** Lists up to JOURNAL_LISTED_MARKS of the newest marks, newest first. Sets *age_ns to the time from the oldest base that was read to the last change. Reads
+ *  the journal from one of its recent bases to the end. Errors: as journal_get_past() and journal_read(). */
+MUST_CHECK enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
                                                uint64_t *age_ns, struct err *err);
 
 /** Like journal_open_past(), but stops at a mark that journal_get_marks() returned. */
-MUST_CHECK enum mcomp_status journal_open_marked(struct journal **journal, const char *folder, const char *name, const struct journal_mark *mark,
+MUST_CHECK enum mcomp_status journal_open_at_mark(struct journal **journal, const char *folder, const char *name, const struct journal_mark *mark,
                                                  struct err *err);
 
 /* ---- writing ---- */
 
-/** Resumes writing after a crash of the server. `last` is the previous server's journal_synced(), or 0. Later blocks are ignored, because the page cache may
- *  show data that never reached the disk. The next block must have the flag FILL. Errors: DATA_LOSS if the block is missing; those of read(2). */
+/** Resumes writing after a crash of the server. `last` is the previous server's journal_synced_offset(), or 0. Later blocks are ignored, because the page cache
+ *  may show data that never reached the disk. The next block must have the flag FILL. Errors: DATA_LOSS if the block is missing; those of read(2). */
 MUST_CHECK enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err);
 
 /** Appends a block with the given journal_flags. The block is durable only after journal_sync().
@@ -214,8 +214,8 @@ uint64_t journal_get_mark_timeline(const struct journal *journal, struct timelin
 void journal_set_mark_timeline(struct journal *journal, const struct timeline *timeline);
 
 /** Updates the header if the wall clock was stepped, or the newest base got its first readable moment. Call it at least once a second, when all blocks are
- *  synced. Errors: as journal_note(). */
-MUST_CHECK enum mcomp_status journal_note_times(struct journal *journal, struct err *err);
+ *  synced. Errors: as journal_write_info(). */
+MUST_CHECK enum mcomp_status journal_record_times(struct journal *journal, struct err *err);
 
 /** Adds a mark to the next block. A block holds at most JOURNAL_MARKS. */
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark);
@@ -225,13 +225,13 @@ void journal_add_mark(struct journal *journal, const struct journal_mark *mark);
 MUST_CHECK enum mcomp_status journal_sync(struct journal *journal, struct err *err);
 
 /** Returns the location of the next block. */
-const struct journal_place *journal_next(const struct journal *journal);
+const struct journal_location *journal_next_location(const struct journal *journal);
 
 /** Returns the offset of the last synced block, for journal_resume(). */
-uint64_t journal_synced(const struct journal *journal);
+uint64_t journal_synced_offset(const struct journal *journal);
 
 /** Return the total and the free size of the ring. Up to one block of the free space may be lost when the ring wraps. */
 uint64_t journal_bytes(const struct journal *journal);
-uint64_t journal_room(const struct journal *journal);
+uint64_t journal_free_bytes(const struct journal *journal);
 
 #endif

@@ -79,7 +79,7 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
 
 /* ---- the chain ---- */
 
-enum mcomp_status journal_load(struct journal *journal, const struct journal_place *place, const struct journal_block_header **found, struct err *err)
+enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *place, const struct journal_block_header **found, struct err *err)
 {
     enum mcomp_status code = load_block(journal, place->offset, found, err);
     if (code != MCOMP_OK || !*found)
@@ -95,7 +95,7 @@ enum mcomp_status journal_load(struct journal *journal, const struct journal_pla
     return MCOMP_OK;
 }
 
-static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_place *place, struct err *err)
+static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_location *place, struct err *err)
 {
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
@@ -105,7 +105,7 @@ static enum mcomp_status fail_damaged(const struct journal *journal, const struc
 }
 
 /** Sets *truncated if the file ends at or in the block at `place`. The writer always leaves a free page after a block. */
-static enum mcomp_status check_truncation(struct journal *journal, const struct journal_place *place, bool *truncated, struct err *err)
+static enum mcomp_status check_truncation(struct journal *journal, const struct journal_location *place, bool *truncated, struct err *err)
 {
     const uint8_t *page;
     *truncated = place->offset > journal->bytes - JOURNAL_PAGE;
@@ -120,7 +120,7 @@ static enum mcomp_status check_truncation(struct journal *journal, const struct 
 
 /** Searches the pages from `place` on for blocks that were written after the one at `place`, and raises *durable to the newest position that one of them
  *  calls durable. Blocks that shared a sync promise nothing about each other, so each one that is found extends the search. */
-static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_place *place, uint64_t *durable, struct err *err)
+static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *place, uint64_t *durable, struct err *err)
 {
     const uint64_t window = SEARCH_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
     uint64_t until = window;
@@ -145,7 +145,7 @@ static enum mcomp_status find_later_blocks(struct journal *journal, const struct
 
 /** There is no valid block at `place`, so the replay would end at the tip. Returns OK if that can be the torn tail of a power cut, and DATA_LOSS if the
  *  header, a later block or the caller's expectation shows that more had been durable. */
-static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_place *place, struct err *err)
+static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_location *place, struct err *err)
 {
     const struct journal_header *header = &journal->header;
     uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
@@ -164,13 +164,13 @@ static enum mcomp_status check_for_damage(struct journal *journal, const struct 
 }
 
 /** Sets *found if the gap that starts at `place` is closed by a FULL block. */
-static enum mcomp_status find_full(struct journal *journal, struct journal_place place, bool *found, struct err *err)
+static enum mcomp_status find_full(struct journal *journal, struct journal_location place, bool *found, struct err *err)
 {
     uint64_t read = journal->read;
     *found = false;
     for (;;) {
         const struct journal_block_header *block;
-        enum mcomp_status code = journal_load(journal, &place, &block, err);
+        enum mcomp_status code = journal_load_block(journal, &place, &block, err);
         if (code != MCOMP_OK)
             return code;
         if (!block)
@@ -178,7 +178,7 @@ static enum mcomp_status find_full(struct journal *journal, struct journal_place
         *found = block->flags & JOURNAL_FULL;
         if (*found)
             return MCOMP_OK;
-        place = journal_behind(&place, block);
+        place = journal_location_after(&place, block);
         read += block->length;
         if (read > journal->bytes) /* the chain has a cycle */
             return fail_damaged(journal, &place, err);
@@ -190,7 +190,7 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
     const struct journal_block_header *block;
     do {
         *end = true;
-        enum mcomp_status code = journal_load(journal, &journal->tip.next, &block, err);
+        enum mcomp_status code = journal_load_block(journal, &journal->tip.next, &block, err);
         if (code == MCOMP_OK && !block)
             code = check_for_damage(journal, &journal->tip.next, err);
         if (code != MCOMP_OK || !block)
@@ -198,14 +198,14 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
         if (block->flags & JOURNAL_FILL && !journal->tip.fills) {
             code = find_full(journal, journal->tip.next, &journal->tip.fills, err);
             if (code == MCOMP_OK && journal->tip.fills)
-                code = journal_load(journal, &journal->tip.next, &block, err); /* find_full() has replaced the buffer */
+                code = journal_load_block(journal, &journal->tip.next, &block, err); /* find_full() has replaced the buffer */
             if (code != MCOMP_OK || !journal->tip.fills)
                 return code;
         }
         journal->read += block ? block->length : 0;
         if (!block || journal->read > journal->bytes)
             return fail_damaged(journal, &journal->tip.next, err);
-        journal->tip = (struct journal_tip){.next = journal_behind(&journal->tip.next, block),
+        journal->tip = (struct journal_cursor){.next = journal_location_after(&journal->tip.next, block),
                                             .last = journal->tip.next.offset,
                                             .fills = journal->tip.fills && !(block->flags & JOURNAL_FULL)};
         journal->synced = journal->tip;
@@ -231,15 +231,15 @@ enum mcomp_status journal_read(struct journal *journal, struct journal_block *ou
     bool ends = code == MCOMP_OK ? *end : code == MCOMP_DATA_LOSS;
     if (!ends || !journal->is_past || journal->is_over)
         return code;
-    journal_forget(journal); /* the next block may have been written since */
+    journal_drop_buffer(journal); /* the next block may have been written since */
     code = read_next(journal, out, end, err);
     if ((code == MCOMP_OK && (!*end || journal->is_over)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
         return code;
     if (code == MCOMP_OK && journal->facts.ended && journal->until_ns != UINT64_MAX)
         return err_set(err, MCOMP_OUT_OF_RANGE, "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
     struct err ignored;
-    journal_forget(journal);
-    if (journal_load(journal, &journal->facts.base, &base, &ignored) == MCOMP_OK && base)
+    journal_drop_buffer(journal);
+    if (journal_load_block(journal, &journal->facts.base, &base, &ignored) == MCOMP_OK && base)
         return code;
     return err_set(err, MCOMP_OUT_OF_RANGE, "the journal needed the room of so old changes just now: try a later time");
 }
@@ -248,7 +248,7 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
 {
     const struct journal_block_header *block;
     if (last == 0) {
-        journal_begin(journal);
+        journal_rewind(journal);
         return MCOMP_OK;
     }
     enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST ? load_block(journal, last, &block, err) : MCOMP_OK;
@@ -256,8 +256,8 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
         return code;
     if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST || !block || block->position + block->bytes < journal->expected_position)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
-    const struct journal_place place = {.offset = last, .position = block->position};
-    journal->tip = journal->synced = (struct journal_tip){.next = journal_behind(&place, block), .last = last, .fills = true};
+    const struct journal_location place = {.offset = last, .position = block->position};
+    journal->tip = journal->synced = (struct journal_cursor){.next = journal_location_after(&place, block), .last = last, .fills = true};
     journal->promised = block->promised;
     journal->now_ns = block->time_ns;
     journal->newest_mark_ns = block->newest_mark_ns;

@@ -17,12 +17,12 @@ static void keep_first_damage(struct journal_scan *scan, const struct err *err)
         scan->damage = *err;
 }
 
-static void rewind_to(struct journal *file, const struct journal_start *start)
+static void rewind_to(struct journal *file, const struct journal_checkpoint *start)
 {
     file->facts.base = start->base;
     file->facts.base_end = start->end;
     file->read = file->last_ns = 0;
-    journal_begin(file);
+    journal_rewind(file);
 }
 
 /** journal_read() returns the records in place, right after their block header. */
@@ -32,7 +32,7 @@ static const struct journal_block_header *header_of(const struct journal_block *
 }
 
 /** Reads from this base on, and makes it the start of the usable part if the base itself is complete. */
-static enum mcomp_status scan_from(struct journal_scan *scan, const struct journal_start *start, struct err *err)
+static enum mcomp_status scan_from(struct journal_scan *scan, const struct journal_checkpoint *start, struct err *err)
 {
     struct journal *file = scan->file;
     struct journal_block block;
@@ -61,8 +61,8 @@ static enum mcomp_status scan_from(struct journal_scan *scan, const struct journ
 /** Tries the newest base first. If the damage is inside it, an older base may still lead up to the damage. */
 static enum mcomp_status find_usable_part(struct journal_scan *scan, struct err *err)
 {
-    const struct journal_facts facts = scan->file->facts;
-    struct journal_start newest = {.base = facts.base, .end = facts.base_end};
+    const struct journal_info facts = scan->file->facts;
+    struct journal_checkpoint newest = {.base = facts.base, .end = facts.base_end};
     bool base_was_in_lost_page = !facts.base.offset && scan->file->allows_damage && scan->file->header.file_bytes == 0;
     if (base_was_in_lost_page) /* it was the first base, so a replay from the first block includes it */
         newest.base.offset = JOURNAL_FIRST;
@@ -113,25 +113,25 @@ static enum mcomp_status copy_blocks(struct journal_scan *scan, struct journal *
 
 enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *folder, const char *name, uint64_t id, struct err *err)
 {
-    struct journal_facts facts = scan->file->facts;
+    struct journal_info facts = scan->file->facts;
     uint64_t bytes = JOURNAL_FIRST + scan->bytes + JOURNAL_PAGE;
     struct journal *copy;
     MC_ASSERT(scan->start.base.offset != 0);
     facts.id = id;
-    facts.base = (struct journal_place){.offset = JOURNAL_FIRST, .position = scan->start.base.position};
+    facts.base = (struct journal_location){.offset = JOURNAL_FIRST, .position = scan->start.base.position};
     facts.base_end = scan->start.end;
     facts.ended = false;
     facts.lags = true;
     for (uint32_t i = 0; i < JOURNAL_STARTS; i++) /* otherwise a time within the lost changes would show the data from before them */
-        facts.start[i] = (struct journal_start){0};
-    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(scan->file)});
+        facts.start[i] = (struct journal_checkpoint){0};
+    journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(scan->file)});
     enum mcomp_status code = journal_create(&copy, folder, name, bytes > JOURNAL_BYTES_MIN ? bytes : JOURNAL_BYTES_MIN, &facts, err);
     if (code != MCOMP_OK)
         return code;
     copy->clocks = scan->file->clocks; /* the blocks keep their times */
     code = copy_blocks(scan, copy, err);
     if (code == MCOMP_OK)
-        code = journal_note(copy, &facts, err);
+        code = journal_write_info(copy, &facts, err);
     journal_close(copy);
     return code;
 }

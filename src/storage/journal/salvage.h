@@ -12,7 +12,7 @@
 struct journal_scan {
     struct journal *file;       /* owned and locked; NULL if there is no valid header */
     struct err damage;          /* why a server would refuse the file; its code is MCOMP_OK if the file is intact */
-    struct journal_start start; /* the base of the usable part; base.offset is 0 if nothing is usable */
+    struct journal_checkpoint start; /* the base of the usable part; base.offset is 0 if nothing is usable */
     uint64_t blocks, bytes;     /* size of the usable part in the file */
     uint64_t last_ns;           /* when the last usable block was written, since 1970 */
     uint64_t lost_bytes;        /* records that are known to have followed the usable part */

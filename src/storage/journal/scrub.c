@@ -15,7 +15,7 @@ static void drop_cache(const struct journal *journal, uint64_t offset, uint64_t 
 }
 
 /** Advances *next over about `bytes` of blocks, and clears it at the durable position. Returns the offset of a bad block, or 0. */
-static uint64_t verify_blocks(struct journal *journal, struct journal_place *next, uint64_t bytes)
+static uint64_t verify_blocks(struct journal *journal, struct journal_location *next, uint64_t bytes)
 {
     const struct journal_header *header = &journal->header;
     uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end, bad_offset = 0;
@@ -24,17 +24,17 @@ static uint64_t verify_blocks(struct journal *journal, struct journal_place *nex
         struct err err;
         if (verified >= bytes)
             return 0;
-        enum mcomp_status code = journal_load(journal, next, &block, &err);
+        enum mcomp_status code = journal_load_block(journal, next, &block, &err);
         if (code != MCOMP_OK && err.sys_errno != EIO) /* says nothing about the file, so try again */
             return 0;
         if (code == MCOMP_OK && block) {
             verified += block->length;
-            *next = journal_behind(next, block);
+            *next = journal_location_after(next, block);
         } else {
             bad_offset = next->offset;
         }
     }
-    *next = (struct journal_place){0};
+    *next = (struct journal_location){0};
     return bad_offset;
 }
 
@@ -44,7 +44,7 @@ uint64_t journal_scrub_step(struct journal_scrub *scrub, const char *directory, 
     struct err ignored; /* the writer checks the header and the file's name with journal_verify_file() */
     if (journal_open_read_only(&journal, directory, name, &ignored) != MCOMP_OK)
         return 0;
-    const struct journal_place *base = &journal->facts.base;
+    const struct journal_location *base = &journal->facts.base;
     if (!scrub->next.offset || scrub->base_position != base->position)
         *scrub = (struct journal_scrub){.base_position = base->position, .next = *base};
     uint64_t start = scrub->next.offset;

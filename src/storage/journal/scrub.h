@@ -8,7 +8,7 @@
 /** The progress of a pass over the journal. Initialize it with zeros. */
 struct journal_scrub {
     uint64_t base_position;    /* position of the base at which the pass started */
-    struct journal_place next; /* next block to verify; an offset of 0 starts a new pass */
+    struct journal_location next; /* next block to verify; an offset of 0 starts a new pass */
 };
 
 /** Verifies about `bytes` of the durable blocks from the newest base on. Opens the file for itself, so any thread may call it. Returns the offset of a block

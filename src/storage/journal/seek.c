@@ -44,10 +44,10 @@ enum mcomp_status journal_open_read_only(struct journal **out, const char *folde
 /** Sets *intact if a base and all records after it are still there, given that this holds for the next newer base. */
 static enum mcomp_status check_start(struct journal *journal, uint32_t index, bool *intact, struct err *err)
 {
-    const struct journal_place *base = &journal->facts.start[index].base, *newer = index ? &journal->facts.start[index - 1].base : NULL;
+    const struct journal_location *base = &journal->facts.start[index].base, *newer = index ? &journal->facts.start[index - 1].base : NULL;
     const struct journal_block_header *block;
     struct journal_block_header first;
-    enum mcomp_status code = journal_load(journal, base, &block, err);
+    enum mcomp_status code = journal_load_block(journal, base, &block, err);
     *intact = code == MCOMP_OK && block;
     if (!*intact || !newer || base->offset < newer->offset)
         return code;
@@ -83,13 +83,13 @@ static enum mcomp_status open_reader(struct journal **out, const char *folder, c
 }
 
 /** Makes journal_read() continue at a base. */
-static void rewind_to(struct journal *journal, const struct journal_start *start)
+static void rewind_to(struct journal *journal, const struct journal_checkpoint *start)
 {
     journal->facts.base = start->base;
     journal->facts.base_end = start->end;
     journal->read = 0;
-    journal_forget(journal);
-    journal_begin(journal);
+    journal_drop_buffer(journal);
+    journal_rewind(journal);
 }
 
 /** Passes the journal to the caller, or closes it after an error. */
@@ -113,7 +113,7 @@ static uint64_t first_readable_time(const struct journal *journal, uint32_t coun
 {
     uint64_t first_ns = 0;
     while (count > 0 && !first_ns) {
-        const struct journal_start *start = &journal->facts.start[--count];
+        const struct journal_checkpoint *start = &journal->facts.start[--count];
         first_ns = by_marks && journal->header.clocks.origin_ns ? start->first_mark_ns : start->served_ns;
     }
     return first_ns;
@@ -224,7 +224,7 @@ enum mcomp_status journal_open_mark(struct journal **out, const char *folder, co
                                     struct err *err)
 {
     struct journal *journal;
-    const struct journal_start *start = NULL;
+    const struct journal_checkpoint *start = NULL;
     uint32_t count;
     *found = (struct journal_mark){0};
     *is_final = false;
@@ -251,16 +251,16 @@ enum mcomp_status journal_open_mark(struct journal **out, const char *folder, co
 
 /** A ring buffer of the newest marks after a base. */
 struct mark_ring {
-    struct journal_marked at[JOURNAL_MARKED];
-    uint64_t written_ns[JOURNAL_MARKED]; /* when the block with each mark was written */
+    struct journal_mark_entry at[JOURNAL_LISTED_MARKS];
+    uint64_t written_ns[JOURNAL_LISTED_MARKS]; /* when the block with each mark was written */
     uint64_t count;                      /* number of marks added, including overwritten ones */
 };
 
 static void add_mark(struct mark_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
 {
-    const struct journal_marked *last = ring->count ? &ring->at[(ring->count - 1) % JOURNAL_MARKED] : NULL;
+    const struct journal_mark_entry *last = ring->count ? &ring->at[(ring->count - 1) % JOURNAL_LISTED_MARKS] : NULL;
     ring->count += !last || last->mark.position != mark->position; /* a mark at the same position replaces the previous entry */
-    uint64_t at = (ring->count - 1) % JOURNAL_MARKED;
+    uint64_t at = (ring->count - 1) % JOURNAL_LISTED_MARKS;
     ring->at[at].mark = *mark;
     ring->written_ns[at] = written_ns;
 }
@@ -288,26 +288,26 @@ static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *r
 }
 
 /** Copies the marks from the ring, newest first, and returns their number. */
-static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, struct journal_marked marks[JOURNAL_MARKED])
+static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS])
 {
     uint32_t count = 0;
-    for (uint64_t i = ring->count; i > 0 && count < JOURNAL_MARKED; i--, count++) {
-        uint64_t at = (i - 1) % JOURNAL_MARKED;
+    for (uint64_t i = ring->count; i > 0 && count < JOURNAL_LISTED_MARKS; i--, count++) {
+        uint64_t at = (i - 1) % JOURNAL_LISTED_MARKS;
         marks[count] = ring->at[at];
         marks[count].later_ns = changed_ns > ring->written_ns[at] ? changed_ns - ring->written_ns[at] : 0;
     }
     return count;
 }
 
-enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_marked marks[JOURNAL_MARKED], uint32_t *count, uint64_t *age_ns,
-                                    struct err *err)
+enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
+                                    uint64_t *age_ns, struct err *err)
 {
     struct mark_ring ring = {0};
     struct journal *journal;
     uint32_t bases;
     *age_ns = 0;
     enum mcomp_status code = open_reader(&journal, folder, name, &bases, err);
-    for (uint32_t i = 0; code == MCOMP_OK && i < bases && ring.count < JOURNAL_MARKED; i++) {
+    for (uint32_t i = 0; code == MCOMP_OK && i < bases && ring.count < JOURNAL_LISTED_MARKS; i++) {
         struct mark_ring from_base;
         uint64_t changed_ns;
         rewind_to(journal, &journal->facts.start[i]);
@@ -324,7 +324,7 @@ enum mcomp_status journal_get_marks(const char *folder, const char *name, struct
     return code;
 }
 
-enum mcomp_status journal_open_marked(struct journal **out, const char *folder, const char *name, const struct journal_mark *mark, struct err *err)
+enum mcomp_status journal_open_at_mark(struct journal **out, const char *folder, const char *name, const struct journal_mark *mark, struct err *err)
 {
     struct journal *journal;
     uint32_t count, i = 0;

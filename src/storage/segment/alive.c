@@ -19,7 +19,7 @@ static struct {
     pid_t process, thread;  /* the registering process and thread; a forked child is not registered */
 } alive = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-void alive_begin(_Atomic uint32_t *word)
+void alive_register(_Atomic uint32_t *word)
 {
     size_t bytes;
     pthread_mutex_lock(&alive.lock);
@@ -39,7 +39,7 @@ void alive_begin(_Atomic uint32_t *word)
     pthread_mutex_unlock(&alive.lock);
 }
 
-void alive_end(_Atomic uint32_t *word)
+void alive_unregister(_Atomic uint32_t *word)
 {
     pthread_mutex_lock(&alive.lock);
     if (alive.word == word && alive.process == getpid()) {

@@ -9,9 +9,9 @@
 
 /** Stores the calling thread's id in *word. The kernel sets FUTEX_OWNER_DIED in it when the thread exits. Stores 0 (unknown) instead if robust futexes are
  *  unavailable, or if this process has already registered another word. */
-void alive_begin(_Atomic uint32_t *word);
+void alive_register(_Atomic uint32_t *word);
 
 /** Unregisters *word and sets it to 0. Does nothing unless this process registered it. */
-void alive_end(_Atomic uint32_t *word);
+void alive_unregister(_Atomic uint32_t *word);
 
 #endif

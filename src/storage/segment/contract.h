@@ -30,7 +30,7 @@ static ALWAYS_INLINE enum segment_outcome contract_end(enum segment_outcome outc
 }
 
 /** Returns true if the writer slot is idle: it is outside the gate and has no pending redo record. */
-static inline bool contract_writer_rests(const struct segment *segment, uint32_t writer)
+static inline bool contract_writer_is_idle(const struct segment *segment, uint32_t writer)
 {
     return atomic_load_explicit(&segment->gate.pass[writer].count, memory_order_relaxed) % 2 == 0 &&
            atomic_load_explicit(&redo_of(segment, writer)->valid, memory_order_relaxed) == REDO_INVALID;
@@ -40,12 +40,12 @@ static inline bool contract_writer_rests(const struct segment *segment, uint32_t
 static ALWAYS_INLINE void contract_begin_change(const struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length)
 {
     contract_begin(segment, offset, length);
-    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_writer_is_idle(segment, writer));
 }
 
 static ALWAYS_INLINE enum segment_outcome contract_end_change(const struct segment *segment, uint32_t writer, enum segment_outcome outcome, bool wait)
 {
-    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_writer_is_idle(segment, writer));
     return contract_end(outcome, wait);
 }
 
@@ -57,7 +57,7 @@ static inline bool contract_has_session(struct segment *segment, const struct la
     return id->session < segment->sessions.count && pthread_mutex_trylock(&segment->sessions.session[id->session].lock) == EBUSY;
 }
 
-static inline bool contract_lane_says(const struct segment *segment, const struct lane_id *id, enum lane_state state)
+static inline bool contract_lane_is(const struct segment *segment, const struct lane_id *id, enum lane_state state)
 {
     struct lane_view view;
     segment_lane_view(segment, id->session, id->lane, &view);

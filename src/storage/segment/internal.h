@@ -35,7 +35,7 @@ struct segment {
     struct gate gate;         /* owned */
     struct changes *recorder; /* owned; NULL: changes are never recorded */
     _Atomic(struct changes *) changes; /* the same, or NULL: they are not recorded now */
-    struct fill_copy *fill_copy; /* owned; NULL: no copy, or nothing was compared yet */
+    struct fill_state *fill_copy; /* owned; NULL: no copy, or nothing was compared yet */
     segment_unlocked unlocked; /* NULL: nobody wants to know */
     void *unlocked_arg;
     bool opens_again;         /* segment_options.opens_again */
@@ -62,9 +62,9 @@ static inline void note_saved(struct layout_header *header, uint32_t round, uint
 }
 
 /** The journal, if there is one, lacks changes to the stripes of this range. */
-void journaled_note_lacking(struct segment *segment, uint64_t offset, uint64_t length);
+void journaled_mark_missing(struct segment *segment, uint64_t offset, uint64_t length);
 /** It lacks those that a killed server was about to make. Before they are finished. */
-void journaled_note_unfinished(struct segment *segment);
+void journaled_mark_unfinished(struct segment *segment);
 
 /** Was an operation turned back at an open gate, for changes are recorded since it began? Then it has to begin again. */
 static inline bool has_to_record(const struct segment *segment, enum segment_outcome outcome)

@@ -60,10 +60,10 @@ bool object_process_is_here(uint32_t pid)
 
 enum mcomp_status object_refuse_owner(const char *name, uid_t owner, struct err *err)
 {
-    char theirs[ACCESS_USER_BYTES], ours[ACCESS_USER_BYTES];
+    char theirs[FORMAT_USER_BYTES], ours[FORMAT_USER_BYTES];
     return err_set(err, MCOMP_FAILED_PRECONDITION,
                    "segment %s belongs to %s, this process runs as %s: run it as that user, or let root give the segment with all its bytes to this one: "
-                   "chown %u " OBJECT_FOLDER "%s*", name, access_user(owner, theirs), access_user(geteuid(), ours), (unsigned)geteuid(), name);
+                   "chown %u " OBJECT_FOLDER "%s*", name, format_user(owner, theirs), format_user(geteuid(), ours), (unsigned)geteuid(), name);
 }
 
 /* What failed with an object of the segment `name`. */
@@ -277,7 +277,7 @@ static enum mcomp_status allocate(const struct object *object, uint64_t has, uin
         return MCOMP_OK;
     while (at < bytes) {
         uint64_t step = bytes - at < ALLOCATE_STEP_BYTES ? bytes - at : ALLOCATE_STEP_BYTES;
-        if (signals_ask_to_end())
+        if (signals_stop_pending())
             return err_set(err, MCOMP_ABORTED, "the process was asked to end before segment %s had all of its memory", object->name);
         int failed = posix_fallocate(object->fd, (off_t)at, (off_t)step);
         if (failed == ENOSPC)

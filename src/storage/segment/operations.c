@@ -341,7 +341,7 @@ static enum segment_outcome restore_write(struct segment *segment, uint64_t offs
     preserve_count_range(&segment->preserve, atomic_load(segment->preserve.cap_word), offset, length + zero_bytes);
     copy_fence_before_stores();
     if (!changes) /* at a server's start */
-        journaled_note_lacking(segment, offset, length + zero_bytes);
+        journaled_mark_missing(segment, offset, length + zero_bytes);
     redo_restore_locked(segment->bytes, offset, length, data, zero_bytes);
     recording_range(changes, offset, length + zero_bytes);
     end_stores(span);

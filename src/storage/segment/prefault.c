@@ -92,7 +92,7 @@ struct madvise_job {
     atomic_bool aborted;  /* stopped before completion */
 };
 
-bool prefault_may_ask_for_huge_pages(void)
+bool prefault_supports_collapse(void)
 {
     return madvise(NULL, 0, MADV_COLLAPSE) == 0;
 }
@@ -121,7 +121,7 @@ static void *advise_main(void *arg)
         do
             rc = madvise(work->base + at, step, work->advice);
         while (rc != 0 && errno == EINTR);
-        if (rc != 0 || signals_ask_to_end() || clock_mono_ns() > work->until_ns)
+        if (rc != 0 || signals_stop_pending() || clock_mono_ns() > work->until_ns)
             atomic_store(&work->aborted, true);
     }
     return NULL;
@@ -148,7 +148,7 @@ bool prefault_allocate(uint8_t *base, uint64_t bytes)
     return advise(&work);
 }
 
-void prefault_forget(uint8_t *base, uint64_t bytes, uint32_t most_ms)
+void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t most_ms)
 {
     struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + most_ms * UINT64_C(1000000)};
     (void)advise(&work);

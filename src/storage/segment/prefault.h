@@ -21,13 +21,13 @@ struct prefault *prefault_start(const uint8_t *base, uint64_t bytes, int fd);
 void prefault_stop(struct prefault *prefault);
 
 /** Returns true if the kernel supports MADV_COLLAPSE, which requests huge pages regardless of mount options. The request may still fail. */
-bool prefault_may_ask_for_huge_pages(void);
+bool prefault_supports_collapse(void);
 
 /** Allocates and maps pages on all CPUs, using huge pages where available. `base` must be aligned to a huge page. Returns false if allocation failed or the
  *  process received a termination signal. */
 bool prefault_allocate(uint8_t *base, uint64_t bytes);
 
 /** Drops page table entries for up to `most_ms`, to speed up a later munmap(). The mapping stays usable: pages fault back in on access. */
-void prefault_forget(uint8_t *base, uint64_t bytes, uint32_t most_ms);
+void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t most_ms);
 
 #endif

@@ -28,7 +28,7 @@ static bool word_is_sane(uint64_t word)
 
 static bool sizes_are_sane(const struct sessions *sessions, const struct lane_body *body)
 {
-    uint64_t most = body->page == ANNEX_NONE ? (uint64_t)sessions->unit_count * LAYOUT_UNIT_BYTES : (uint64_t)sessions->overflow.pages * PAGE_BYTES;
+    uint64_t most = body->page == OVERFLOW_NONE ? (uint64_t)sessions->unit_count * LAYOUT_UNIT_BYTES : (uint64_t)sessions->overflow.pages * PAGE_BYTES;
     return body->participant_count <= GRID_NODES_MAX && body->lock_count <= LAYOUT_LOCKS_MAX && body->redo_bytes <= most &&
            body->redo_bytes % 8 == 0 && body->answer_bytes <= most;
 }
@@ -86,7 +86,7 @@ static const char *check_lane(struct segment *segment, uint64_t number, uint64_t
         return NULL;
     struct lane_body body;
     lane_body_find(sessions, lane, word, &body);
-    if ((word & LANE_IN_ANNEX) && body.page == ANNEX_NONE)
+    if ((word & LANE_IN_ANNEX) && body.page == OVERFLOW_NONE)
         return "its writes were in the object of records, which is missing";
     if (!sizes_are_sane(sessions, &body))
         return "its sizes are impossible";
@@ -199,7 +199,7 @@ static void note_annexes(struct sessions *sessions)
         lane->failed_compare = body.page;
         sessions->prepared_ns[number] = now_ns;
     }
-    overflow_tidy(&sessions->overflow);
+    overflow_trim(&sessions->overflow);
 }
 
 enum mcomp_status recovery_run(struct segment *segment, uint64_t *finished, struct err *err)
@@ -209,7 +209,7 @@ enum mcomp_status recovery_run(struct segment *segment, uint64_t *finished, stru
     enum mcomp_status code = check_all(segment, err);
     if (code != MCOMP_OK)
         return code;
-    journaled_note_unfinished(segment); /* first: killed in between, the next server must find the same stripes */
+    journaled_mark_unfinished(segment); /* first: killed in between, the next server must find the same stripes */
     *finished = redo_finish_all(&segment->preserve, segment->object.base, segment->sessions.table);
     note_annexes(&segment->sessions);
     *finished += finish_commits(segment);

@@ -171,7 +171,7 @@ static enum mcomp_status attach(struct segment *segment, const struct layout_hea
     find_sections(segment);
     code = pool_open(&segment->preserve, options, number_of(options), false, err);
     if (code == MCOMP_OK)
-        code = follow_finish(segment, err);
+        code = follow_recover(segment, err);
     if (code == MCOMP_OK && options->follow) {
         atomic_fetch_or(&header->needs, LAYOUT_NEEDS_COPY);
         preserve_end(header, (uint32_t)(atomic_load(&header->cap_word) >> 1), LAYOUT_END_ASKED); /* records change pages without preserving them */
@@ -355,7 +355,7 @@ static enum mcomp_status adopt(struct segment *segment, const struct segment_opt
     segment->info.attach_count = atomic_fetch_add(&header->attach_count, 1) + 1;
     atomic_store(&header->saved_attach, segment->info.attach_count);
     atomic_fetch_add(&header->reading.allowed, 2); /* what the former server told its readers is over, also where it was even already */
-    alive_begin(&header->reading.server);
+    alive_register(&header->reading.server);
     if (atomic_load(&header->restoring) == SEGMENT_RESTORE_NONE && !options->follow)
         layout_allow_reading(header);
     return MCOMP_OK;
@@ -465,7 +465,7 @@ void segment_close_soon(struct segment *segment)
 {
     prefault_stop(segment->prefault);
     segment->prefault = NULL;
-    prefault_forget(segment->object.base, segment->object.mapped_bytes, FORGET_MS);
+    prefault_drop_mappings(segment->object.base, segment->object.mapped_bytes, FORGET_MS);
 }
 
 void segment_close(struct segment *segment)
@@ -475,7 +475,7 @@ void segment_close(struct segment *segment)
     prefault_stop(segment->prefault);
     if (segment->object.base) {
         layout_stop_reading(mapped_header(&segment->object));
-        alive_end(&mapped_header(&segment->object)->reading.server);
+        alive_unregister(&mapped_header(&segment->object)->reading.server);
         atomic_store(&mapped_header(&segment->object)->owner_pid, 0);
     }
     pool_close(&segment->preserve);

@@ -22,7 +22,7 @@ static const struct copies_file *find_file(const struct copies_file *files, uint
     return NULL;
 }
 
-void copies_see(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
+void copies_set_files(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
 {
     const struct copies_file *before = copies->file;
     uint32_t known = copies->files;
@@ -74,7 +74,7 @@ bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, u
     return false;
 }
 
-void copies_on_end(struct copies *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
+void copies_on_result(struct copies *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
 {
     MC_ASSERT(number < copies->files && node < copies->nodes);
     struct copies_file *file = &copies->file[number];
@@ -90,7 +90,7 @@ void copies_on_end(struct copies *copies, uint32_t number, uint32_t node, enum c
         rest_ns = COPIES_TRUST_NS;
         break;
     case COPIES_FAILED:
-        rest_ns = copies->node[node].rest_ns ? copies->node[node].rest_ns : COPIES_REST_FIRST_NS;
+        rest_ns = copies->node[node].rest_ns ? copies->node[node].rest_ns : COPIES_BACKOFF_MIN_NS;
         break;
     case COPIES_GONE:
         file->gone = true;
@@ -98,7 +98,7 @@ void copies_on_end(struct copies *copies, uint32_t number, uint32_t node, enum c
     }
     copies->node[node].of_no_use = outcome == COPIES_SHARED || outcome == COPIES_UNABLE;
     copies->node[node].until_ns = now_ns + rest_ns;
-    copies->node[node].rest_ns = outcome != COPIES_FAILED ? 0 : 2 * rest_ns < COPIES_REST_LAST_NS ? 2 * rest_ns : COPIES_REST_LAST_NS;
+    copies->node[node].rest_ns = outcome != COPIES_FAILED ? 0 : 2 * rest_ns < COPIES_BACKOFF_MAX_NS ? 2 * rest_ns : COPIES_BACKOFF_MAX_NS;
 }
 
 uint64_t copies_next_ns(const struct copies *copies, uint64_t now_ns)

@@ -13,8 +13,8 @@
 #include "storage/snapshot/file.h"
 
 #define COPIES_FILES_MAX 256u                  /* only this many of the newest files are tracked */
-#define COPIES_REST_FIRST_NS 1000000000ull     /* initial backoff after a node fails; doubles each time */
-#define COPIES_REST_LAST_NS 60000000000ull     /* maximum backoff */
+#define COPIES_BACKOFF_MIN_NS 1000000000ull     /* initial backoff after a node fails; doubles each time */
+#define COPIES_BACKOFF_MAX_NS 60000000000ull     /* maximum backoff */
 #define COPIES_TRUST_NS 600000000000ull        /* how long to remember that a node has a copy, shares the directory, or cannot copy */
 
 /** The result of offering a file to a node. */
@@ -52,13 +52,13 @@ struct copies {
 void copies_init(struct copies *copies, uint32_t self, uint32_t nodes, uint32_t files);
 
 /** Sets the list of files, newest first. Results for known files are kept for up to COPIES_TRUST_NS. Must not be called during a copy. */
-void copies_see(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns);
+void copies_set_files(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns);
 
 /** Selects the next file to copy and its target node. Returns false if nothing is due. */
 bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, uint32_t *node);
 
 /** Records the outcome of copying a file to a node. */
-void copies_on_end(struct copies *copies, uint32_t file, uint32_t node, enum copies_outcome outcome, uint64_t now_ns);
+void copies_on_result(struct copies *copies, uint32_t file, uint32_t node, enum copies_outcome outcome, uint64_t now_ns);
 
 /** Returns the time at which copies_next() will next have work, or UINT64_MAX if only an event can create any. */
 uint64_t copies_next_ns(const struct copies *copies, uint64_t now_ns);

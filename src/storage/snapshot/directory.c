@@ -149,7 +149,7 @@ enum mcomp_status snapshot_close_to_others(const char *directory, const char *gr
         int fd = openat(dirfd(folder), name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
         if (fd < 0)
             continue; /* gone, or not readable for this process either */
-        if (!access_close(fd) && status == MCOMP_OK)
+        if (!restrict_to_owner(fd) && status == MCOMP_OK)
             status = err_sys(err, errno, "other local users can read %s/%s, and its permissions cannot be changed", directory, name);
         close(fd);
     }

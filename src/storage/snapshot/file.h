@@ -135,7 +135,7 @@ bool snapshot_is_time(const char *name, uint64_t *utc_ns);
  *  leader numbers its rounds above all that are on disk: retention takes a lower number for an older file. */
 MUST_CHECK enum mcomp_status snapshot_highest_round(const char *directory, const char *grid, uint32_t *round, struct err *err);
 
-/** Close the grid's snapshots to other local users, if they can read them (access_close). A missing directory is an empty one. Errors: those of opendir(3)
+/** Close the grid's snapshots to other local users, if they can read them (restrict_to_owner). A missing directory is an empty one. Errors: those of opendir(3)
  *  and fchmod(2), after all files were tried. */
 MUST_CHECK enum mcomp_status snapshot_close_to_others(const char *directory, const char *grid, struct err *err);
 

@@ -24,7 +24,7 @@ enum mcomp_status reader_start(struct snapshot_reader *reader, const char *path,
     reader->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     enum mcomp_status status = reader->fd < 0 ? err_path(err, errno, path, "cannot open %s", path) : MCOMP_OK;
     if (status != MCOMP_OK) {
-        err_add_place(err, path);
+        err_add_cwd_hint(err, path);
         return status;
     }
     reader->path = strdup(path);

@@ -183,7 +183,7 @@ static enum mcomp_status make_directory(const char *directory, struct err *err)
     char *parent = join(directory, "..", "");
     if (!parent)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to make directory %s", directory);
-    enum mcomp_status status = durable_file_sync_folder(parent) ? MCOMP_OK : err_sys(err, errno, "cannot sync directory %s", parent);
+    enum mcomp_status status = durable_file_sync_directory(parent) ? MCOMP_OK : err_sys(err, errno, "cannot sync directory %s", parent);
     free(parent);
     return status;
 }

@@ -344,7 +344,7 @@ static void place_region(char *arguments)
     for (size_t i = 0; i < 5; i++)
         number[i] = strtoull(strsep(&arguments, " "), NULL, 10);
     const char *node = strsep(&arguments, " ");
-    struct region_wish wish = {number[3], number[4], node[0] == '-' ? MCOMP_NO_NODE : (uint32_t)strtoul(node, NULL, 10)};
+    struct region_spec wish = {number[3], number[4], node[0] == '-' ? MCOMP_NO_NODE : (uint32_t)strtoul(node, NULL, 10)};
     struct region_entry entries[16];
     struct region_directory directory = {number[0] * number[1], number[0], {.places = (uint32_t)number[2]}, entries, 0};
     while (arguments && *arguments != '-') {
@@ -352,7 +352,7 @@ static void place_region(char *arguments)
         info->address = strtoull(strsep(&arguments, ":"), NULL, 10);
         info->bytes = strtoull(strsep(&arguments, ","), NULL, 10);
     }
-    if (region_place(&directory, &wish, NULL, 0, &address))
+    if (region_choose_address(&directory, &wish, NULL, 0, &address))
         printf("ok %" PRIu64, address);
     else
         printf("ok none");

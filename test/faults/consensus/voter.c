@@ -110,9 +110,9 @@ static bool shake_hands(struct channel *channel)
 {
     static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
     struct err err;
-    if (!context_own())
+    if (!context_get_default())
         return true;
-    if (!channel_accept(channel, context_own()))
+    if (!channel_accept(channel, context_get_default()))
         return false;
     for (;;) {
         pthread_mutex_lock(&one_at_a_time);
@@ -146,7 +146,7 @@ static void serve(int fd)
     Mcomp__Copies__V1__Request *request = ok ? mcomp__copies__v1__request__unpack(NULL, body, bytes + header) : NULL;
     if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN) {
         uint8_t join[FRAME_MAX];
-        consensus_take(voter.consensus, &channel, join, mcomp__copies__v1__join__pack(request->join, join));
+        consensus_accept(voter.consensus, &channel, join, mcomp__copies__v1__join__pack(request->join, join));
     } else {
         channel_close(&channel);
     }
@@ -201,7 +201,7 @@ static void obey(char *line)
     char text[ERR_TEXT_BYTES], answer[ERR_TEXT_BYTES + 8];
     line[strcspn(line, "\n")] = '\0';
     if (strncmp(line, "request ", 8) == 0) {
-        say(consensus_request(voter.consensus, line + 8, strlen(line + 8)) ? "requested" : "refused");
+        say(consensus_propose(voter.consensus, line + 8, strlen(line + 8)) ? "requested" : "refused");
     } else if (strcmp(line, "list") == 0) {
         pthread_mutex_lock(&voter.lock);
         printf("list%s\n", voter.list ? voter.list : "");
@@ -226,7 +226,7 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the path is too long");
     enum mcomp_status code = context_open(&context, &files, config->grid, err);
     if (code == MCOMP_OK)
-        context_set_own(context);
+        context_set_default(context);
     return code;
 }
 
@@ -266,7 +266,7 @@ int main(int argc, char **argv)
     bool ok = config_load(&config, argv[1], stderr, &err) == MCOMP_OK && open_tls(&config, node, &err) == MCOMP_OK && run(&config, node, argv + 3, &err);
     if (!ok)
         fprintf(stderr, "voter: %s\n", err.text);
-    context_close(context_own());
+    context_close(context_get_default());
     config_free(&config);
     free(voter.list);
     return ok ? 0 : 1;

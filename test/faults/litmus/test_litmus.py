@@ -94,7 +94,7 @@ class Litmus(unittest.TestCase):
                     same = True
                     yield fence(order("copy_fence_after_loads", ACQUIRE))
                     for place, data in ("last", "b"), ("first", "a"):
-                        sequence = yield load(place, order("reader_renew", ACQUIRE))
+                        sequence = yield load(place, order("reader_refresh_range", ACQUIRE))
                         if sequence == seen.get(place):
                             continue
                         if sequence % 2:
@@ -105,7 +105,7 @@ class Litmus(unittest.TestCase):
                 return None
             return [writer, reader]
         self.check(threads, {"first": 0, "last": 0, "a": 0, "b": 0}, lambda _, read: read not in (None, (0, 0), (1, 1)),
-                   ["copy_fence_before_stores", "copy_fence_after_loads", "sequence_end", "reader_renew"])
+                   ["copy_fence_before_stores", "copy_fence_after_loads", "sequence_end", "reader_refresh_range"])
 
     def test_reader_of_another_process(self) -> None:
         """layout_stop_reading(), followed by a restore that writes without sequences, races with reader_read()."""

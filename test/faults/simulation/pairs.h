@@ -119,7 +119,7 @@ struct message {
     enum council_side side; /* the sender for ASK, unused for REPLY, otherwise the receiver */
     uint32_t life;          /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
     union {
-        struct council_ask ask;
+        struct council_poll_request ask;
         struct {
             struct council_row row;
             uint64_t word;
@@ -151,7 +151,7 @@ struct leader {
     struct poll {
         bool waits, at_once;
         uint32_t since;
-        struct council_ask ask;
+        struct council_poll_request ask;
         uint32_t wanted; /* when the leader started waiting for the process, or 0 */
     } poll[PAIRS_MAX][2];
 };

@@ -31,7 +31,7 @@ static void distort(const struct pairs *world, const struct council_entry *entry
 static void apply(struct pairs *world, struct council_table *table, const uint8_t *bytes)
 {
     struct council_entry entry;
-    if (!council_entry_get(&entry, bytes, COUNCIL_ENTRY_BYTES)) {
+    if (!council_entry_decode(&entry, bytes, COUNCIL_ENTRY_BYTES)) {
         pairs_find(world, VERDICT_WRONG, "an entry cannot be read");
         return;
     }
@@ -74,7 +74,7 @@ bool council_has_queued(const struct pairs *world, uint32_t pair)
 static void end_leader(struct leader *leader)
 {
     if (leader->number != 0) {
-        council_leader_end(leader->council_leader);
+        council_leader_free(leader->council_leader);
         table_close(&leader->table);
     }
     *leader = (struct leader){0};
@@ -93,11 +93,11 @@ void council_elect(struct pairs *world)
     struct leader *leader = &council->leader[0];
     *leader = (struct leader){.number = ++council->leaders, .applied = council->entries};
     leader->awake = leader->next_turn = world->now + (uint32_t)rng_between(&world->rng, 1, TICKS(1000));
-    leader->council_leader = council_leader_begin(world->pairs, 100 * NS_OF_MS, 1000 * NS_OF_MS, rng_next(&world->rng));
+    leader->council_leader = council_leader_create(world->pairs, 100 * NS_OF_MS, 1000 * NS_OF_MS, rng_next(&world->rng));
     uint8_t bytes[1024];
     MC_ASSERT(leader->council_leader && table_open(&leader->table, world->pairs) && table_bytes(&council->table) <= sizeof bytes);
-    table_put(&council->table, bytes);
-    if (!table_get(&leader->table, bytes, table_bytes(&council->table)))
+    table_encode(&council->table, bytes);
+    if (!table_decode(&leader->table, bytes, table_bytes(&council->table)))
         pairs_find(world, VERDICT_WRONG, "a table cannot be read");
     PAIRS_NOTE(world, 0, "leader %u begins", leader->number);
 }
@@ -135,12 +135,12 @@ static struct leader *find_leader(struct council *council, uint32_t number)
     return number == 0 ? NULL : council->leader[0].number == number ? &council->leader[0] : council->leader[1].number == number ? &council->leader[1] : NULL;
 }
 
-static void believe(struct pairs *world, const struct leader *leader, struct council_ask *ask)
+static void believe(struct pairs *world, const struct leader *leader, struct council_poll_request *ask)
 {
     if (world->mistake == PAIR_LATE_WISH)
         ask->seen = leader->table.row[ask->node].entry;
     if (world->mistake == PAIR_HEARD_LATE)
-        ask->word = council_leader_word(leader->council_leader);
+        ask->word = council_leader_next_token(leader->council_leader);
     if (world->mistake == PAIR_HEARD_EMPTY)
         ask->has_copy = true;
 }
@@ -150,12 +150,12 @@ void council_message(struct pairs *world, const struct message *message)
     struct leader *leader = find_leader(&world->council, message->life);
     if (!leader)
         return;
-    struct council_ask ask = message->ask;
+    struct council_poll_request ask = message->ask;
     struct poll *poll = &leader->poll[ask.node][ask.side];
     believe(world, leader, &ask);
     if (world->mistake == PAIR_START_REFUSED && ask.wish == COUNCIL_START && ask.word != 0 && poll->ask.start == ask.start && poll->ask.word != 0)
         ask.wish = COUNCIL_NOTHING;
-    poll->at_once = !council_leader_hear(leader->council_leader, &leader->table, &ask);
+    poll->at_once = !council_leader_record_poll(leader->council_leader, &leader->table, &ask);
     poll->waits = true;
     poll->since = world->now;
     poll->ask = ask;
@@ -177,7 +177,7 @@ static void request(struct pairs *world, struct leader *leader, const struct cou
     if (leader != &council->leader[0])
         return; /* nobody agrees */
     if (!world->steady && rng_chance(&world->rng, 50)) {
-        council_leader_forget(leader->council_leader, entry->node);
+        council_leader_cancel_entry(leader->council_leader, entry->node);
         return;
     }
     MC_ASSERT(council->queued < QUEUE_MAX);
@@ -185,7 +185,7 @@ static void request(struct pairs *world, struct leader *leader, const struct cou
     check_reason(world, entry);
     struct queued *queued = &council->queue[council->queued++];
     *queued = (struct queued){.node = entry->node, .due = world->now + (uint32_t)rng_between(&world->rng, 0, world->steady ? 3 : 20)};
-    council_entry_put(queued->bytes, entry);
+    council_entry_encode(queued->bytes, entry);
 }
 
 /** A backup that loses contact with its primary asks for the primary's removal. */
@@ -208,8 +208,8 @@ static void hear_again(struct pairs *world, struct leader *leader)
             if (!council_leader_is_waiting_for(leader->council_leader, node, (enum council_side)side) || poll->since + TICKS(1000) < world->now ||
                 poll->ask.start == 0)
                 continue;
-            poll->ask.word = council_leader_word(leader->council_leader);
-            (void)council_leader_hear(leader->council_leader, &leader->table, &poll->ask);
+            poll->ask.word = council_leader_next_token(leader->council_leader);
+            (void)council_leader_record_poll(leader->council_leader, &leader->table, &poll->ask);
         }
 }
 
@@ -229,7 +229,7 @@ static void answer_polls(struct pairs *world, struct leader *leader)
                                   .pair = node,
                                   .side = (enum council_side)side,
                                   .life = world->pair[node].server[side].life,
-                                  .answer = {*row, council_leader_word(leader->council_leader)},
+                                  .answer = {*row, council_leader_next_token(leader->council_leader)},
                               });
         }
 }
@@ -243,14 +243,14 @@ static void step_leader(struct pairs *world, struct leader *leader)
         apply(world, &leader->table, council->entry[leader->applied++]);
     if (world->now >= leader->next_turn) {
         for (uint32_t turns = world->mistake == PAIR_SILENCE_BY_CLOCK ? (world->now - leader->next_turn) / TURN : 0; turns > 0; turns--)
-            council_leader_turn(leader->council_leader);
-        council_leader_turn(leader->council_leader);
+            council_leader_tick(leader->council_leader);
+        council_leader_tick(leader->council_leader);
         leader->next_turn = world->now + TURN;
     }
     if (world->mistake == PAIR_PARTNER_BELIEVED)
         believe_partner(world, leader);
     struct council_entry entry;
-    while (council_leader_next(leader->council_leader, &leader->table, rng_next(&world->rng), &entry))
+    while (council_leader_next_entry(leader->council_leader, &leader->table, rng_next(&world->rng), &entry))
         request(world, leader, &entry);
     if (world->mistake == PAIR_HEARD_BEFORE)
         hear_again(world, leader);

@@ -105,7 +105,7 @@ static uint64_t generation_of(const struct pairs *world, const struct server *se
 {
     if (world->mistake == PAIR_OLD_COPY)
         return 0;
-    return !server->has_copy ? JUDGE_NONE : server->generation == 0 ? JUDGE_ONLY : JUDGE_NONE + server->generation;
+    return !server->has_copy ? COUNCIL_GENERATION_NONE : server->generation == 0 ? COUNCIL_GENERATION_ONLY : COUNCIL_GENERATION_NONE + server->generation;
 }
 
 static void ask(struct pairs *world, uint32_t pair, enum council_side side)

@@ -49,7 +49,7 @@ static void *pending_main(void *arg)
     size_t header = 0;
     uint64_t body = 0;
     while (kind == WIRE_FRAME_PART && !stopping) {
-        if (!channel_has_more(&pending->channel) && poll(&readable, 1, 100) == 0)
+        if (!channel_has_buffered_input(&pending->channel) && poll(&readable, 1, 100) == 0)
             continue;
         ssize_t n = channel_recv(&pending->channel, pending->bytes + pending->used, BUFFER_BYTES - pending->used);
         if (n < 0 && errno == EAGAIN)
@@ -58,7 +58,7 @@ static void *pending_main(void *arg)
         kind = n > 0 ? wire_frame_peek(pending->bytes, pending->used, BUFFER_BYTES, &header, &body) : WIRE_FRAME_BAD;
     }
     if (kind == WIRE_FRAME_WHOLE)
-        council_member_take(member, &pending->channel, pending->bytes, pending->used);
+        council_member_accept(member, &pending->channel, pending->bytes, pending->used);
     else
         channel_close(&pending->channel);
     return NULL;
@@ -137,7 +137,7 @@ static void input_cb(struct ev_loop *loop, ev_io *watcher, int events)
     line[n - 1] = '\0';
     for (unsigned i = 0; i < sizeof words / sizeof *words; i++)
         if (strcmp(line, words[i]) == 0)
-            council_member_wish(member, (enum council_kind)i, row.entry);
+            council_member_propose(member, (enum council_kind)i, row.entry);
     if (strcmp(line, "why") == 0) {
         (void)council_member_row(member, &now, text);
         printf("why %s\n", text);

@@ -12,9 +12,9 @@
 static void test_known_sums(void **state)
 {
     (void)state;
-    assert_int_equal(crc32_of("", 0), 0);
-    assert_int_equal(crc32_of("123456789", 9), 0xcbf43926); /* the usual check */
-    assert_int_equal(crc32_of("\xff\xff\xff\xff", 4), 0xffffffff);
+    assert_int_equal(crc32_compute("", 0), 0);
+    assert_int_equal(crc32_compute("123456789", 9), 0xcbf43926); /* the usual check */
+    assert_int_equal(crc32_compute("\xff\xff\xff\xff", 4), 0xffffffff);
 }
 
 int main(void)

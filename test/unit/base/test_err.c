@@ -61,16 +61,16 @@ static void a_missing_file_is_looked_for_somewhere(void **state)
                                     {"/proc/none/of/it", "; there is no folder /proc/none: make it, or correct the path"}};
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         err_path(&err, ENOENT, table[i][0], "open x");
-        err_add_place(&err, table[i][0]);
+        err_add_cwd_hint(&err, table[i][0]);
         snprintf(text, sizeof text, "open x: No such file or directory%s", table[i][1]);
         assert_string_equal(err.text, text);
     }
     err_path(&err, ENOENT, "none", "open x");
-    err_add_place(&err, "none");
+    err_add_cwd_hint(&err, "none");
     snprintf(text, sizeof text, "open x: No such file or directory; correct the path, which begins at %.160s", here);
     assert_string_equal(err.text, text);
     err_path(&err, EISDIR, "none", "open x");
-    err_add_place(&err, "none");
+    err_add_cwd_hint(&err, "none");
     assert_string_equal(err.text, "open x: Is a directory");
 }
 

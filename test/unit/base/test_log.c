@@ -340,7 +340,7 @@ static void lines_that_were_left_out_are_told(void **state)
     begin(LOG_INFO);
     unsigned taken = 0;
     for (int i = 0; i < 31; i++)
-        taken += log_limit_take(&limit, "door");
+        taken += log_limit_allow(&limit, "door");
     assert_in_range(taken, 10, 30); /* more than 10 if a second ended in between */
     limit.second_ns -= 1000000000u;
     assert_false(log_limit_tick(&limit, "door"));
@@ -350,7 +350,7 @@ static void lines_that_were_left_out_are_told(void **state)
         told += strtoull(at + strlen("suppressed="), NULL, 10);
     free(text);
     assert_int_equal(taken + told, 31);
-    assert_true(log_limit_take(&limit, "door"));
+    assert_true(log_limit_allow(&limit, "door"));
 }
 
 int main(void)

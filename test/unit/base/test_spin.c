@@ -18,7 +18,7 @@ static uint64_t wait_for(struct spin *spin, uint64_t *now_ns, uint64_t ns)
     bool looks = spin_begin(spin, *now_ns);
     while (*now_ns < end_ns) {
         *now_ns += 1000;
-        looks = looks && spin_again(spin, *now_ns);
+        looks = looks && spin_continue(spin, *now_ns);
         if (looks)
             looked_ns = *now_ns - begin_ns;
     }
@@ -69,14 +69,14 @@ static void backs_off_on_a_busy_core(void **state)
     uint64_t now_ns = BEGIN_NS, looks = 0;
     while (now_ns < BEGIN_NS + UINT64_C(10000000000)) {
         bool looking = spin_begin(&spin, now_ns);
-        if (looking && spin_again(&spin, now_ns += 1000)) {
+        if (looking && spin_continue(&spin, now_ns += 1000)) {
             looks++;
-            assert_false(spin_again(&spin, now_ns += 3000000)); /* other threads held the core for 3 ms */
+            assert_false(spin_continue(&spin, now_ns += 3000000)); /* other threads held the core for 3 ms */
         }
         spin_end(&spin, now_ns += 5000);
     }
     assert_in_range(looks, 10, 20);
-    now_ns += SPIN_REST_LAST_NS; /* the competing threads have left */
+    now_ns += SPIN_BACKOFF_MAX_NS; /* the competing threads have left */
     for (int i = 0; i < 20; i++)
         (void)wait_for(&spin, &now_ns, 5000);
     assert_int_equal(spin.rest_ns, 0);

@@ -356,7 +356,7 @@ static struct outgoing *answer_recover(struct answering *answering)
 static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part, struct past *past)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(answering->thread->reader);
-    *past = (struct past){past_read_snapshot, answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
+    *past = (struct past){snapshot_view_read, answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
     answering->refused_address = part ? part->address : 0;
     return !part || wire_check_range(answering->config, answering->conn->node->number, part->address, part->length, &answering->err) == MCOMP_OK;
 }
@@ -374,11 +374,11 @@ static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part,
         response.op = &result;                                                                                                             \
         return finish(&response, answering->request, MCOMP__V1__RESPONSE__RESULT_##NAME);                                                  \
     }
-ANSWER_ABOUT(open_part, OpenPart, OPEN_PART, past_open_part)
-ANSWER_ABOUT(dict_get, DictGet, DICT_GET, past_dict_get)
-ANSWER_ABOUT(dict_scan, DictScan, DICT_SCAN, past_dict_scan)
-ANSWER_ABOUT(job_scan, JobScan, JOB_SCAN, past_job_scan)
-ANSWER_ABOUT(log_read, LogRead, LOG_READ, past_log_read)
+ANSWER_ABOUT(open_part, OpenPart, OPEN_PART, snapshot_view_open_part)
+ANSWER_ABOUT(dict_get, DictGet, DICT_GET, snapshot_view_dict_get)
+ANSWER_ABOUT(dict_scan, DictScan, DICT_SCAN, snapshot_view_dict_scan)
+ANSWER_ABOUT(job_scan, JobScan, JOB_SCAN, snapshot_view_job_scan)
+ANSWER_ABOUT(log_read, LogRead, LOG_READ, snapshot_view_log_read)
 
 static struct outgoing *refuse_question(struct answering *answering)
 {

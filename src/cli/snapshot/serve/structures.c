@@ -25,7 +25,7 @@ struct stored_structure {
 
 /* ---- reading ---- */
 
-enum mcomp_status past_read_snapshot(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err)
+enum mcomp_status snapshot_view_read(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err)
 {
     return snapshot_reader_read(reader, address, length, bytes, err);
 }
@@ -46,7 +46,7 @@ static void *allocate(const struct past *past, size_t bytes)
 static bool report_damage(const struct stored_structure *structure, uint32_t block)
 {
     (void)err_set(structure->past->err, MCOMP_DATA_LOSS, "the block at 0x%" PRIx64 " was damaged when the snapshot was taken",
-                  structure->address + dict_block_at(&structure->dict, block));
+                  structure->address + dict_block_offset(&structure->dict, block));
     return false;
 }
 
@@ -61,7 +61,7 @@ static bool open_structure(const struct past *past, const Mcomp__V1__Part *part,
     }
     *structure = (struct stored_structure){.past = past, .address = part->address};
     if (read_bytes(past, part->address, sizeof head, head) != MCOMP_OK ||
-        dict_read_head(head, part->length, &structure->dict, past->err) != MCOMP_OK)
+        dict_parse_header(head, part->length, &structure->dict, past->err) != MCOMP_OK)
         return false;
     memcpy(&structure->clock, head + DICT_CLOCK_AT, sizeof structure->clock);
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = past->now_us});
@@ -97,7 +97,7 @@ static bool check_status(const struct stored_structure *structure, uint32_t bloc
 static const uint8_t *read_block(const struct stored_structure *structure, uint32_t block)
 {
     uint8_t *buffer = allocate(structure->past, DICT_BLOCK_BYTES);
-    return buffer ? read_region((void *)(uintptr_t)structure, dict_block_at(&structure->dict, block), DICT_BLOCK_BYTES, buffer) : NULL;
+    return buffer ? read_region((void *)(uintptr_t)structure, dict_block_offset(&structure->dict, block), DICT_BLOCK_BYTES, buffer) : NULL;
 }
 
 /** Copies the block that holds the entries with this hash into the arena. Returns NULL on error. */
@@ -112,7 +112,7 @@ static const uint8_t *read_block_of(const struct stored_structure *structure, ui
 /** Sets *value to the entry's value. A long value is assembled from its pieces in the arena. */
 static bool load_value(const struct stored_structure *structure, const struct dict_entry *entry, struct dict_value *value)
 {
-    struct dict_long ref;
+    struct dict_long_ref ref;
     *value = entry->value;
     if (!dict_is_long(value))
         return true;
@@ -138,7 +138,7 @@ static bool load_value(const struct stored_structure *structure, const struct di
     return true;
 }
 
-bool past_value(const struct past *past, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value)
+bool snapshot_view_value(const struct past *past, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value)
 {
     return load_value(&(struct stored_structure){.past = past, .address = address, .dict = *dict}, entry, value);
 }
@@ -226,7 +226,7 @@ static bool scan(struct scan_state *state, uint64_t *from)
         state->seen = 0;
         if (!bytes)
             return false;
-        if (dict_each(&structure->dict, bytes, structure->now_us / US_PER_MS, visit_entry, state) != DICT_DONE)
+        if (dict_for_each(&structure->dict, bytes, structure->now_us / US_PER_MS, visit_entry, state) != DICT_DONE)
             return report_damage(structure, block);
         if (state->has_failed)
             return false;
@@ -239,7 +239,7 @@ static bool scan(struct scan_state *state, uint64_t *from)
     return true;
 }
 
-bool past_dict_scan(const struct past *past, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
+bool snapshot_view_dict_scan(const struct past *past, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
 {
     struct stored_structure structure;
     struct scan_state state = {.structure = &structure, .only_keys = request->only_keys, .build = build_entry};
@@ -251,7 +251,7 @@ bool past_dict_scan(const struct past *past, const Mcomp__V1__DictScan *request,
     return true;
 }
 
-bool past_job_scan(const struct past *past, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
+bool snapshot_view_job_scan(const struct past *past, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
 {
     struct stored_structure structure;
     struct scan_state state = {.structure = &structure, .build = build_job};
@@ -263,7 +263,7 @@ bool past_job_scan(const struct past *past, const Mcomp__V1__JobScan *request, M
     return true;
 }
 
-bool past_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
+bool snapshot_view_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
 {
     struct stored_structure structure;
     struct scan_state making = {.structure = &structure};
@@ -294,11 +294,11 @@ bool past_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp
 
 /* ---- logs ---- */
 
-static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
 {
     const struct stored_structure *structure = arg;
-    uint64_t address = structure->address + dict_block_at(&structure->dict, block);
-    return read_bytes(structure->past, address, DICT_BLOCK_HEAD_BYTES, head) == MCOMP_OK;
+    uint64_t address = structure->address + dict_block_offset(&structure->dict, block);
+    return read_bytes(structure->past, address, DICT_BLOCK_HEADER_BYTES, head) == MCOMP_OK;
 }
 
 /** Reads the header of the log's current block, and the log's usage. */
@@ -322,7 +322,7 @@ static bool build_events(const struct past *past, const uint8_t *block, const st
     return false;
 }
 
-bool past_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
+bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
 {
     struct stored_structure structure;
     struct structure_usage usage;
@@ -358,7 +358,7 @@ static bool count_blocks(const struct stored_structure *structure, struct struct
     return true;
 }
 
-bool past_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result)
+bool snapshot_view_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result)
 {
     struct stored_structure structure;
     if (!open_structure(past, open->part, open->dict ? DICTIONARY : open->jobs ? QUEUE : open->log ? LOG : ANY, &structure))

@@ -17,17 +17,18 @@ struct past {
 };
 
 /** The `read` function for a source that is a struct snapshot_reader. */
-enum mcomp_status past_read_snapshot(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err);
+enum mcomp_status snapshot_view_read(void *reader, uint64_t address, uint64_t length, void *bytes, struct err *err);
 
 /** These functions answer the request of the same name. On failure they return false and set `err` to NOT_FOUND, FAILED_PRECONDITION, DATA_LOSS,
  *  INVALID_ARGUMENT, OUT_OF_RANGE or RESOURCE_EXHAUSTED. */
-MUST_CHECK bool past_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result);
-MUST_CHECK bool past_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result);
-MUST_CHECK bool past_dict_scan(const struct past *past, const Mcomp__V1__DictScan *scan, Mcomp__V1__DictScanResult *result);
-MUST_CHECK bool past_job_scan(const struct past *past, const Mcomp__V1__JobScan *scan, Mcomp__V1__JobScanResult *result);
-MUST_CHECK bool past_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result);
+MUST_CHECK bool snapshot_view_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result);
+MUST_CHECK bool snapshot_view_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result);
+MUST_CHECK bool snapshot_view_dict_scan(const struct past *past, const Mcomp__V1__DictScan *scan, Mcomp__V1__DictScanResult *result);
+MUST_CHECK bool snapshot_view_job_scan(const struct past *past, const Mcomp__V1__JobScan *scan, Mcomp__V1__JobScanResult *result);
+MUST_CHECK bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result);
 
 /** Returns an entry's value in *value, assembling a long value from its pieces in the arena. `address` is the start of the dictionary's region. */
-MUST_CHECK bool past_value(const struct past *past, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value);
+MUST_CHECK bool snapshot_view_value(const struct past *past, uint64_t address, const struct dict *dict, const struct dict_entry *entry,
+                                    struct dict_value *value);
 
 #endif

@@ -14,12 +14,12 @@ enum mcomp_status consensus_open(struct consensus **consensus, const struct cons
                                              "scripts/install-deps and build it again");
 }
 
-bool consensus_request(struct consensus *consensus UNUSED, const void *bytes UNUSED, size_t count UNUSED)
+bool consensus_propose(struct consensus *consensus UNUSED, const void *bytes UNUSED, size_t count UNUSED)
 {
     return false;
 }
 
-void consensus_take(struct consensus *consensus UNUSED, struct channel *channel, const uint8_t *join UNUSED, size_t count UNUSED)
+void consensus_accept(struct consensus *consensus UNUSED, struct channel *channel, const uint8_t *join UNUSED, size_t count UNUSED)
 {
     channel_close(channel);
 }

@@ -309,7 +309,7 @@ static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, 
 {
     struct consensus *consensus = arg;
     struct message_in in;
-    if (!message_take(&in, consensus->engine.store.id, body, bytes))
+    if (!raft_message_decode(&in, consensus->engine.store.id, body, bytes))
         return false;
     if (in.is_blank)
         consensus->transport.peer[node].is_blank = true;
@@ -317,7 +317,7 @@ static bool receive(void *arg, uint32_t node, uint64_t id, const uint8_t *body, 
         message_free(&in);
         return true;
     }
-    engine_hear(&consensus->engine, node, id, &in);
+    engine_receive(&consensus->engine, node, id, &in);
     finish_event(consensus);
     return true;
 }
@@ -346,13 +346,13 @@ static bool queue_item(struct consensus *consensus, const struct channel *channe
     return true;
 }
 
-bool consensus_request(struct consensus *consensus, const void *bytes, size_t count)
+bool consensus_propose(struct consensus *consensus, const void *bytes, size_t count)
 {
     const struct channel none = channel_plain(-1);
     return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->leads, memory_order_relaxed) && queue_item(consensus, &none, bytes, count);
 }
 
-void consensus_take(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
+void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
 {
     if (!queue_item(consensus, channel, join, count))
         channel_close(channel);

@@ -46,10 +46,10 @@ MUST_CHECK enum mcomp_status consensus_open(struct consensus **consensus, const 
 
 /** Proposes an entry. Returns false if this voter is not the leader or cannot queue it. There is no completion callback: the entry either
  *  arrives through `entry` or is lost. Thread-safe. */
-bool consensus_request(struct consensus *consensus, const void *bytes, size_t count);
+bool consensus_propose(struct consensus *consensus, const void *bytes, size_t count);
 
 /** Takes ownership of a connection from another voter. `join` is the packed Join message from its first frame. Thread-safe. */
-void consensus_take(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count);
+void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count);
 
 /** Returns true if the council has a leader. Otherwise writes the reason to `text`. */
 bool consensus_is_formed(struct consensus *consensus, char text[ERR_TEXT_BYTES]);

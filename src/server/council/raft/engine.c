@@ -412,7 +412,7 @@ static void receive_vote_request(struct engine *engine, struct raft_event *event
     }
 }
 
-void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in)
+void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in)
 {
     char name[NAME_BYTES];
     snprintf(name, sizeof name, "%u", node);

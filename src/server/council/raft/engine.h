@@ -44,7 +44,7 @@ bool engine_is_new(const struct engine *engine);
 void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voters);
 
 /** Processes a message from another voter, and frees it. */
-void engine_hear(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);
+void engine_receive(struct engine *engine, uint32_t node, uint64_t id, struct message_in *in);
 /** Processes Raft's timeouts. */
 void engine_tick(struct engine *engine);
 /** Returns the milliseconds until engine_tick() is due. */

@@ -231,7 +231,7 @@ static bool decode_message(struct raft_message *to, const Message *from)
     }
 }
 
-bool message_take(struct message_in *in, uint64_t self, const uint8_t *body, size_t bytes)
+bool raft_message_decode(struct message_in *in, uint64_t self, const uint8_t *body, size_t bytes)
 {
     *in = (struct message_in){0};
     Message *message = mcomp__council__v1__message__unpack(NULL, bytes, body);

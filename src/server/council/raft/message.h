@@ -24,7 +24,7 @@ struct message_in {
 };
 
 /** Decodes a frame body for the voter with ID `self`. Returns false if it is malformed. */
-MUST_CHECK bool message_take(struct message_in *in, uint64_t self, const uint8_t *body, size_t bytes);
+MUST_CHECK bool raft_message_decode(struct message_in *in, uint64_t self, const uint8_t *body, size_t bytes);
 
 /** Frees a decoded message after libraft has processed it. */
 void message_free(struct message_in *in);

@@ -141,7 +141,7 @@ enum mcomp_status store_sync(struct store *store, struct err *err)
 
 static enum mcomp_status open_directory(struct store *store, struct err *err)
 {
-    if (!durable_file_make_folder(store->folder))
+    if (!durable_file_create_directory(store->folder))
         return err_path(err, errno, store->folder, "cannot make the folder %s", store->folder);
     store->folder_fd = open(store->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (store->folder_fd < 0)

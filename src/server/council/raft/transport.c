@@ -85,7 +85,7 @@ static enum mcomp_status check_join(const struct transport *transport, const str
     const struct transport_peer *peer = &transport->peer[sender->node];
     if (peer->inbound && peer->id != join->id) /* if the old one is dead, it times out shortly */
         return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
-    if (context_own() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
+    if (context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
     return MCOMP_OK;
 }
@@ -187,7 +187,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     struct transport *transport = arg;
     char keys[32];
     snprintf(keys, sizeof keys, "node=%" PRIu32, node);
-    if (dialler_is_news(&transport->dialler, node, err))
+    if (dialler_should_log(&transport->dialler, node, err))
         log_line(LOG_WARN, "council", "connect", keys, "cannot reach the voter at %s: %s", transport->config->node[node].address.text, err->text);
 }
 
@@ -205,7 +205,8 @@ void transport_send(struct transport *transport, uint32_t node, struct outgoing 
 /** Connects to a voter if needed. Honors the dialler's backoff unless that voter has connected to us. */
 static void connect_voter(struct transport *transport, uint32_t node, uint64_t now_ns)
 {
-    if (dialler_state(&transport->dialler, node) != DIAL_CLOSED || (dialler_rests(&transport->dialler, node, now_ns) && !transport->peer[node].inbound))
+    if (dialler_state(&transport->dialler, node) != DIAL_CLOSED ||
+        (dialler_is_backing_off(&transport->dialler, node, now_ns) && !transport->peer[node].inbound))
         return;
     struct outgoing *out = raft_message_encode_heartbeat(0);
     if (out)
@@ -252,7 +253,7 @@ void transport_reconnect(struct transport *transport)
     for (uint32_t node = 0; node < transport->voters; node++) {
         if (node == transport->self)
             continue;
-        (void)dialler_is_news(&transport->dialler, node, &err);
+        (void)dialler_should_log(&transport->dialler, node, &err);
         dialler_drop(&transport->dialler, node, &err);
     }
 }
@@ -261,7 +262,7 @@ void transport_reconnect(struct transport *transport)
 
 enum mcomp_status transport_open(struct transport *transport, struct err *err)
 {
-    const struct dialler_calls calls = {.greet = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
+    const struct dialler_callbacks calls = {.greet = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
     transport->voters = consensus_voters(transport->config);
     return dialler_open(&transport->dialler, transport->config, LOOKUP_HOME_PROCESSES, transport->loop, FRAME_OVERHEAD_BYTES, &calls, err);
 }

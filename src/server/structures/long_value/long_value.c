@@ -16,7 +16,7 @@ uint64_t long_value_max_bytes(const struct node *node)
     return limit < DICT_LONG_BYTES_MAX ? limit : DICT_LONG_BYTES_MAX;
 }
 
-enum mcomp_status long_value_check(const struct node *node, const struct dict_long *named, struct err *err)
+enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *named, struct err *err)
 {
     if (named->bytes == 0 || named->bytes > DICT_LONG_BYTES_MAX)
         return err_set(err, MCOMP_DATA_LOSS, "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
@@ -35,9 +35,9 @@ void long_value_set_missing(struct err *err)
 
 static enum dict_status change_piece(struct long_block *block, const uint8_t *bytes)
 {
-    struct dict_answer answer;
+    struct dict_step_result answer;
     block->step.hash = block->lookup.hash;
-    return dict_do(bytes, &block->step, block->lookup.now_us, &block->change, &answer);
+    return dict_eval_step(bytes, &block->step, block->lookup.now_us, &block->change, &answer);
 }
 
 static enum segment_outcome execute_piece_step(const struct executor *with, const struct dictionary *at, const struct dict_piece *piece,
@@ -60,7 +60,7 @@ static enum segment_outcome execute_piece_step(const struct executor *with, cons
     return outcome;
 }
 
-void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long *gone)
+void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long_ref *gone)
 {
     static const struct dict_value none = {.type = DICT_DATA};
     uint32_t bytes = gone->bytes < DICT_LONG_BYTES_MAX ? gone->bytes : DICT_LONG_BYTES_MAX; /* The length may be damaged. */
@@ -114,7 +114,7 @@ static enum dict_status read_piece(struct long_block *block, const uint8_t *byte
 }
 
 enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
-                                     const struct dict_long *named, uint8_t *bytes, bool *is_complete, struct err *err)
+                                     const struct dict_long_ref *named, uint8_t *bytes, bool *is_complete, struct err *err)
 {
     struct long_block block;
     enum segment_outcome outcome = SEGMENT_DONE;
@@ -135,7 +135,7 @@ enum segment_outcome long_value_read(const struct executor *with, const struct d
 static enum segment_outcome load_value(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
                                   bool *is_complete, struct err *err)
 {
-    const struct dict_long named = long_value_ref(value);
+    const struct dict_long_ref named = long_value_ref(value);
     uint32_t before = value->bytes - (uint32_t)sizeof named; /* A job has a header before the reference. */
     struct dict dict;
     enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);

@@ -9,7 +9,7 @@ void long_block_init(struct long_block *block, const struct executor *with, cons
     err->code = MCOMP_OK;
 }
 
-static enum step_says run_operation(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_operation(struct segment_step *step, const uint8_t *bytes)
 {
     struct long_block *block = step->arg;
     const struct dict_change *change = &block->change;
@@ -36,7 +36,7 @@ enum segment_outcome long_block_execute(struct long_block *block)
         enum segment_outcome outcome = dict_lookup_find(lookup);
         if (outcome != SEGMENT_DONE)
             return outcome;
-        struct segment_step step = {.span = {{lookup->at->offset, DICT_HEAD_BYTES, false}}, .store_bytes = block->writes ? sizeof block->change : 0,
+        struct segment_step step = {.span = {{lookup->at->offset, DICT_HEADER_BYTES, false}}, .store_bytes = block->writes ? sizeof block->change : 0,
                                     .run = run_operation, .arg = block};
         step.span_count = 1 + dict_lookup_spans(lookup, step.span + 1, block->writes);
         struct segment_items items = {.step = &step};

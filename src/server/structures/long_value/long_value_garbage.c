@@ -75,12 +75,12 @@ static int compare_ids(const void *a, const void *b)
 enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone)
 {
     const struct executor *with = lookup->with;
-    uint64_t offset = lookup->at->offset + dict_block_at(&lookup->dict, block);
+    uint64_t offset = lookup->at->offset + dict_block_offset(&lookup->dict, block);
     enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     struct piece_set values = {.count = 0};
-    if (dict_each_piece(copy, add_value, &values) != DICT_DONE) {
+    if (dict_for_each_piece(copy, add_value, &values) != DICT_DONE) {
         dict_lookup_set_damaged(with, offset, lookup->err);
         return SEGMENT_UNDONE;
     }

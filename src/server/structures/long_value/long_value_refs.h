@@ -9,25 +9,25 @@
 
 struct long_refs {
     bool needs_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
-    struct dict_long known;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
+    struct dict_long_ref known;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
-    struct dict_long wanted; /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
-    struct dict_long gone;   /* Out: the value that the step replaces or removes. Id 0 if none. */
+    struct dict_long_ref wanted; /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */
+    struct dict_long_ref gone;   /* Out: the value that the step replaces or removes. Id 0 if none. */
     uint64_t owner;          /* Out: hash of the step's key. */
     uint64_t missing;        /* Id of the last value that failed to load because a piece was missing. */
 };
 
 /** Returns the reference at the end of a stored long value. */
-static inline struct dict_long long_value_ref(const struct dict_value *value)
+static inline struct dict_long_ref long_value_ref(const struct dict_value *value)
 {
-    struct dict_long named;
+    struct dict_long_ref named;
     memcpy(&named, value->data + value->bytes - sizeof named, sizeof named);
     return named;
 }
 
 /** Records the long values of a step. `value` is the value that the step returns, or NULL; a reference is replaced by the loaded value. Returns false if the
  *  step cannot proceed yet. */
-static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long *gone)
+static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long_ref *gone)
 {
     bool is_long = value && dict_is_long(value);
     refs->gone = *gone;
@@ -35,7 +35,7 @@ static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint
     refs->needs_worker = !may_sleep && (is_long || gone->id);
     if (refs->needs_worker || !is_long)
         return !refs->needs_worker;
-    const struct dict_long named = long_value_ref(value);
+    const struct dict_long_ref named = long_value_ref(value);
     if (named.id == 0 || named.id != refs->known.id) {
         refs->wanted = named;
         return false;

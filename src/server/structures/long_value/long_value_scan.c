@@ -108,7 +108,7 @@ static enum segment_outcome read_run(struct scan_state *scan)
     scan->listed = arena_alloc(scan->with->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scan->listed);
     if (!scan->listed)
         return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-    if (dict_each(&scan->run.dict, scan->run.block, scan->now_ms, collect_entry, scan) != DICT_DONE)
+    if (dict_for_each(&scan->run.dict, scan->run.block, scan->now_ms, collect_entry, scan) != DICT_DONE)
         return fail(scan, MCOMP_DATA_LOSS, "a block is damaged: a program wrote over it");
     return outcome;
 }

@@ -32,7 +32,7 @@ static enum segment_outcome fail_memory(struct err *err)
 static enum segment_outcome prepare_answer(const struct executor *with, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
 {
     struct long_refs *refs = &step->refs;
-    const struct dict_long wanted = refs->wanted;
+    const struct dict_long_ref wanted = refs->wanted;
     struct dict dict;
     bool is_complete;
     if (long_value_check(with->node, &wanted, err) != MCOMP_OK)

@@ -9,7 +9,7 @@
 #include "storage/segment/layout.h"
 #include "storage/segment/segment.h"
 
-enum mcomp_status segment_past_begin(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
+enum mcomp_status segment_past_init(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
 {
     struct layout_fixed fixed;
     memcpy(&fixed, shape, sizeof fixed);
@@ -52,10 +52,10 @@ static void apply_range(void *arg, const struct change_range *range, const uint8
 
 enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err)
 {
-    return record_ranges_take(records, bytes, apply_range, past, err);
+    return record_ranges_visit(records, bytes, apply_range, past, err);
 }
 
-bool segment_past_is_whole(const struct segment_past *past)
+bool segment_past_is_consistent(const struct segment_past *past)
 {
     /* A node that has rolled back to a mark waits for the other nodes in state COMPLETE, with exactly the data of that mark. */
     return past->restoring == SEGMENT_RESTORE_NONE || (past->restoring == SEGMENT_RESTORE_COMPLETE && past->restore_file == SEGMENT_RESTORE_JOURNAL);

@@ -28,12 +28,12 @@ struct segment_past {
 
 /** Initializes `past` for records of a segment with the given shape (see segment_get_shape). Errors: DATA_LOSS if the shape is corrupt; UNIMPLEMENTED if a
  *  later version wrote it. */
-MUST_CHECK enum mcomp_status segment_past_begin(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
+MUST_CHECK enum mcomp_status segment_past_init(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
 
 /** Applies complete records, which must be 8-byte aligned. Errors: DATA_LOSS if a record is malformed. */
 MUST_CHECK enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err);
 
 /** Returns true if the data is consistent and could be served, that is, unless a restore is replacing it. */
-bool segment_past_is_whole(const struct segment_past *past);
+bool segment_past_is_consistent(const struct segment_past *past);
 
 #endif

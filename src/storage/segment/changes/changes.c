@@ -43,10 +43,10 @@ static inline uint64_t round_up(uint64_t value, uint64_t unit)
 
 uint64_t changes_record_max(uint64_t redo_bytes)
 {
-    return redo_bytes + redo_bytes / PAGE_BYTES * sizeof(struct layout_writes) + RECORDING_BESIDE_BYTES;
+    return redo_bytes + redo_bytes / PAGE_BYTES * sizeof(struct layout_writes) + RECORDING_EXTRA_BYTES;
 }
 
-uint64_t changes_room_min(uint64_t redo_bytes)
+uint64_t changes_min_capacity(uint64_t redo_bytes)
 {
     return 4 * changes_record_max(redo_bytes);
 }
@@ -62,7 +62,7 @@ static bool has_space(const struct changes *changes, uint64_t max_bytes, uint64_
 static bool must_wait(const struct changes *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     enum recording_state state = atomic_load(&changes->state);
-    return (state == RECORDING_ON || state == RECORDING_BEGINS) && (!has_space(changes, max_bytes, limit) || (writes && atomic_load(&changes->held)));
+    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!has_space(changes, max_bytes, limit) || (writes && atomic_load(&changes->held)));
 }
 
 static void wait_for_space(struct changes *changes, uint64_t max_bytes, uint64_t limit, bool writes)
@@ -103,7 +103,7 @@ static bool reserve_locked(struct changes **from, uint64_t max_bytes, uint64_t l
 }
 
 /* Small reservations skip the lock while a quarter of the log is free. Concurrent threads may overcommit, but by no more than the slack. */
-bool recording_take(struct changes **changes, uint64_t max_bytes, bool wait)
+bool recording_reserve(struct changes **changes, uint64_t max_bytes, bool wait)
 {
     if (max_bytes > SMALL_BYTES || !has_space(*changes, max_bytes, (*changes)->room / 4 * 3) || atomic_load_explicit(&(*changes)->held, memory_order_relaxed))
         return reserve_locked(changes, max_bytes, (*changes)->room, true, wait);
@@ -112,7 +112,7 @@ bool recording_take(struct changes **changes, uint64_t max_bytes, bool wait)
     return true;
 }
 
-struct changes *recording_take_rest(struct changes *changes, uint64_t max_bytes)
+struct changes *recording_reserve_for_fill(struct changes *changes, uint64_t max_bytes)
 {
     uint64_t limit = changes->room / 2 < FILL_BYTES ? changes->room / 2 : FILL_BYTES;
     (void)reserve_locked(&changes, max_bytes, limit, false, true);
@@ -138,7 +138,7 @@ static void wake_waiters(struct changes *changes)
 }
 
 /* While the log has records, waiters are woken only when those are dropped. Waking them here would cost every operation a lock during a long wait. */
-void recording_give(struct changes *changes, uint64_t max_bytes)
+void recording_release(struct changes *changes, uint64_t max_bytes)
 {
     if (is_tiny(max_bytes))
         return;
@@ -211,7 +211,7 @@ static void put_bytes(struct record_builder *put, const void *from, uint64_t byt
     const struct segment *segment = put->changes->segment;
     const uint8_t *at = from, *base = segment->object.base;
     bool in_segment = at >= base && at < base + segment->object.mapped_bytes;
-    put_at(put, in_segment ? (uint64_t)(at - base) : CHANGE_IN_ANNEX | (uint64_t)(at - segment->sessions.overflow.base), from, bytes);
+    put_at(put, in_segment ? (uint64_t)(at - base) : CHANGE_OVERFLOW | (uint64_t)(at - segment->sessions.overflow.base), from, bytes);
 }
 
 /* Publishes the record. The release store ensures that a reader who sees the length sees the contents. */
@@ -296,20 +296,20 @@ void recording_put_lane(struct changes *changes, const struct redo_record *redo,
     put_end(&put);
 }
 
-void recording_sum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum)
+void recording_checksum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum)
 {
     struct record_builder put = put_begin(changes, 1, sizeof *sum);
     put_at(&put, CHANGE_COMPARE | stripe, sum, sizeof *sum);
     put_end(&put);
 }
 
-void recording_annex_given(struct changes *changes, uint64_t offset, uint64_t bytes)
+void recording_overflow_freed(struct changes *changes, uint64_t offset, uint64_t bytes)
 {
     if (!changes)
         return;
     struct record_builder put = put_begin(changes, 1, 0);
     if (put.record)
-        *put.range = (struct change_range){CHANGE_IN_ANNEX | CHANGE_ZEROS | offset, bytes};
+        *put.range = (struct change_range){CHANGE_OVERFLOW | CHANGE_ZEROS | offset, bytes};
     put_end(&put);
 }
 
@@ -325,7 +325,7 @@ void recording_session(struct changes *changes, const struct layout_session *ses
     for (uint32_t i = 0; i < LANES; i++)
         put_bytes(&put, &session->lane[i], RECORDING_WORD);
     put_end(&put);
-    recording_give(changes, SMALL_BYTES);
+    recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- the header ---- */
@@ -342,7 +342,7 @@ static void put_header(struct changes *changes)
     const uint64_t cut = atomic_load(&header->cap_word) & ~UINT64_C(1), id = atomic_load(&header->copy.bytes_id); /* clear the capture bit for the copy */
     const uint64_t bytes_id = id ? id : header->fixed.id;
     const uint32_t filling = atomic_load(&changes->filling);
-    const uint64_t served = atomic_load(&header->copy.generation), generation = served > 0 ? served - 1 : 0; /* see segment_renew() */
+    const uint64_t served = atomic_load(&header->copy.generation), generation = served > 0 ? served - 1 : 0; /* see segment_bump_generation() */
     const void *others[CHANGE_FIELDS] = {[CHANGE_CUT] = &cut, [CHANGE_FILLING] = &filling, [CHANGE_BYTES_ID] = &bytes_id, [CHANGE_GENERATION] = &generation};
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
         put_at(&put, change_fields[i].offset, others[i] ? others[i] : (const uint8_t *)header + change_fields[i].offset, change_fields[i].bytes);
@@ -355,7 +355,7 @@ void recording_header(struct changes *changes)
     if (!changes)
         return;
     put_header(changes);
-    recording_give(changes, SMALL_BYTES);
+    recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- lifecycle ---- */
@@ -414,7 +414,7 @@ static uint64_t prepared_capacity(const struct segment *segment)
 
 enum mcomp_status segment_changes_open(struct segment *segment, uint64_t room, struct changes_ring *ring, struct err *err)
 {
-    MC_ASSERT(!segment->recorder && room >= changes_room_min(segment->redo_bytes));
+    MC_ASSERT(!segment->recorder && room >= changes_min_capacity(segment->redo_bytes));
     struct changes *changes = aligned_alloc(_Alignof(struct changes), sizeof *changes);
     if (!changes)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
@@ -454,7 +454,7 @@ enum mcomp_status segment_changes_open(struct segment *segment, uint64_t room, s
  *
  * An operation in progress at step 3 may record only its tail. This is harmless: the copy is not in sync yet, and the resync reads the affected data under
  * the same permits and locks after the operation completes.
- * Stopping reverses the steps. Operations release their reservations when done, and waiters continue without one (recording_take). A thread delayed in
+ * Stopping reverses the steps. Operations release their reservations when done, and waiters continue without one (recording_reserve). A thread delayed in
  * put_begin may still append its record. That record is correct at its position, even if recording has restarted since. */
 
 /* Drops the records left over from the previous recording, waiting for any that are still being written. */
@@ -483,7 +483,7 @@ uint64_t segment_changes_start(struct segment *segment, bool equal)
     drop_leftovers(segment);
     uint64_t first = atomic_load(&changes->begin);
     atomic_store(&changes->filling, !equal);
-    atomic_store(&changes->state, RECORDING_BEGINS);
+    atomic_store(&changes->state, RECORDING_STARTING);
     segment->changes = segment->sessions.changes = changes;
     gate_begin_recording(&segment->gate);
     for (uint32_t number = 0; number < segment->sessions.count; number++) {
@@ -495,12 +495,12 @@ uint64_t segment_changes_start(struct segment *segment, bool equal)
     return first;
 }
 
-void segment_changes_need_all(struct segment *segment, bool all)
+void segment_changes_record_all(struct segment *segment, bool all)
 {
     atomic_store(&segment->recorder->all, all);
 }
 
-void segment_renew(struct segment *segment)
+void segment_bump_generation(struct segment *segment)
 {
     atomic_fetch_add(&segment->header->copy.generation, 2);
 }
@@ -525,12 +525,12 @@ void segment_changes_abandon(struct segment *segment)
     set_state_and_wake(segment->recorder, RECORDING_COUNTED);
 }
 
-void segment_mark(struct segment *segment)
+void segment_mark_replicated(struct segment *segment)
 {
     atomic_fetch_or(&segment->header->needs, LAYOUT_NEEDS_COPY);
 }
 
-void segment_unmark(struct segment *segment)
+void segment_unmark_replicated(struct segment *segment)
 {
     atomic_fetch_and(&segment->header->needs, ~(uint64_t)LAYOUT_NEEDS_COPY);
 }
@@ -591,7 +591,7 @@ void segment_changes_drop(struct segment *segment, uint64_t until)
     wake_waiters(changes);
 }
 
-bool segment_changes_hold_up(const struct segment *segment)
+bool segment_changes_has_waiters(const struct segment *segment)
 {
     return atomic_load(&segment->recorder->held_up) > 0;
 }

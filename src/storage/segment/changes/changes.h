@@ -29,7 +29,7 @@ MUST_CHECK enum mcomp_status changes_ring_open(struct changes_ring *ring, uint64
 void changes_ring_close(struct changes_ring *ring);
 
 /** Sets up the change log without starting to record, and disables direct reads by other processes. The segment must not be in use.
- *  `room` is the capacity in bytes, at least changes_room_min(). When it is used up, modifying operations block, or return BUSY if they must not block.
+ *  `room` is the capacity in bytes, at least changes_min_capacity(). When it is used up, modifying operations block, or return BUSY if they must not block.
  *  `ring` is borrowed until the segment is closed. If it is NULL or too small, the segment allocates its own. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status segment_changes_open(struct segment *segment, uint64_t room, struct changes_ring *ring, struct err *err);
 
@@ -37,27 +37,27 @@ MUST_CHECK enum mcomp_status segment_changes_open(struct segment *segment, uint6
  *  briefly. Other threads may keep using the segment, and are barely slowed.
  *  Set `equal` if the copy is already identical and the segment is not in use yet. Otherwise the existing contents are not recorded, and the copy must be
  *  resynced. If recording is already on, returns the position of the next record; with `equal` false, a resync starts there.
- *  Calls to this function, segment_changes_need_all() and segment_changes_stop() must be serialized. */
+ *  Calls to this function, segment_changes_record_all() and segment_changes_stop() must be serialized. */
 uint64_t segment_changes_start(struct segment *segment, bool equal);
 
 /** During a resync, only changes to stripes that the copy already has are recorded. Set `all` to record every change, for another consumer that needs them. */
-void segment_changes_need_all(struct segment *segment, bool all);
+void segment_changes_record_all(struct segment *segment, bool all);
 
 /** Stops recording, discards the records, and wakes operations that are waiting for log space. */
 void segment_changes_stop(struct segment *segment);
 
 /** Marks the segment as possibly stale, since another process may get newer data. It can then only be opened with segment_options.copies. */
-void segment_mark(struct segment *segment);
+void segment_mark_replicated(struct segment *segment);
 
 /** Advances the generation (segment_found.generation) by 2, making this copy newer than any other. Call it when the process starts serving, before the first
  *  change. A backup's generation is one less than its primary's. */
-void segment_renew(struct segment *segment);
+void segment_bump_generation(struct segment *segment);
 
-/** Undoes segment_mark(). Call it once no other process has, or can get, newer data. */
-void segment_unmark(struct segment *segment);
+/** Undoes segment_mark_replicated(). Call it once no other process has, or can get, newer data. */
+void segment_unmark_replicated(struct segment *segment);
 
 /** Returns the minimum log capacity for the given segment_options.redo_bytes. It holds two of the largest operations. */
-uint64_t changes_room_min(uint64_t redo_bytes);
+uint64_t changes_min_capacity(uint64_t redo_bytes);
 
 /** Returns the position of the next record. Earlier records contain everything that completed operations have written or read. Thread-safe. */
 uint64_t segment_changes_end(const struct segment *segment);
@@ -74,7 +74,7 @@ void segment_changes_prefault(struct segment *segment);
 void segment_changes_drop(struct segment *segment, uint64_t until);
 
 /** Returns true if a writer is currently waiting for log space. */
-bool segment_changes_hold_up(const struct segment *segment);
+bool segment_changes_has_waiters(const struct segment *segment);
 
 /** While `hold` is set, writers block as if the log were full. This gives a resync priority. Thread-safe. */
 void segment_changes_hold(struct segment *segment, bool hold);
@@ -85,11 +85,11 @@ void segment_changes_abandon(struct segment *segment);
 /* ---- resyncing a copy ----
  * A stale or empty copy receives its data as ordinary records, so nothing needs merging. One thread runs the resync while others modify the segment. It
  * calls segment_fill_begin(), records the checksums of all stripes, waits until the copy has compared them, records the stripes that differ
- * (segment_take_differing) and the sessions, and calls segment_fill_end(). The copy is in sync once it has applied the records up to that point. All of
+ * (segment_pop_mismatches) and the sessions, and calls segment_fill_end(). The copy is in sync once it has applied the records up to that point. All of
  * these calls may block: writers have priority for log space, but cannot starve the resync.
  *
  * A write to a stripe is recorded only if the copy has the stripe's data, or has its checksum and has not reported a mismatch. Otherwise the write is
- * included when the checksum or data is sent later. segment_changes_need_all() overrides this. */
+ * included when the checksum or data is sent later. segment_changes_record_all() overrides this. */
 
 /** Returns the number of data stripes. They are numbered from 0. */
 uint32_t segment_stripes(const struct segment *segment);
@@ -98,7 +98,7 @@ void segment_fill_begin(struct segment *segment);
 /** Records the checksums of `count` stripes starting at `first`. `key` must be random and nonzero. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err);
 /** Stops recording writes to a mismatched stripe until it is sent. Thread-safe, but must be called before sending of the stripe can start. */
-void segment_fill_differs(struct segment *segment, uint32_t stripe);
+void segment_fill_mark_mismatch(struct segment *segment, uint32_t stripe);
 /** Records the contents of a stripe. */
 void segment_fill_stripe(struct segment *segment, uint32_t stripe);
 void segment_fill_sessions(struct segment *segment);
@@ -107,7 +107,7 @@ void segment_fill_end(struct segment *segment);
 /** Returns the stripe's write counter, which wraps around. */
 uint32_t segment_fill_writes(const struct segment *segment, uint32_t stripe);
 /** Returns a value that changes whenever anything is written to the segment. */
-uint64_t segment_fill_others(const struct segment *segment);
+uint64_t segment_write_activity(const struct segment *segment);
 
 /* ---- applying ---- */
 
@@ -125,13 +125,13 @@ void segment_follow(struct segment *segment, uint64_t reign, uint64_t first);
 void segment_follow_equal(struct segment *segment, uint64_t reign);
 
 /** Returns the id of the segment that this one was copied from, or 0. */
-uint64_t segment_copy_of(const struct segment *segment);
+uint64_t segment_source_id(const struct segment *segment);
 
 /** Returns true if the resync started by segment_follow() is incomplete. Such a copy cannot be taken over. */
 bool segment_is_filling(const struct segment *segment);
 
 /** Stores up to `most` stripes whose checksums did not match in `stripes`, and returns their count. Each stripe is reported once. */
-uint32_t segment_take_differing(struct segment *segment, uint32_t *stripes, uint32_t most);
+uint32_t segment_pop_mismatches(struct segment *segment, uint32_t *stripes, uint32_t most);
 
 /** Applies complete records starting at position `first`, skipping those already applied. Each record is atomic, even across a crash. Not thread-safe.
  *  On error, the records before the bad one have been applied:

@@ -20,7 +20,7 @@ static uint64_t next_word(uint64_t *state)
     return word ^ word >> 31;
 }
 
-static void set_key(struct fill_words *words, uint64_t key)
+static void set_key(struct checksum_key *words, uint64_t key)
 {
     uint64_t state = key;
     if (words->key == key)
@@ -47,7 +47,7 @@ static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
     return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
 }
 
-struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
+struct stripe_sum fill_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
 {
     uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, length = stripe_length(segment, stripe);
     const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
@@ -61,7 +61,7 @@ struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint6
 
 #define BITS 64u
 
-bool fill_copy_make(struct segment *segment)
+bool fill_state_alloc(struct segment *segment)
 {
     if (!segment->fill_copy)
         segment->fill_copy = calloc(1, sizeof *segment->fill_copy + (segment_stripes(segment) / BITS + 1) * sizeof(uint64_t));
@@ -70,17 +70,17 @@ bool fill_copy_make(struct segment *segment)
 
 void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum)
 {
-    struct fill_copy *copy = segment->fill_copy;
-    struct stripe_sum local = fill_sum(segment, stripe, sum->key, &copy->words);
+    struct fill_state *copy = segment->fill_copy;
+    struct stripe_sum local = fill_checksum(segment, stripe, sum->key, &copy->words);
     if (memcmp(&local, sum, sizeof local) == 0)
         return;
     copy->differs[stripe / BITS] |= UINT64_C(1) << stripe % BITS;
     copy->found = true;
 }
 
-uint32_t segment_take_differing(struct segment *segment, uint32_t *stripes, uint32_t most)
+uint32_t segment_pop_mismatches(struct segment *segment, uint32_t *stripes, uint32_t most)
 {
-    struct fill_copy *copy = segment->fill_copy;
+    struct fill_state *copy = segment->fill_copy;
     uint32_t found = 0;
     if (!copy || !copy->found)
         return 0;
@@ -104,35 +104,35 @@ void segment_fill_begin(struct segment *segment)
         atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
     atomic_store(&segment->recorder->filling, true);
     recording_header(segment->recorder);
-    struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
-    recording_annex_given(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* live overflow records are resent with their sessions */
-    recording_end(changes, RECORDING_BESIDE_BYTES);
+    struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
+    recording_overflow_freed(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* live overflow records are resent with their sessions */
+    recording_end(changes, RECORDING_EXTRA_BYTES);
 }
 
 /* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */
-static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words)
+static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
 {
-    uint64_t length = stripe_length(segment, stripe), room = words ? RECORDING_BESIDE_BYTES : recording_range_bytes(length);
-    struct changes *changes = recording_take_rest(segment->recorder, room);
+    uint64_t length = stripe_length(segment, stripe), room = words ? RECORDING_EXTRA_BYTES : recording_range_bytes(length);
+    struct changes *changes = recording_reserve_for_fill(segment->recorder, room);
     if (!changes)
         return;
     semaphore_read(&segment->stripes[stripe]);
     atomic_store_explicit(&changes->followed[stripe], 1, memory_order_relaxed);
     if (words) {
-        struct stripe_sum sum = fill_sum(segment, stripe, key, words);
-        recording_sum(changes, stripe, &sum);
+        struct stripe_sum sum = fill_checksum(segment, stripe, key, words);
+        recording_checksum(changes, stripe, &sum);
     } else {
         recording_range(changes, (uint64_t)stripe * STRIPE_BYTES, length);
         if (changes->journaled) /* the journal now has the entire stripe, and writers are excluded */
             atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment), memory_order_relaxed);
     }
     semaphore_read_release(&segment->stripes[stripe]);
-    recording_give(changes, room);
+    recording_release(changes, room);
 }
 
 enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err)
 {
-    struct fill_words *words = calloc(1, sizeof *words);
+    struct checksum_key *words = calloc(1, sizeof *words);
     if (!words)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for checksums");
     for (uint32_t stripe = first; stripe < first + count; stripe++)
@@ -141,7 +141,7 @@ enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, ui
     return MCOMP_OK;
 }
 
-void segment_fill_differs(struct segment *segment, uint32_t stripe)
+void segment_fill_mark_mismatch(struct segment *segment, uint32_t stripe)
 {
     atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
 }
@@ -151,7 +151,7 @@ uint32_t segment_fill_writes(const struct segment *segment, uint32_t stripe)
     return (uint32_t)(atomic_load_explicit(&segment->stripes[stripe].sequence, memory_order_relaxed) >> 2);
 }
 
-uint64_t segment_fill_others(const struct segment *segment)
+uint64_t segment_write_activity(const struct segment *segment)
 {
     uint64_t sum = 0;
     for (uint32_t i = 0; i < segment->gate.writers; i++)
@@ -167,11 +167,11 @@ void segment_fill_stripe(struct segment *segment, uint32_t stripe)
 /* Records part of a lane body in pieces, since an earlier server may have written a body larger than one reservation. */
 static void record_part(struct segment *segment, const struct lane_place *part)
 {
-    for (uint64_t at = 0; at < part->bytes; at += RECORDING_BESIDE_BYTES / 2) {
-        uint64_t bytes = part->bytes - at < RECORDING_BESIDE_BYTES / 2 ? part->bytes - at : RECORDING_BESIDE_BYTES / 2;
-        struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
+    for (uint64_t at = 0; at < part->bytes; at += RECORDING_EXTRA_BYTES / 2) {
+        uint64_t bytes = part->bytes - at < RECORDING_EXTRA_BYTES / 2 ? part->bytes - at : RECORDING_EXTRA_BYTES / 2;
+        struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
         recording_bytes(changes, (const uint8_t *)part->at + at, bytes);
-        recording_end(changes, RECORDING_BESIDE_BYTES);
+        recording_end(changes, RECORDING_EXTRA_BYTES);
     }
 }
 
@@ -186,9 +186,9 @@ static void record_lane(struct segment *segment, struct layout_lane *lane)
         record_part(segment, &near_part);
         record_part(segment, &far_part);
     }
-    struct changes *changes = recording_take_rest(segment->recorder, RECORDING_BESIDE_BYTES);
+    struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
     recording_lane(changes, NULL, lane, RECORDING_HEAD, NULL);
-    recording_end(changes, RECORDING_BESIDE_BYTES);
+    recording_end(changes, RECORDING_EXTRA_BYTES);
 }
 
 /* Records a session and its lanes under the session lock. */

@@ -7,25 +7,25 @@
 #include "storage/segment/internal.h"
 
 /** Expanded checksum key: one value per 64-bit word of a stripe and its counters. A zeroed struct has no key. */
-struct fill_words {
+struct checksum_key {
     uint64_t key;
     uint64_t word[(STRIPE_BYTES + STRIPE_BYTES / PAGE_BYTES * sizeof(struct layout_writes)) / sizeof(uint64_t)];
 };
 
 /** Resync state on the receiving side. */
-struct fill_copy {
-    struct fill_words words;
+struct fill_state {
+    struct checksum_key words;
     bool found;         /* `differs` may have bits set */
     uint64_t differs[]; /* bitmap of mismatched stripes that have not been requested yet */
 };
 
 /** Allocates the segment's resync state, if it has none yet. The segment owns it. Returns false if out of memory. */
-MUST_CHECK bool fill_copy_make(struct segment *segment);
+MUST_CHECK bool fill_state_alloc(struct segment *segment);
 
 /** Compares a stripe with the given checksum, and records a mismatch. */
 void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum);
 
 /** Returns the stripe's current checksum. The caller must hold its permits or have exclusive use of the segment. */
-struct stripe_sum fill_sum(const struct segment *segment, uint32_t stripe, uint64_t key, struct fill_words *words);
+struct stripe_sum fill_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words);
 
 #endif

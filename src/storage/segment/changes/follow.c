@@ -21,10 +21,10 @@ static bool is_allowed(const struct segment *segment, const struct change_range 
 {
     static const enum layout_kind kinds[] = {LAYOUT_DATA, LAYOUT_WRITES, LAYOUT_TRANSACTIONS};
     const struct layout_fixed *fixed = &segment->header->fixed;
-    uint64_t place = range->place & ~(CHANGE_IN_ANNEX | CHANGE_ZEROS);
+    uint64_t place = range->place & ~(CHANGE_OVERFLOW | CHANGE_ZEROS);
     if (range->place & CHANGE_COMPARE)
         return (range->place & ~CHANGE_COMPARE) < segment_stripes(segment) && range->length == sizeof(struct stripe_sum);
-    if (range->place & CHANGE_IN_ANNEX)
+    if (range->place & CHANGE_OVERFLOW)
         return range->place & CHANGE_ZEROS ? place % PAGE_BYTES == 0 : range->length > 0; /* overflow_follow() checks the bounds */
     if (range->place & CHANGE_ZEROS)
         return false;
@@ -54,7 +54,7 @@ static uint64_t check_record(const struct segment *segment, const uint8_t *at, u
         uint64_t follow = range->place & CHANGE_ZEROS ? 0 : range->length;
         if (follow > room || !is_allowed(segment, range))
             return 0;
-        if (!(range->place & (CHANGE_IN_ANNEX | CHANGE_ZEROS | CHANGE_COMPARE)))
+        if (!(range->place & (CHANGE_OVERFLOW | CHANGE_ZEROS | CHANGE_COMPARE)))
             __builtin_prefetch(segment->object.base + range->place, 1); /* about to be written */
         room -= follow;
     }
@@ -68,10 +68,10 @@ static bool allocate_for_record(struct segment *segment, const struct change_rec
 {
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
-        if (range->place & CHANGE_COMPARE && !fill_copy_make(segment))
+        if (range->place & CHANGE_COMPARE && !fill_state_alloc(segment))
             return false;
-        if (!(range->place & CHANGE_COMPARE) && range->place & CHANGE_IN_ANNEX && !(range->place & CHANGE_ZEROS) &&
-            !overflow_follow(&segment->sessions.overflow, range->place & ~CHANGE_IN_ANNEX, range->length))
+        if (!(range->place & CHANGE_COMPARE) && range->place & CHANGE_OVERFLOW && !(range->place & CHANGE_ZEROS) &&
+            !overflow_follow(&segment->sessions.overflow, range->place & ~CHANGE_OVERFLOW, range->length))
             return false;
     }
     return true;
@@ -81,7 +81,7 @@ static void store_record(struct segment *segment, const struct change_record *re
 {
     const uint8_t *from = (const uint8_t *)(record->range + record->range_count);
     for (uint32_t i = 0; i < record->range_count; i++) {
-        uint64_t place = record->range[i].place & ~(CHANGE_IN_ANNEX | CHANGE_ZEROS), length = record->range[i].length;
+        uint64_t place = record->range[i].place & ~(CHANGE_OVERFLOW | CHANGE_ZEROS), length = record->range[i].length;
         if (place & CHANGE_COMPARE) {
             struct stripe_sum sum;
             memcpy(&sum, from, sizeof sum);
@@ -90,10 +90,10 @@ static void store_record(struct segment *segment, const struct change_record *re
             continue;
         }
         if (record->range[i].place & CHANGE_ZEROS) {
-            overflow_follow_given(&segment->sessions.overflow, place, length);
+            overflow_follow_free(&segment->sessions.overflow, place, length);
             continue;
         }
-        bool in_annex = record->range[i].place & CHANGE_IN_ANNEX;
+        bool in_annex = record->range[i].place & CHANGE_OVERFLOW;
         if (segment->object.is_filled_next && length >= PAGE_BYTES && !in_annex)
             object_write(&segment->object, place, from, length);
         else
@@ -144,7 +144,7 @@ void segment_follow_equal(struct segment *segment, uint64_t reign)
     start_following(segment, reign, 0, false);
 }
 
-uint64_t segment_copy_of(const struct segment *segment)
+uint64_t segment_source_id(const struct segment *segment)
 {
     return atomic_load(&segment->header->copy.bytes_id);
 }
@@ -220,7 +220,7 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t reign, uint64_
     return code;
 }
 
-enum mcomp_status follow_finish(struct segment *segment, struct err *err)
+enum mcomp_status follow_recover(struct segment *segment, struct err *err)
 {
     struct follow_record *follow = (void *)redo_at(segment->header, segment->object.base, 0);
     uint64_t room = layout_redo_section(segment->header)->element_bytes - sizeof *follow;

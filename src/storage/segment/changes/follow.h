@@ -19,6 +19,6 @@ struct follow_record {
 _Static_assert(sizeof(struct follow_record) == 24, "format");
 
 /** Finishes applying the records that a killed process left. segment_open calls it before reading anything but the header. Errors: DATA_LOSS. */
-MUST_CHECK enum mcomp_status follow_finish(struct segment *segment, struct err *err);
+MUST_CHECK enum mcomp_status follow_recover(struct segment *segment, struct err *err);
 
 #endif

@@ -22,7 +22,7 @@ void segment_journal_set_last(struct segment *segment, uint64_t last)
 }
 
 /* A record gets its position before the stripe's sequence turns even again, and readers discard what they read while it was odd. */
-uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, uint64_t length)
+uint64_t segment_journal_horizon(const struct segment *segment, uint64_t offset, uint64_t length)
 {
     uint64_t seen = 0;
     for (uint64_t i = offset >> STRIPE_SHIFT; length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++) {
@@ -42,7 +42,7 @@ static void set_start_position(struct segment *segment, uint64_t position)
     changes->journaled = true;
 }
 
-void segment_journal_begin(struct segment *segment, uint64_t id)
+void segment_journal_attach(struct segment *segment, uint64_t id)
 {
     struct layout_header *header = segment->header;
     atomic_store(&header->copy.log_id, 0); /* after a crash here, the segment has no journal */
@@ -68,31 +68,31 @@ uint32_t segment_journal_resume(struct segment *segment, uint64_t position)
     return missing;
 }
 
-void segment_journal_end(struct segment *segment)
+void segment_journal_detach(struct segment *segment)
 {
     atomic_store(&segment->header->copy.log_id, 0);
     atomic_fetch_and(&segment->header->needs, ~(uint64_t)LAYOUT_NEEDS_JOURNAL);
 }
 
-void journaled_note_lacking(struct segment *segment, uint64_t offset, uint64_t length)
+void journaled_mark_missing(struct segment *segment, uint64_t offset, uint64_t length)
 {
     bool journaled = atomic_load(&segment->header->copy.log_id) != 0;
     for (uint64_t i = offset >> STRIPE_SHIFT; journaled && length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++)
         atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
 }
 
-void segment_journal_lacks_all(struct segment *segment)
+void segment_journal_invalidate(struct segment *segment)
 {
-    journaled_note_lacking(segment, 0, segment->size);
+    journaled_mark_missing(segment, 0, segment->size);
 }
 
 /* Marks interrupted writes as missing from the journal: stripes with an odd sequence, and the ranges of committing transactions. */
-void journaled_note_unfinished(struct segment *segment)
+void journaled_mark_unfinished(struct segment *segment)
 {
     struct sessions *sessions = &segment->sessions;
     for (uint32_t i = 0; i < segment_stripes(segment); i++)
         if (atomic_load_explicit(&segment->stripes[i].sequence, memory_order_relaxed) & LAYOUT_SEQUENCE_STORING)
-            journaled_note_lacking(segment, (uint64_t)i * STRIPE_BYTES, 1);
+            journaled_mark_missing(segment, (uint64_t)i * STRIPE_BYTES, 1);
     for (uint64_t number = 0; number < (uint64_t)sessions->count * LANES; number++) {
         struct layout_lane *lane = lane_at(sessions, number);
         uint64_t word = lane_get(lane);
@@ -102,7 +102,7 @@ void journaled_note_unfinished(struct segment *segment)
         lane_body_find(sessions, lane, word, &body);
         lane_set_parts(sessions, lane, &body);
         for (uint32_t i = 0; body.redo && i < body.redo->range_count; i++)
-            journaled_note_lacking(segment, body.redo->range[i].offset, body.redo->range[i].length);
+            journaled_mark_missing(segment, body.redo->range[i].offset, body.redo->range[i].length);
     }
 }
 
@@ -138,7 +138,7 @@ void segment_replay_begin(struct segment *segment, uint64_t position)
     segment_follow(segment, SEGMENT_REPLAY_REIGN, position);
 }
 
-void segment_replay_lacks(struct segment *segment)
+void segment_replay_note_loss(struct segment *segment)
 {
     struct layout_header *header = segment->header;
     atomic_store(&header->copy.bytes_id, 0); /* use the segment's own, new id */
@@ -174,10 +174,10 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
 
 enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err)
 {
-    return record_ranges_take(records, bytes, skip_range, segment, err);
+    return record_ranges_visit(records, bytes, skip_range, segment, err);
 }
 
-void segment_replay_wait(struct segment *segment, uint64_t time_ns)
+void segment_replay_await_grid(struct segment *segment, uint64_t time_ns)
 {
     struct layout_header *header = segment->header;
     time_t now = time(NULL);

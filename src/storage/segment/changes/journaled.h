@@ -25,21 +25,21 @@ void segment_journal_set_last(struct segment *segment, uint64_t last);
 
 /** Returns the log position up to which the journal must be durable to cover a read of this range, or UINT64_MAX if the read may have seen unrecorded data.
  *  Call it after the read. The segment must have a journal. Thread-safe. */
-uint64_t segment_journal_seen(const struct segment *segment, uint64_t offset, uint64_t length);
+uint64_t segment_journal_horizon(const struct segment *segment, uint64_t offset, uint64_t length);
 
 /* The next two functions set the log's starting position. Call them after segment_changes_open() and before the segment is in use. */
 
 /** Attaches a new, empty journal, which receives all changes from now on. It still needs a base. */
-void segment_journal_begin(struct segment *segment, uint64_t id);
+void segment_journal_attach(struct segment *segment, uint64_t id);
 
 /** Resumes a journal that has all records before `position`. Returns the number of stripes it is missing. */
 uint32_t segment_journal_resume(struct segment *segment, uint64_t position);
 
 /** Marks every stripe as missing from the journal, if there is one. Call it before overwriting the segment without recording. */
-void segment_journal_lacks_all(struct segment *segment);
+void segment_journal_invalidate(struct segment *segment);
 
 /** Detaches the journal from the segment. */
-void segment_journal_end(struct segment *segment);
+void segment_journal_detach(struct segment *segment);
 
 /* ---- bringing the journal up to date ----
  * Call these from one thread while all changes are being recorded; writers may run concurrently. Then call segment_fill_sessions(), as in changes.h. */
@@ -60,14 +60,14 @@ void segment_journal_fill_header(struct segment *segment);
 #define SEGMENT_REPLAY_REIGN 1u
 void segment_replay_begin(struct segment *segment, uint64_t position);
 /** Declares that the journal lost acknowledged changes. Gives the data a new identity, and skips session generations that may have been issued. */
-void segment_replay_lacks(struct segment *segment);
+void segment_replay_note_loss(struct segment *segment);
 /** Skips records when rolling back to a mark, flagging the stripes they change to be recorded again. Pass all records after the last applied one, 8-byte
  *  aligned; earlier records are harmless. Errors: DATA_LOSS if a record is malformed. */
 MUST_CHECK enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err);
 /** Puts the segment into the state of a completed restore, so that it waits for the rest of the grid. Call it between segment_replay_skip() and
  *  segment_replay_end(). The restore's id is the mark's time (nonzero), and its round is the last snapshot round before the mark. segment_max_round() is the
  *  last round in the entire journal. */
-void segment_replay_wait(struct segment *segment, uint64_t time_ns);
+void segment_replay_await_grid(struct segment *segment, uint64_t time_ns);
 #define SEGMENT_RESTORE_JOURNAL 1u /* segment_restore.file after a rollback to a mark */
 /** Completes the replay and attaches the journal to the segment. */
 void segment_replay_end(struct segment *segment, const struct segment_journal *journal);

@@ -2,7 +2,7 @@
 #include "storage/segment/changes/record_ranges.h"
 
 /** Visits the ranges of one record. Returns its length, or 0 if it is malformed. */
-static uint64_t visit_record(const uint8_t *at, uint64_t bytes, record_taker *visit, void *arg)
+static uint64_t visit_record(const uint8_t *at, uint64_t bytes, range_visitor *visit, void *arg)
 {
     const struct change_record *record = (const void *)at;
     if (bytes < sizeof *record)
@@ -18,7 +18,7 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, record_taker *vi
             continue;
         if (range->length > left)
             return 0;
-        if (!(range->place & (CHANGE_IN_ANNEX | CHANGE_COMPARE)))
+        if (!(range->place & (CHANGE_OVERFLOW | CHANGE_COMPARE)))
             visit(arg, range, from);
         from += range->length;
         left -= range->length;
@@ -26,7 +26,7 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, record_taker *vi
     return length;
 }
 
-enum mcomp_status record_ranges_take(const uint8_t *records, size_t bytes, record_taker *visit, void *arg, struct err *err)
+enum mcomp_status record_ranges_visit(const uint8_t *records, size_t bytes, range_visitor *visit, void *arg, struct err *err)
 {
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = visit_record(records + at, bytes - at, visit, arg);

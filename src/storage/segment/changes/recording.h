@@ -26,10 +26,10 @@ struct lane_body;
 
 /** A modified range of the segment. The data of all ranges follows the record's range array, in order. */
 struct change_range {
-    uint64_t place; /* offset in the segment object, or in the overflow area with CHANGE_IN_ANNEX; with CHANGE_ZEROS, zeroed and no data follows */
+    uint64_t place; /* offset in the segment object, or in the overflow area with CHANGE_OVERFLOW; with CHANGE_ZEROS, zeroed and no data follows */
     uint64_t length;
 };
-#define CHANGE_IN_ANNEX (UINT64_C(1) << 63)
+#define CHANGE_OVERFLOW (UINT64_C(1) << 63)
 #define CHANGE_ZEROS (UINT64_C(1) << 62)
 #define CHANGE_COMPARE (UINT64_C(1) << 61) /* `place` is a stripe number and the data is a struct stripe_sum; modifies nothing */
 
@@ -56,7 +56,7 @@ extern const struct change_field change_fields[CHANGE_FIELDS];
 
 enum recording_state {
     RECORDING_OFF,     /* no records are appended, and no operation waits for space */
-    RECORDING_BEGINS,  /* new operations reserve space, but append nothing yet */
+    RECORDING_STARTING,  /* new operations reserve space, but append nothing yet */
     RECORDING_ON,
     RECORDING_COUNTED  /* permanently off, but changes still advance the log position */
 };
@@ -79,7 +79,7 @@ struct changes {
     _Atomic uint32_t held_up;            /* number of waiters other than the resync thread */
     _Atomic enum recording_state state;
     _Atomic bool filling;                /* the copy is being resynced */
-    _Atomic bool all;                    /* set by segment_changes_need_all() */
+    _Atomic bool all;                    /* set by segment_changes_record_all() */
     _Atomic bool held;                   /* set by segment_changes_hold() */
     bool journaled;                      /* stripes store the end position of their last record (journaled.h) */
     _Atomic uint8_t *followed;           /* owned; per stripe during a resync: 1 if the copy has its data or checksum; set under its permits */
@@ -88,24 +88,24 @@ struct changes {
 void recording_free(struct changes *changes);
 
 /** Upper bound on what an operation records besides its data: ranges, counters, a lane, locks and participants. */
-#define RECORDING_BESIDE_BYTES (256u << 10)
+#define RECORDING_EXTRA_BYTES (256u << 10)
 
 /** Reserves log space for up to `most` bytes. Returns false if the log is full and `wait` is false. Sets *changes to NULL if recording has stopped. */
-bool recording_take(struct changes **changes, uint64_t most, bool wait);
+bool recording_reserve(struct changes **changes, uint64_t most, bool wait);
 static inline bool recording_begin(struct changes **changes, uint64_t most, bool wait)
 {
-    return __builtin_expect(!*changes, 1) || recording_take(changes, most, wait);
+    return __builtin_expect(!*changes, 1) || recording_reserve(changes, most, wait);
 }
 
 /** Reserves log space for a resync, blocking if necessary. Briefly leaves at least half of the log to writers. Returns `changes`, or NULL if recording is
  *  off. */
-struct changes *recording_take_rest(struct changes *changes, uint64_t most);
+struct changes *recording_reserve_for_fill(struct changes *changes, uint64_t most);
 
-void recording_give(struct changes *changes, uint64_t most);
+void recording_release(struct changes *changes, uint64_t most);
 static inline void recording_end(struct changes *changes, uint64_t most)
 {
     if (__builtin_expect(changes != NULL, 0))
-        recording_give(changes, most);
+        recording_release(changes, most);
 }
 
 /** Returns the log space needed to record a write of `length` bytes. */
@@ -115,7 +115,7 @@ static inline uint64_t recording_range_bytes(uint64_t length)
 }
 
 /** Returns true if a change to this range must be recorded, or false if the resync will send its stripes later. The caller must hold their permits. */
-static inline bool recording_is_due(const struct changes *changes, uint64_t offset, uint64_t length)
+static inline bool recording_is_needed(const struct changes *changes, uint64_t offset, uint64_t length)
 {
     bool due = !atomic_load_explicit(&changes->filling, memory_order_relaxed) || atomic_load_explicit(&changes->all, memory_order_relaxed);
     for (uint64_t stripe = offset >> STRIPE_SHIFT; !due && stripe <= (offset + length - 1) >> STRIPE_SHIFT; stripe++)
@@ -127,7 +127,7 @@ static inline bool recording_is_due(const struct changes *changes, uint64_t offs
 void recording_put_range(struct changes *changes, uint64_t offset, uint64_t length);
 static inline void recording_range(struct changes *changes, uint64_t offset, uint64_t length)
 {
-    if (__builtin_expect(changes != NULL, 0) && recording_is_due(changes, offset, length))
+    if (__builtin_expect(changes != NULL, 0) && recording_is_needed(changes, offset, length))
         recording_put_range(changes, offset, length);
 }
 
@@ -147,10 +147,10 @@ static inline void recording_lane(struct changes *changes, const struct redo_rec
 void recording_bytes(struct changes *changes, const void *bytes, uint64_t count);
 
 /** Records a stripe's checksum. The caller must hold its permits. */
-void recording_sum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum);
+void recording_checksum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum);
 
 /** Records that a range of the overflow area was freed. */
-void recording_annex_given(struct changes *changes, uint64_t offset, uint64_t bytes);
+void recording_overflow_freed(struct changes *changes, uint64_t offset, uint64_t bytes);
 
 /** Records that a session was opened or closed. Reserves its own log space. */
 void recording_session(struct changes *changes, const struct layout_session *session);

@@ -8,12 +8,12 @@
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
 
-void decide_against(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view)
+void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, uint32_t failed_compare, struct lane_view *view)
 {
     *view = (struct lane_view){.state = LANE_ABORTED, .reason = reason, .failed_compare = failed_compare};
     if (!id)
         return;
-    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
+    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_index(segment, id));
     lane_begin(&segment->sessions, lane, id->sequence);
     lane->failed_compare = failed_compare;
     lane_set(lane, id->sequence, LANE_ABORTED, reason);
@@ -36,7 +36,7 @@ bool segment_find_lock(const struct segment *segment, uint64_t offset, uint64_t 
     return *line != LINES_NONE;
 }
 
-bool segment_met_lock(const struct segment *segment, uint64_t *line, bool *write)
+bool segment_last_conflict(const struct segment *segment, uint64_t *line, bool *write)
 {
     uint64_t met = lines_last_met(write);
     return segment_find_lock(segment, met << LAYOUT_LINE_SHIFT, 1, *write, line);
@@ -57,7 +57,7 @@ static void notify_unlocked(const struct segment *segment, const struct lane_bod
 /* Returns the lane of a prepared transaction and fills *body. Its session must be locked. */
 static struct layout_lane *prepared_lane(struct segment *segment, const struct lane_id *id, struct lane_body *body)
 {
-    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
+    struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_index(segment, id));
     uint64_t word = lane_get(lane);
     MC_ASSERT((word & ~LANE_IN_ANNEX) == lane_word(id->sequence, LANE_PREPARED, LANE_REASON_NONE));
     lane_body_get(&segment->sessions, lane, word, body);
@@ -85,7 +85,7 @@ static enum segment_outcome commit(struct segment *segment, uint32_t writer, con
     lines_end(segment->stripes, body.locks, body.lock_count, -1);
     lines_give_stripes(segment->stripes, body.locks, body.lock_count);
     gate_leave(&segment->gate, writer, ticket);
-    finish_decision(segment, decide_lane_of(segment, id));
+    finish_decision(segment, decide_lane_index(segment, id));
     notify_unlocked(segment, &body);
     lane_body_shrink(&segment->sessions, lane, &body);
     return SEGMENT_DONE;
@@ -100,7 +100,7 @@ static uint64_t commit_log_bytes(struct segment *segment, const struct lane_id *
 
 enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
 {
-    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_writer_is_idle(segment, writer));
     CONTRACT(contract_has_session(segment, id));
     struct changes *changes = segment->changes;
     uint64_t room = changes ? commit_log_bytes(segment, id) : 0;
@@ -108,16 +108,16 @@ enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, co
         return SEGMENT_BUSY;
     enum segment_outcome outcome = commit(segment, writer, id, wait);
     recording_end(changes, room);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, LANE_COMMITTED));
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, LANE_COMMITTED));
     return contract_end_change(segment, writer, outcome, wait);
 }
 
 static enum segment_outcome abort_transaction(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
 {
-    uint64_t number = decide_lane_of(segment, id);
+    uint64_t number = decide_lane_index(segment, id);
     if (lane_sequence(lane_get(lane_at(&segment->sessions, number))) != id->sequence) {
         struct lane_view view;
-        decide_against(segment, id, reason, 0, &view);
+        decide_abort(segment, id, reason, 0, &view);
         return SEGMENT_DONE;
     }
     struct lane_body body;
@@ -140,10 +140,10 @@ enum segment_outcome segment_abort(struct segment *segment, const struct lane_id
 {
     CONTRACT(contract_has_session(segment, id));
     struct changes *changes = segment->changes;
-    if (!recording_begin(&changes, RECORDING_BESIDE_BYTES, wait))
+    if (!recording_begin(&changes, RECORDING_EXTRA_BYTES, wait))
         return SEGMENT_BUSY;
     enum segment_outcome outcome = abort_transaction(segment, id, reason, wait);
-    recording_end(changes, RECORDING_BESIDE_BYTES);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, LANE_ABORTED));
+    recording_end(changes, RECORDING_EXTRA_BYTES);
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, LANE_ABORTED));
     return contract_end(outcome, wait);
 }

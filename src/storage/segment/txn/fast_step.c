@@ -8,7 +8,7 @@
 #include "storage/segment/redo.h"
 #include "storage/segment/semaphore.h"
 
-bool segment_short_begin(struct segment_short *change, struct segment *segment, uint32_t writer, uint64_t offset)
+bool fast_step_begin(struct fast_step *change, struct segment *segment, uint32_t writer, uint64_t offset)
 {
     struct stripe *stripe = &segment->stripes[offset >> STRIPE_SHIFT];
     contract_begin_change(segment, writer, offset, 1);
@@ -17,14 +17,14 @@ bool segment_short_begin(struct segment_short *change, struct segment *segment, 
     uint32_t ticket = gate_enter(&segment->gate, writer);
     if (ticket == 0)
         return false;
-    *change = (struct segment_short){segment, stripe, writer, ticket};
+    *change = (struct fast_step){segment, stripe, writer, ticket};
     if (!semaphore_write_try(stripe)) {
         gate_leave(&segment->gate, writer, ticket);
         return false;
     }
     if (!sequence_is_locked(stripe))
         return true;
-    segment_short_end(change);
+    fast_step_end(change);
     return false;
 }
 
@@ -42,22 +42,22 @@ static void fill_redo(struct redo_record *redo, const struct step_store *stores,
     redo->data_bytes = (uint64_t)(to - data);
 }
 
-void segment_short_store(const struct segment_short *change, const struct lane_id *id, const struct step_store *stores, uint32_t count,
-                         const uint8_t answer[SHORT_ANSWER_BYTES])
+void fast_step_commit(const struct fast_step *change, const struct lane_id *id, const struct step_store *stores, uint32_t count,
+                         const uint8_t answer[FAST_REPLY_BYTES])
 {
     struct segment *segment = change->segment;
     struct redo_record *redo = redo_of(segment, change->writer);
     uint64_t number = (uint64_t)id->session * LANES + id->lane;
     struct layout_lane *lane = lane_at(&segment->sessions, number);
-    struct lane_body body = {.answer_bytes = SHORT_ANSWER_BYTES, .first_unit = LAYOUT_INLINE, .page = ANNEX_NONE};
-    MC_ASSERT(count >= 1 && count <= SHORT_STORES_MAX);
+    struct lane_body body = {.answer_bytes = FAST_REPLY_BYTES, .first_unit = LAYOUT_INLINE, .page = OVERFLOW_NONE};
+    MC_ASSERT(count >= 1 && count <= FAST_STORES_MAX);
     for (uint32_t i = 0; i < count; i++)
         MC_ASSERT(&segment->stripes[stores[i].offset >> STRIPE_SHIFT] == change->stripe && stores[i].offset % STRIPE_BYTES + stores[i].length <= STRIPE_BYTES);
     CONTRACT(contract_has_session(segment, id));
     fill_redo(redo, stores, count);
     lane_begin(&segment->sessions, lane, id->sequence);
     lane_put_body(&segment->sessions, lane, &body);
-    memcpy(body.answer, answer, SHORT_ANSWER_BYTES);
+    memcpy(body.answer, answer, FAST_REPLY_BYTES);
     struct redo_lane *named = redo_lane(redo, segment->redo_stride);
     named->lane = number;
     named->word = lane_word(id->sequence, LANE_COMMITTED, LANE_REASON_NONE);
@@ -65,11 +65,11 @@ void segment_short_store(const struct segment_short *change, const struct lane_i
     redo_store_lane_locked(&segment->preserve, redo, lane, named->word);
     sequence_end(change->stripe);
 }
-_Static_assert(SHORT_ANSWER_BYTES <= LAYOUT_INLINE_BYTES, "the record has room for it, and needs no units");
+_Static_assert(FAST_REPLY_BYTES <= LAYOUT_INLINE_BYTES, "the record has room for it, and needs no units");
 
-void segment_short_end(const struct segment_short *change)
+void fast_step_end(const struct fast_step *change)
 {
     semaphore_write_release(change->stripe);
     gate_leave(&change->segment->gate, change->writer, change->ticket);
-    CONTRACT(contract_writer_rests(change->segment, change->writer));
+    CONTRACT(contract_writer_is_idle(change->segment, change->writer));
 }

@@ -45,7 +45,7 @@ static uint32_t find_free_run(const struct overflow *overflow, uint32_t count)
         if (run == count)
             return page + 1 - count;
     }
-    return ANNEX_NONE;
+    return OVERFLOW_NONE;
 }
 
 static void drop_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
@@ -147,23 +147,23 @@ void overflow_remove(const char *grid, uint32_t node)
 
 /* ---- allocation ---- */
 
-uint32_t overflow_take(struct overflow *overflow, uint64_t bytes)
+uint32_t overflow_alloc(struct overflow *overflow, uint64_t bytes)
 {
     struct err err;
-    uint32_t count = pages_for(bytes), page = ANNEX_NONE;
+    uint32_t count = pages_for(bytes), page = OVERFLOW_NONE;
     pthread_mutex_lock(&overflow->lock);
     bool is_open = overflow->base || (overflow->fd < 0 && open_object(overflow, true, &err) == MCOMP_OK);
     if (is_open && count <= overflow->pages_most && overflow->pages_used <= overflow->pages_most - count)
         page = find_free_run(overflow, count);
-    if (page != ANNEX_NONE)
+    if (page != OVERFLOW_NONE)
         mark_pages(overflow, page, count, true);
     pthread_mutex_unlock(&overflow->lock);
-    if (page == ANNEX_NONE || allocate_memory(overflow, page, count))
+    if (page == OVERFLOW_NONE || allocate_memory(overflow, page, count))
         return page;
     pthread_mutex_lock(&overflow->lock);
     mark_pages(overflow, page, count, false);
     pthread_mutex_unlock(&overflow->lock);
-    return ANNEX_NONE;
+    return OVERFLOW_NONE;
 }
 
 static bool is_in_bounds(const struct overflow *overflow, uint64_t offset, uint64_t bytes)
@@ -182,7 +182,7 @@ uint8_t *overflow_follow(struct overflow *overflow, uint64_t offset, uint64_t by
     return allocate_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
 }
 
-void overflow_follow_given(struct overflow *overflow, uint64_t offset, uint64_t bytes)
+void overflow_follow_free(struct overflow *overflow, uint64_t offset, uint64_t bytes)
 {
     if (overflow->base && is_in_bounds(overflow, offset, bytes))
         drop_memory(overflow, (uint32_t)(offset / PAGE_BYTES), pages_for(bytes));
@@ -200,7 +200,7 @@ bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes)
     return true;
 }
 
-void overflow_give(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep)
+void overflow_free(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep)
 {
     uint32_t kept = pages_for(keep), count = pages_for(bytes) - kept;
     if (count == 0)
@@ -216,7 +216,7 @@ bool overflow_peek(const struct overflow *overflow, uint32_t page, struct overfl
     return overflow->base && page < overflow->pages && pread(overflow->fd, record, sizeof *record, (off_t)page * PAGE_BYTES) == (ssize_t)sizeof *record;
 }
 
-void overflow_tidy(struct overflow *overflow)
+void overflow_trim(struct overflow *overflow)
 {
     overflow->settled = true;
     if (!overflow->base)

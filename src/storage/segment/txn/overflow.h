@@ -39,7 +39,7 @@ struct overflow {
     bool settled;         /* every existing record has claimed its pages */
 };
 
-#define ANNEX_NONE UINT32_MAX
+#define OVERFLOW_NONE UINT32_MAX
 
 /** Initializes the area for records of up to `record_bytes`, and opens the object if an earlier server left one. Set `fresh` for a new segment, to discard
  *  that object instead. Errors: RESOURCE_EXHAUSTED, or an error if another user owns the object. */
@@ -48,21 +48,21 @@ MUST_CHECK enum mcomp_status overflow_open(struct overflow *overflow, const char
 void overflow_close(struct overflow *overflow);
 void overflow_remove(const char *grid, uint32_t node);
 
-/** Allocates contiguous pages for `bytes`. Returns the first page, or ANNEX_NONE if out of space or memory. Thread-safe. */
-uint32_t overflow_take(struct overflow *overflow, uint64_t bytes);
+/** Allocates contiguous pages for `bytes`. Returns the first page, or OVERFLOW_NONE if out of space or memory. Thread-safe. */
+uint32_t overflow_alloc(struct overflow *overflow, uint64_t bytes);
 /** Backs a range with memory to mirror the primary's allocation (follow.h). Returns its address, or NULL if it is out of bounds or memory is short. Requires
  *  exclusive use of the area. The object is kept when the area is closed. */
 uint8_t *overflow_follow(struct overflow *overflow, uint64_t offset, uint64_t bytes);
 /** Releases the memory of pages that the primary has freed. */
-void overflow_follow_given(struct overflow *overflow, uint64_t offset, uint64_t bytes);
+void overflow_follow_free(struct overflow *overflow, uint64_t offset, uint64_t bytes);
 /** Marks an existing record's pages as allocated. Returns false if they are out of bounds or already claimed. Requires exclusive use of the area. */
 bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes);
 /** Frees the pages of an allocation, except those that hold its first `keep` bytes. */
-void overflow_give(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep);
+void overflow_free(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep);
 /** Reads the record header at `page`, which need not be backed by memory. Returns false if the page does not exist. */
 bool overflow_peek(const struct overflow *overflow, uint32_t page, struct overflow_record *record);
 /** Releases the memory of pages that no record has claimed. Requires exclusive use of the area. */
-void overflow_tidy(struct overflow *overflow);
+void overflow_trim(struct overflow *overflow);
 /** Frees all pages. Requires exclusive use of the area. */
 void overflow_clear(struct overflow *overflow);
 

@@ -78,7 +78,7 @@ void sessions_clear(struct sessions *sessions)
     for (uint64_t i = 0; i < words_for((uint64_t)sessions->count * LANES); i++)
         atomic_store(&sessions->is_prepared[i], 0);
     overflow_clear(&sessions->overflow);
-    recording_annex_given(sessions->changes, 0, (uint64_t)sessions->overflow.pages * PAGE_BYTES);
+    recording_overflow_freed(sessions->changes, 0, (uint64_t)sessions->overflow.pages * PAGE_BYTES);
     memset(sessions->unit_used, 0, words_for(sessions->unit_count) * sizeof *sessions->unit_used);
     atomic_store(&sessions->prepared, 0);
     sessions->open = sessions->units_used = 0;
@@ -145,7 +145,7 @@ static uint64_t annex_bytes(const struct lane_body *body)
 /* What of a body lies in the lane or in units. */
 static uint64_t near_bytes(const struct lane_body *body)
 {
-    return body->page == ANNEX_NONE ? lane_body_bytes(body) : body->participant_count * sizeof(struct lane_participant);
+    return body->page == OVERFLOW_NONE ? lane_body_bytes(body) : body->participant_count * sizeof(struct lane_participant);
 }
 
 static uint32_t units_of(const struct lane_body *body)
@@ -188,17 +188,17 @@ static void give_units(struct sessions *sessions, const struct lane_body *body)
 
 bool lane_body_reserve(struct sessions *sessions, struct lane_body *body)
 {
-    body->page = ANNEX_NONE;
+    body->page = OVERFLOW_NONE;
     /* What committed keeps its room for a while, so a few long ones would leave none for others. */
     bool long_one = lane_body_bytes(body) > (uint64_t)sessions->unit_count * LAYOUT_UNIT_BYTES / LONG_PART;
     if (!long_one && take_units(sessions, body))
         return true;
-    body->page = overflow_take(&sessions->overflow, annex_bytes(body));
-    if (body->page == ANNEX_NONE)
+    body->page = overflow_alloc(&sessions->overflow, annex_bytes(body));
+    if (body->page == OVERFLOW_NONE)
         return long_one && take_units(sessions, body);
     if (take_units(sessions, body))
         return true;
-    overflow_give(&sessions->overflow, body->page, annex_bytes(body), 0);
+    overflow_free(&sessions->overflow, body->page, annex_bytes(body), 0);
     return false;
 }
 
@@ -207,21 +207,21 @@ static void give_annex(struct sessions *sessions, const struct lane_body *body, 
 {
     uint64_t kept = (keep + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, bytes = annex_bytes(body);
     if (bytes > kept)
-        recording_annex_given(sessions->changes, (uint64_t)body->page * PAGE_BYTES + kept, bytes - kept);
-    overflow_give(&sessions->overflow, body->page, bytes, keep);
+        recording_overflow_freed(sessions->changes, (uint64_t)body->page * PAGE_BYTES + kept, bytes - kept);
+    overflow_free(&sessions->overflow, body->page, bytes, keep);
 }
 
 void lane_body_free(struct sessions *sessions, const struct lane_body *body)
 {
     give_units(sessions, body);
-    if (body->page != ANNEX_NONE)
+    if (body->page != OVERFLOW_NONE)
         give_annex(sessions, body, 0);
 }
 
 void lane_body_places(const struct sessions *sessions, const struct layout_lane *lane, const struct lane_body *body, struct lane_place *near_part,
                       struct lane_place *far_part)
 {
-    bool inside = body->first_unit == LAYOUT_INLINE, annexed = body->page != ANNEX_NONE;
+    bool inside = body->first_unit == LAYOUT_INLINE, annexed = body->page != OVERFLOW_NONE;
     *near_part = (struct lane_place){inside ? lane->body : sessions->units + (uint64_t)body->first_unit * LAYOUT_UNIT_BYTES, near_bytes(body)};
     *far_part = (struct lane_place){annexed ? overflow_at(&sessions->overflow, body->page) : NULL, annexed ? annex_bytes(body) : 0};
 }
@@ -242,7 +242,7 @@ static bool claim_units(struct sessions *sessions, const struct lane_body *body)
 
 bool lane_body_claim(struct sessions *sessions, const struct lane_body *body)
 {
-    return claim_units(sessions, body) && (body->page == ANNEX_NONE || overflow_claim(&sessions->overflow, body->page, annex_bytes(body)));
+    return claim_units(sessions, body) && (body->page == OVERFLOW_NONE || overflow_claim(&sessions->overflow, body->page, annex_bytes(body)));
 }
 
 /* ---- records ---- */
@@ -258,14 +258,14 @@ void lane_set_parts(const struct sessions *sessions, struct layout_lane *lane, s
     uint8_t *at = body->first_unit == LAYOUT_INLINE ? lane->body : sessions->units + (uint64_t)body->first_unit * LAYOUT_UNIT_BYTES;
     body->participants = (void *)at;
     at += body->participant_count * sizeof *body->participants;
-    if (body->page != ANNEX_NONE) {
+    if (body->page != OVERFLOW_NONE) {
         body->answer = (uint8_t *)(overflow_at(&sessions->overflow, body->page) + 1);
         at = body->answer + round_up(body->answer_bytes);
     }
     body->locks = (void *)at;
     at += body->lock_count * sizeof *body->locks;
     body->redo = body->redo_bytes ? (void *)at : NULL;
-    if (body->page == ANNEX_NONE)
+    if (body->page == OVERFLOW_NONE)
         body->answer = at + body->redo_bytes;
 }
 
@@ -285,13 +285,13 @@ static void get_sizes(const struct layout_lane *lane, const struct overflow_reco
                                .redo_bytes = record ? record->redo_bytes : lane->redo_bytes,
                                .answer_bytes = record ? record->answer_bytes : lane->answer_bytes,
                                .first_unit = lane->first_unit,
-                               .page = record ? lane->failed_compare : ANNEX_NONE};
+                               .page = record ? lane->failed_compare : OVERFLOW_NONE};
 }
 
 void lane_body_get(const struct sessions *sessions, struct layout_lane *lane, uint64_t word, struct lane_body *body)
 {
     MC_ASSERT(lane_has_body(word));
-    get_sizes(lane, lane->failed_compare == ANNEX_NONE ? NULL : overflow_at(&sessions->overflow, lane->failed_compare), body);
+    get_sizes(lane, lane->failed_compare == OVERFLOW_NONE ? NULL : overflow_at(&sessions->overflow, lane->failed_compare), body);
     lane_set_parts(sessions, lane, body);
 }
 
@@ -320,7 +320,7 @@ void lane_begin(struct sessions *sessions, struct layout_lane *lane, uint64_t se
 
 void lane_put_body(struct sessions *sessions, struct layout_lane *lane, struct lane_body *body)
 {
-    bool near = body->page == ANNEX_NONE;
+    bool near = body->page == OVERFLOW_NONE;
     lane->failed_compare = body->page;
     lane->participant_count = body->participant_count;
     lane->lock_count = near ? body->lock_count : 0;
@@ -340,14 +340,14 @@ void lane_put_body(struct sessions *sessions, struct layout_lane *lane, struct l
 
 void lane_body_shrink(struct sessions *sessions, struct layout_lane *lane, const struct lane_body *body)
 {
-    if (body->page == ANNEX_NONE)
+    if (body->page == OVERFLOW_NONE)
         return;
     struct overflow_record *record = overflow_at(&sessions->overflow, body->page);
     struct lane_body kept = *body;
     if (record->forgotten)
         return;
     if (body->answer_bytes == 0) {
-        lane->failed_compare = ANNEX_NONE;
+        lane->failed_compare = OVERFLOW_NONE;
         copy_compiler_barrier(); /* nobody looks for what is gone */
         recording_lane(sessions->changes, NULL, lane, RECORDING_HEAD, NULL);
         give_annex(sessions, body, 0);
@@ -366,7 +366,7 @@ static bool forget_answer(struct sessions *sessions, uint64_t number, uint64_t n
     struct layout_lane *lane = lane_at(sessions, number);
     uint64_t word = lane_get(lane);
     struct lane_body body;
-    if (lane_state(word) != LANE_COMMITTED || lane->failed_compare == ANNEX_NONE || now_ns < sessions->prepared_ns[number] + ANSWER_KEPT_NS)
+    if (lane_state(word) != LANE_COMMITTED || lane->failed_compare == OVERFLOW_NONE || now_ns < sessions->prepared_ns[number] + ANSWER_KEPT_NS)
         return false;
     lane_body_get(sessions, lane, word, &body);
     struct overflow_record *record = overflow_at(&sessions->overflow, body.page);
@@ -547,7 +547,7 @@ const uint8_t *segment_lane_answer(const struct segment *segment, uint32_t sessi
     struct lane_body body;
     lane_body_get(&segment->sessions, record, lane_get(record), &body);
     *bytes = body.answer_bytes;
-    return body.page != ANNEX_NONE && overflow_at(&segment->sessions.overflow, body.page)->forgotten ? NULL : body.answer;
+    return body.page != OVERFLOW_NONE && overflow_at(&segment->sessions.overflow, body.page)->forgotten ? NULL : body.answer;
 }
 
 const struct lane_participant *segment_lane_participants(const struct segment *segment, uint32_t session, uint32_t lane, uint32_t *count)

@@ -95,7 +95,7 @@ struct lane_body {
     uint64_t redo_bytes; /* a multiple of 8; 0: no writes */
     uint64_t answer_bytes;
     uint32_t first_unit; /* or LAYOUT_INLINE */
-    uint32_t page;       /* in the annex, of all but the participants; or ANNEX_NONE */
+    uint32_t page;       /* in the annex, of all but the participants; or OVERFLOW_NONE */
     struct lane_participant *participants;
     struct layout_lock *locks;
     struct redo_record *redo; /* NULL: no writes */
@@ -140,7 +140,7 @@ static inline void lane_set(struct layout_lane *lane, uint64_t sequence, enum la
 /** The same for a lane that is PREPARED, or COMMITTING, with this body. */
 static inline void lane_set_body(struct layout_lane *lane, uint64_t sequence, enum lane_state state, const struct lane_body *body)
 {
-    uint64_t overflow = body->page == ANNEX_NONE ? 0 : LANE_IN_ANNEX;
+    uint64_t overflow = body->page == OVERFLOW_NONE ? 0 : LANE_IN_ANNEX;
     atomic_store_explicit(&lane->word, lane_word(sequence, state, LANE_REASON_NONE) | overflow, memory_order_release);
 }
 static inline uint64_t lane_get(const struct layout_lane *lane)

@@ -12,7 +12,7 @@
 /** Flag in lane_view.failed_compare: the other bits are a step's refusal code instead of a compare index. */
 #define STEP_REFUSAL (UINT32_C(1) << 31)
 
-enum step_says {
+enum step_result {
     STEP_DONE,    /* perform the stores and save the reply */
     STEP_REFUSED, /* store nothing; save `refusal` with STEP_REFUSAL toggled, so a value that already has the flag becomes a compare index */
     STEP_NOTHING, /* store and save nothing; the caller must do something else first */
@@ -29,7 +29,7 @@ struct segment_step {
     uint32_t answer_bytes;       /* size of segment_items.answer, all of which is saved */
     uint64_t store_bytes;        /* upper bound on the bytes that run() stores */
     /** Reads the segment's data and fills in the output fields. Must not block or start another operation. */
-    enum step_says (*run)(struct segment_step *step, const uint8_t *bytes);
+    enum step_result (*run)(struct segment_step *step, const uint8_t *bytes);
     void *arg;                   /* caller's context */
     /* Outputs of run(). */
     struct step_store {

@@ -319,19 +319,19 @@ static bool look_at_items(const struct plan *plan, uint32_t *failed)
 }
 
 /* The permits are held. */
-static enum step_says work_out(const struct plan *plan, uint32_t *refusal)
+static enum step_result work_out(const struct plan *plan, uint32_t *refusal)
 {
     struct segment_step *step = plan->items->step;
     step->store_count = step->kept_count = step->refusal = 0;
-    enum step_says says = step->run(step, plan->segment->bytes);
+    enum step_result says = step->run(step, plan->segment->bytes);
     *refusal = step->refusal ^ STEP_REFUSAL;
     return says;
 }
 
 /* Have the step worked out, and fill the redo record with what it stores. The permits are held. */
-static enum step_says run_step(const struct plan *plan, struct redo_record *redo, uint32_t *refusal)
+static enum step_result run_step(const struct plan *plan, struct redo_record *redo, uint32_t *refusal)
 {
-    enum step_says says = work_out(plan, refusal);
+    enum step_result says = work_out(plan, refusal);
     if (says != STEP_DONE || plan->write_ranges == 0)
         return says;
     step_fill_redo(plan->items->step, plan->items->wide, redo);
@@ -339,7 +339,7 @@ static enum step_says run_step(const struct plan *plan, struct redo_record *redo
 }
 
 /* Compares and reads, or a step. */
-static enum step_says look(const struct plan *plan, struct redo_record *redo, uint32_t *failed)
+static enum step_result look(const struct plan *plan, struct redo_record *redo, uint32_t *failed)
 {
     if (__builtin_expect(plan->items->step != NULL, 0))
         return run_step(plan, redo, failed);
@@ -368,7 +368,7 @@ static void execute_locked(const struct plan *plan, struct redo_record *redo, co
     struct segment *segment = plan->segment;
     struct layout_lane *lane = NULL;
     if (id) {
-        lane = lane_at(&segment->sessions, decide_lane_of(segment, id));
+        lane = lane_at(&segment->sessions, decide_lane_index(segment, id));
         lane_begin(&segment->sessions, lane, id->sequence);
         lane_put_body(&segment->sessions, lane, body);
         if (body->answer_bytes > 0)
@@ -385,7 +385,7 @@ static void execute_locked(const struct plan *plan, struct redo_record *redo, co
     begin_stores(plan);
     if (lane) {
         struct redo_lane *named = redo_lane(redo, segment->redo_stride);
-        named->lane = decide_lane_of(segment, id);
+        named->lane = decide_lane_index(segment, id);
         named->word = lane_word(id->sequence, LANE_COMMITTED, LANE_REASON_NONE);
         redo_store_lane_locked(&segment->preserve, redo, lane, named->word);
     } else {
@@ -405,13 +405,13 @@ static enum segment_outcome execute_inside(const struct plan *plan, struct redo_
     enum segment_outcome outcome = SEGMENT_LOCKED;
     uint32_t failed = 0;
     if (!meet_lock(plan)) {
-        enum step_says says = look(plan, redo, &failed);
+        enum step_result says = look(plan, redo, &failed);
         outcome = says == STEP_NOTHING || (says == STEP_REFUSED && plan->items->waits) ? SEGMENT_UNDONE : SEGMENT_DONE;
         if (says == STEP_DONE) {
             execute_locked(plan, redo, id, body);
             view_done(id, LANE_COMMITTED, view);
         } else if (outcome == SEGMENT_DONE) {
-            decide_against(segment, id, LANE_COMPARE, failed, view);
+            decide_abort(segment, id, LANE_COMPARE, failed, view);
         }
     }
     give_stripes(plan);
@@ -446,7 +446,7 @@ static enum segment_outcome execute(struct segment *segment, uint32_t writer, co
     struct lane_body body = {.answer_bytes = answer_bytes(&plan)};
     if (id && !reserve(segment, id, &body)) {
         if (plan.write_ranges > 0) {
-            decide_against(segment, id, LANE_MEMORY, 0, view);
+            decide_abort(segment, id, LANE_MEMORY, 0, view);
             return SEGMENT_DONE;
         }
         id = NULL; /* what changes nothing may be done again, so it need not be remembered */
@@ -490,11 +490,11 @@ static __attribute__((noinline)) enum segment_outcome execute_recorded(struct se
 enum segment_outcome segment_execute(struct segment *segment, uint32_t writer, const struct lane_id *id, struct segment_items *items,
                                      struct lane_view *view, bool wait)
 {
-    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_writer_is_idle(segment, writer));
     CONTRACT(!id || contract_has_session(segment, id));
     enum segment_outcome outcome = __builtin_expect(segment->changes != NULL, 0) ? execute_recorded(segment, writer, id, items, view, wait)
                                                                                  : execute(segment, writer, id, items, view, wait ? EXECUTE_WAITS : 0);
-    CONTRACT(outcome != SEGMENT_DONE || view->sequence == 0 || contract_lane_says(segment, id, view->state));
+    CONTRACT(outcome != SEGMENT_DONE || view->sequence == 0 || contract_lane_is(segment, id, view->state));
     return contract_end_change(segment, writer, outcome, wait);
 }
 
@@ -530,7 +530,7 @@ static void prepare_locked(const struct plan *plan, struct preparation *preparat
 {
     struct segment *segment = plan->segment;
     struct lane_body *body = &preparation->body;
-    uint64_t number = decide_lane_of(segment, preparation->id), sequence = preparation->id->sequence;
+    uint64_t number = decide_lane_index(segment, preparation->id), sequence = preparation->id->sequence;
     struct layout_lane *lane = lane_at(&segment->sessions, number);
     lane_begin(&segment->sessions, lane, sequence);
     lane_put_body(&segment->sessions, lane, body);
@@ -567,9 +567,9 @@ static enum segment_outcome prepare_inside(const struct plan *plan, struct prepa
     if (!lines_take_stripes(segment->stripes, preparation->locks, lock_count, !wait))
         return SEGMENT_BUSY;
     if (!lines_can_lock(&segment->lines, preparation->locks, lock_count)) {
-        decide_against(segment, preparation->id, LANE_BUSY, 0, view);
+        decide_abort(segment, preparation->id, LANE_BUSY, 0, view);
     } else if (!look_at_items(plan, &failed)) {
-        decide_against(segment, preparation->id, LANE_COMPARE, failed, view);
+        decide_abort(segment, preparation->id, LANE_COMPARE, failed, view);
     } else {
         prepare_locked(plan, preparation);
         view_done(preparation->id, LANE_PREPARED, view);
@@ -599,13 +599,13 @@ static enum segment_outcome prepare(struct segment *segment, uint32_t writer, st
     body->answer_bytes = answer_bytes(&plan);
     body->redo_bytes = redo_room(plan.write_ranges, plan.write_bytes);
     if (!reserve(segment, preparation->id, body)) {
-        decide_against(segment, preparation->id, LANE_MEMORY, 0, view);
+        decide_abort(segment, preparation->id, LANE_MEMORY, 0, view);
         return SEGMENT_DONE;
     }
     enum segment_outcome outcome = SEGMENT_DONE;
     uint32_t ticket = gate_enter_recording(&segment->gate, writer);
     if (ticket == 0) {
-        decide_against(segment, preparation->id, LANE_FROZEN, 0, view);
+        decide_abort(segment, preparation->id, LANE_FROZEN, 0, view);
     } else {
         outcome = prepare_inside(&plan, preparation, wait, view);
         gate_leave(&segment->gate, writer, ticket);
@@ -643,17 +643,17 @@ static enum segment_outcome prepare_step_locked(struct plan *plan, struct layout
     struct segment *segment = plan->segment;
     const struct lane_id *id = preparation->id;
     uint32_t refusal = 0;
-    enum step_says says = meet_lock(plan) ? STEP_BUSY : work_out(plan, &refusal);
+    enum step_result says = meet_lock(plan) ? STEP_BUSY : work_out(plan, &refusal);
     if (says == STEP_NOTHING)
         return SEGMENT_UNDONE;
     if (says == STEP_DONE && !plan_kept(plan, locks, preparation))
         says = STEP_BUSY;
     if (says == STEP_BUSY) {
-        decide_against(segment, id, LANE_BUSY, 0, view);
+        decide_abort(segment, id, LANE_BUSY, 0, view);
     } else if (says == STEP_REFUSED) {
-        decide_against(segment, id, LANE_COMPARE, refusal, view);
+        decide_abort(segment, id, LANE_COMPARE, refusal, view);
     } else if (!reserve(segment, id, &preparation->body)) {
-        decide_against(segment, id, LANE_MEMORY, 0, view);
+        decide_abort(segment, id, LANE_MEMORY, 0, view);
     } else {
         prepare_locked(plan, preparation);
         view_done(id, LANE_PREPARED, view);
@@ -672,7 +672,7 @@ static enum segment_outcome prepare_step(struct segment *segment, uint32_t write
     uint32_t count = make_locks(&plan, locks); /* all may be locked, which takes the write permits */
     uint32_t ticket = gate_enter_recording(&segment->gate, writer);
     if (ticket == 0) {
-        decide_against(segment, preparation->id, LANE_FROZEN, 0, view);
+        decide_abort(segment, preparation->id, LANE_FROZEN, 0, view);
         return SEGMENT_DONE;
     }
     if (lines_take_stripes(segment->stripes, locks, count, !wait)) {
@@ -687,7 +687,7 @@ enum segment_outcome segment_prepare(struct segment *segment, uint32_t writer, c
                                      const struct lane_participant *participants, uint32_t participant_count, struct lane_view *view, bool wait)
 {
     struct preparation preparation = {.id = id, .participants = participants, .body.participant_count = participant_count};
-    CONTRACT(contract_writer_rests(segment, writer));
+    CONTRACT(contract_writer_is_idle(segment, writer));
     CONTRACT(contract_has_session(segment, id));
     struct changes *changes = segment->changes;
     uint64_t room = changes ? items_room(items) : 0;
@@ -695,6 +695,6 @@ enum segment_outcome segment_prepare(struct segment *segment, uint32_t writer, c
         return SEGMENT_BUSY;
     enum segment_outcome outcome = (items->step ? prepare_step : prepare)(segment, writer, items, &preparation, view, wait);
     recording_end(changes, room);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_says(segment, id, view->state));
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, view->state));
     return contract_end_change(segment, writer, outcome, wait);
 }

@@ -113,7 +113,7 @@ MUST_CHECK enum segment_outcome segment_abort(struct segment *segment, const str
 bool segment_find_lock(const struct segment *segment, uint64_t offset, uint64_t length, bool write, uint64_t *line);
 
 /** The line that the calling thread has met last, when an operation returned SEGMENT_LOCKED; *write: that wanted to write it. False: it is free by now. */
-bool segment_met_lock(const struct segment *segment, uint64_t *line, bool *write);
+bool segment_last_conflict(const struct segment *segment, uint64_t *line, bool *write);
 
 struct layout_lock;
 

@@ -23,7 +23,7 @@ static void connections_of_a_program_are_added_up(void **state)
     (void)state;
     struct client_row rows[COUNT];
     for (size_t i = 0; i < COUNT; i++)
-        rows[i] = client_row_of(&clients[i], (uint32_t)i);
+        rows[i] = client_row_from_client(&clients[i], (uint32_t)i);
     assert_int_equal(client_rows_merge(rows, COUNT), 4);
     client_rows_sort(rows, 4);
     assert_int_equal(rows[0].client->process_id, 7); /* first because it is writing now, if only one byte */
@@ -43,7 +43,7 @@ static void connections_can_be_listed_separately(void **state)
     (void)state;
     struct client_row rows[COUNT];
     for (size_t i = 0; i < COUNT; i++)
-        rows[i] = client_row_of(&clients[i], (uint32_t)i);
+        rows[i] = client_row_from_client(&clients[i], (uint32_t)i);
     client_rows_sort(rows, COUNT);
     assert_int_equal(rows[0].node, 2);
     assert_int_equal(rows[1].node, 1);

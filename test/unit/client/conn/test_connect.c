@@ -167,7 +167,7 @@ static void without_the_unix_socket_tcp_is_used(void **state)
 {
     const uint64_t number = UINT64_C(0x1234567800000000) | (uint32_t)getpid();
     struct sockaddr_un address;
-    socklen_t bytes = unix_name(&address, number);
+    socklen_t bytes = unix_socket_address(&address, number);
     struct mcomp_queue *queue;
     uint8_t byte;
     (void)state;

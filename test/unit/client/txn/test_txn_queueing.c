@@ -48,13 +48,13 @@ static void begin_transfer(struct waiting *waiting, struct mcomp_queue *of, uint
 
 static void join_queue(struct waiting *waiting)
 {
-    waiting->turn = turn_take(&fixture.grid->turns, waiting->txn, &waiting->op);
+    waiting->turn = turn_enqueue(&fixture.grid->turns, waiting->txn, &waiting->op);
 }
 
 static void end_txn(struct waiting *waiting)
 {
     if (waiting->turn)
-        turn_end(&fixture.grid->turns, waiting->turn, waiting->op.queue);
+        slice_end(&fixture.grid->turns, waiting->turn, waiting->op.queue);
     mcomp_txn_end(waiting->txn);
 }
 
@@ -62,7 +62,7 @@ static void end_txn(struct waiting *waiting)
 static void record_conflict(const struct waiting *waiting)
 {
     for (uint32_t node = 0; node < 2; node++)
-        txn_queueing_note(&fixture.grid->turns, waiting->txn, node, clock_mono_ns());
+        txn_queueing_record_conflict(&fixture.grid->turns, waiting->txn, node, clock_mono_ns());
 }
 
 static void no_queueing_without_conflict(void **state)
@@ -71,10 +71,10 @@ static void no_queueing_without_conflict(void **state)
     struct waiting one, two;
     begin_transfer(&one, queue, 0, 0, 5);
     begin_transfer(&two, queue, 640, 640, 5);
-    assert_false(txn_queueing_are_taken(&fixture.grid->turns, clock_mono_ns()));
+    assert_false(txn_queueing_is_active(&fixture.grid->turns, clock_mono_ns()));
     record_conflict(&one);
-    assert_true(txn_queueing_are_taken(&fixture.grid->turns, clock_mono_ns()));
-    assert_false(txn_queueing_are_taken(&fixture.grid->turns, clock_mono_ns() + 2 * (uint64_t)TURNS_HOT_NS));
+    assert_true(txn_queueing_is_active(&fixture.grid->turns, clock_mono_ns()));
+    assert_false(txn_queueing_is_active(&fixture.grid->turns, clock_mono_ns() + 2 * (uint64_t)TURNS_HOT_NS));
     join_queue(&two); /* touches different words */
     assert_null(two.turn);
     end_txn(&one);

@@ -21,31 +21,32 @@ struct council {
 
 static void start_leader(struct council *council)
 {
-    council_leader_end(council->council_leader);
-    council->council_leader = council_leader_begin(2, 100 * MS, TIMEOUT_TICKS * 100 * MS, ++council->numbers << 32);
+    council_leader_free(council->council_leader);
+    council->council_leader = council_leader_create(2, 100 * MS, TIMEOUT_TICKS * 100 * MS, ++council->numbers << 32);
     assert_non_null(council->council_leader);
 }
 
 /** Builds a message with the leader's newest token, which proves that it was sent after all earlier events. */
-static struct council_ask build_message(struct council *council, enum council_side side, enum council_kind wish)
+static struct council_poll_request build_message(struct council *council, enum council_side side, enum council_kind wish)
 {
-    return (struct council_ask){1, side, council->table.row[1].entry, wish, council->start[side], true, 0, council_leader_word(council->council_leader)};
+    return (struct council_poll_request){
+        1, side, council->table.row[1].entry, wish, council->start[side], true, 0, council_leader_next_token(council->council_leader)};
 }
 
 static void deliver(struct council *council, enum council_side side, enum council_kind wish)
 {
-    struct council_ask message = build_message(council, side, wish);
-    assert_true(council_leader_hear(council->council_leader, &council->table, &message));
+    struct council_poll_request message = build_message(council, side, wish);
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
 }
 
 /** Applies and returns the entry that the leader proposes now. Its kind is COUNCIL_NOTHING if there is none. */
 static struct council_entry apply_next(struct council *council)
 {
     struct council_entry entry, other;
-    if (!council_leader_next(council->council_leader, &council->table, ++council->numbers, &entry))
+    if (!council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &entry))
         return (struct council_entry){.kind = COUNCIL_NOTHING};
     assert_int_equal(entry.node, 1);
-    assert_false(council_leader_next(council->council_leader, &council->table, ++council->numbers, &other)); /* only one proposal at a time */
+    assert_false(council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &other)); /* only one proposal at a time */
     assert_true(table_apply(&council->table, &entry));
     return entry;
 }
@@ -65,9 +66,9 @@ static void assert_nothing(struct council *council)
 static void report_start(struct council *council, enum council_side side, bool has_copy)
 {
     council->start[side] = ++council->numbers;
-    struct council_ask message = build_message(council, side, COUNCIL_START);
+    struct council_poll_request message = build_message(council, side, COUNCIL_START);
     message.has_copy = has_copy;
-    assert_true(council_leader_hear(council->council_leader, &council->table, &message));
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
 }
 
 /** Returns a council in which the home process is the primary and the second process is its backup. */
@@ -90,14 +91,14 @@ static struct council create_paired(void)
 
 static void close_council(struct council *council)
 {
-    council_leader_end(council->council_leader);
+    council_leader_free(council->council_leader);
     table_close(&council->table);
 }
 
 static void tick(struct council *council, unsigned ticks)
 {
     while (ticks-- > 0)
-        council_leader_turn(council->council_leader);
+        council_leader_tick(council->council_leader);
 }
 
 /* ---- all voters have lost their state ---- */
@@ -115,10 +116,10 @@ static struct council create_empty(void)
 /** Reports that a process has started with a copy of the given generation. */
 static void report_copy(struct council *council, enum council_side side, uint64_t generation)
 {
-    struct council_ask message = build_message(council, side, COUNCIL_START);
-    message.has_copy = generation != JUDGE_NONE;
+    struct council_poll_request message = build_message(council, side, COUNCIL_START);
+    message.has_copy = generation != COUNCIL_GENERATION_NONE;
     message.generation = generation;
-    assert_true(council_leader_hear(council->council_leader, &council->table, &message));
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
 }
 
 static void new_council_picks_newer_copy(void **state)
@@ -127,7 +128,7 @@ static void new_council_picks_newer_copy(void **state)
     static const struct {
         uint64_t home, second;
         enum council_side primary;
-    } rows[] = {{3, JUDGE_NONE, COUNCIL_HOME}, {4, 3, COUNCIL_HOME}, {3, 4, COUNCIL_SECOND}, {JUDGE_NONE, 4, COUNCIL_SECOND}};
+    } rows[] = {{3, COUNCIL_GENERATION_NONE, COUNCIL_HOME}, {4, 3, COUNCIL_HOME}, {3, 4, COUNCIL_SECOND}, {COUNCIL_GENERATION_NONE, 4, COUNCIL_SECOND}};
     for (unsigned i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct council council = create_empty();
         enum council_side primary = rows[i].primary;
@@ -155,7 +156,7 @@ static void new_council_waits_for_possibly_newer_copy(void **state)
     tick(&council, 2 * TIMEOUT_TICKS);
     report_copy(&council, COUNCIL_HOME, 3);
     assert_nothing(&council);
-    report_copy(&council, COUNCIL_SECOND, JUDGE_NONE); /* a replacement process, without a copy */
+    report_copy(&council, COUNCIL_SECOND, COUNCIL_GENERATION_NONE); /* a replacement process, without a copy */
     assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
     report_copy(&council, COUNCIL_HOME, 3);
     assert_nothing(&council);
@@ -169,10 +170,10 @@ static void empty_home_process_waits_for_timeout(void **state)
 {
     (void)state;
     struct council council = create_empty();
-    report_copy(&council, COUNCIL_HOME, JUDGE_NONE);
+    report_copy(&council, COUNCIL_HOME, COUNCIL_GENERATION_NONE);
     assert_nothing(&council);
     tick(&council, TIMEOUT_TICKS - 1);
-    report_copy(&council, COUNCIL_HOME, JUDGE_NONE);
+    report_copy(&council, COUNCIL_HOME, COUNCIL_GENERATION_NONE);
     assert_nothing(&council);
     tick(&council, 1);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
@@ -182,7 +183,7 @@ static void empty_home_process_waits_for_timeout(void **state)
 static void only_copy_starts_immediately(void **state)
 {
     (void)state;
-    static const uint64_t generations[] = {0, JUDGE_ONLY}; /* 0 means unknown */
+    static const uint64_t generations[] = {0, COUNCIL_GENERATION_ONLY}; /* 0 means unknown */
     for (unsigned i = 0; i < 2; i++) {
         struct council council = create_empty();
         report_copy(&council, COUNCIL_HOME, generations[i]);
@@ -221,17 +222,17 @@ static void delayed_message_does_not_prove_liveness(void **state)
 {
     (void)state;
     struct council council = create_paired();
-    struct council_ask late = build_message(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
+    struct council_poll_request late = build_message(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     report_start(&council, COUNCIL_HOME, true);
     assert_nothing(&council);
-    assert_true(council_leader_hear(council.council_leader, &council.table, &late));
+    assert_true(council_leader_record_poll(council.council_leader, &council.table, &late));
     assert_nothing(&council);
     deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
     assert_int_equal(council.table.row[1].side, COUNCIL_SECOND);
     late.wish = COUNCIL_START; /* from an earlier instance of the process */
     late.start = 77;
-    assert_false(council_leader_hear(council.council_leader, &council.table, &late));
+    assert_false(council_leader_record_poll(council.council_leader, &council.table, &late));
     assert_nothing(&council);
     close_council(&council);
 }
@@ -240,11 +241,11 @@ static void new_leader_requires_fresh_messages(void **state)
 {
     (void)state;
     struct council council = create_paired();
-    struct council_ask old = build_message(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
+    struct council_poll_request old = build_message(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     start_leader(&council);
     report_start(&council, COUNCIL_HOME, true);
     assert_nothing(&council);
-    assert_false(council_leader_hear(council.council_leader, &council.table, &old)); /* the token is from the previous leader */
+    assert_false(council_leader_record_poll(council.council_leader, &council.table, &old)); /* the token is from the previous leader */
     assert_nothing(&council);
     deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
@@ -360,17 +361,17 @@ static void proposal_based_on_stale_row_is_ignored(void **state)
 {
     (void)state;
     struct council council = create_paired();
-    struct council_ask wish = build_message(&council, COUNCIL_HOME, COUNCIL_BACKUP);
+    struct council_poll_request wish = build_message(&council, COUNCIL_HOME, COUNCIL_BACKUP);
     report_start(&council, COUNCIL_SECOND, true);
     assert_nothing(&council);
     deliver(&council, COUNCIL_HOME, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
-    wish.word = council_leader_word(council.council_leader);
-    assert_true(council_leader_hear(council.council_leader, &council.table, &wish));
+    wish.word = council_leader_next_token(council.council_leader);
+    assert_true(council_leader_record_poll(council.council_leader, &council.table, &wish));
     assert_nothing(&council);
     wish.seen = council.table.row[1].entry;
-    wish.word = council_leader_word(council.council_leader);
-    assert_true(council_leader_hear(council.council_leader, &council.table, &wish));
+    wish.word = council_leader_next_token(council.council_leader);
+    assert_true(council_leader_record_poll(council.council_leader, &council.table, &wish));
     assert_next(&council, COUNCIL_BACKUP, COUNCIL_HOME);
     close_council(&council);
 }
@@ -382,14 +383,14 @@ static void lost_proposal_is_retried(void **state)
     struct council council = create_paired();
     struct council_entry entry;
     report_start(&council, COUNCIL_HOME, false);
-    assert_true(council_leader_next(council.council_leader, &council.table, 1, &entry));
-    assert_false(council_leader_next(council.council_leader, &council.table, 1, &entry));
-    council_leader_forget(council.council_leader, 1);
-    assert_true(council_leader_next(council.council_leader, &council.table, 1, &entry));
+    assert_true(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
+    assert_false(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
+    council_leader_cancel_entry(council.council_leader, 1);
+    assert_true(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
     tick(&council, TIMEOUT_TICKS);
-    assert_false(council_leader_next(council.council_leader, &council.table, 1, &entry));
+    assert_false(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
     tick(&council, 1);
-    assert_true(council_leader_next(council.council_leader, &council.table, 1, &entry));
+    assert_true(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
     entry.seen--; /* as if another entry had been committed first */
     assert_false(table_apply(&council.table, &entry));
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
@@ -418,9 +419,9 @@ static void unknown_node_is_ignored(void **state)
 {
     (void)state;
     struct council council = create_paired();
-    struct council_ask message = build_message(&council, COUNCIL_HOME, COUNCIL_START);
+    struct council_poll_request message = build_message(&council, COUNCIL_HOME, COUNCIL_START);
     message.node = 2;
-    council_leader_hear(council.council_leader, &council.table, &message);
+    council_leader_record_poll(council.council_leader, &council.table, &message);
     assert_nothing(&council);
     close_council(&council);
 }

@@ -111,7 +111,7 @@ static void entry_based_on_stale_row_has_no_effect(void **state)
         struct council_table table = create_paired();
         struct council_entry entry = {(enum council_kind)kind, 1, COUNCIL_HOME, 1, kind == COUNCIL_START ? 7 : 0, 8};
         struct council_row row = table.row[1];
-        assert_false(table_takes(&table, &entry));
+        assert_false(table_accepts(&table, &entry));
         assert_false(table_apply(&table, &entry));
         assert_int_equal(table.row[1].entry, row.entry);
         assert_int_equal(table.row[1].last, 3); /* tells the leader that the entry had no effect */
@@ -127,7 +127,7 @@ static void start_takes_effect_exactly_once(void **state)
     struct council_table table = create_table(NODES);
     assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
     struct council_entry backup = {COUNCIL_BACKUP, 1, COUNCIL_HOME, table.row[1].entry, 0, 5};
-    assert_true(table_takes(&table, &backup));
+    assert_true(table_accepts(&table, &backup));
     struct council_entry start = {COUNCIL_START, 1, COUNCIL_SECOND, table.row[1].entry, 9, 6};
     assert_true(table_apply(&table, &start));
     assert_row(&table, COUNCIL_HOME, false, 1001);
@@ -148,7 +148,7 @@ static void invalid_entries_have_no_effect(void **state)
         {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},         {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
     };
     for (unsigned i = 0; i < sizeof invalid / sizeof *invalid; i++) {
-        assert_false(table_takes(&table, &invalid[i]));
+        assert_false(table_accepts(&table, &invalid[i]));
         assert_false(table_apply(&table, &invalid[i]));
         assert_row(&table, COUNCIL_HOME, true, 1001);
         assert_int_equal(table.last, 3 + i); /* an invalid entry still uses up an index */
@@ -178,19 +178,19 @@ static void entries_round_trip(void **state)
     for (unsigned i = 0; i < 10000; i++) {
         struct council_entry entry = random_entry(&rng), read = {0};
         uint8_t bytes[COUNCIL_ENTRY_BYTES + 1] = {0}, again[COUNCIL_ENTRY_BYTES];
-        council_entry_put(bytes, &entry);
-        assert_true(council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES));
+        council_entry_encode(bytes, &entry);
+        assert_true(council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES));
         assert_int_equal(read.kind, entry.kind);
         assert_int_equal(read.node, entry.node);
         assert_int_equal(read.side, entry.side);
         assert_int_equal(read.seen, entry.seen);
         assert_int_equal(read.start, entry.start);
         assert_int_equal(read.reign, entry.reign);
-        assert_false(council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
-        assert_false(council_entry_get(&read, bytes, sizeof bytes));
+        assert_false(council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
+        assert_false(council_entry_decode(&read, bytes, sizeof bytes));
         bytes[rng_below(&rng, COUNCIL_ENTRY_BYTES)] ^= (uint8_t)(1u << rng_below(&rng, 8));
-        if (council_entry_get(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* if it decodes, the encoding must be canonical */
-            council_entry_put(again, &read);
+        if (council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES)) { /* if it decodes, the encoding must be canonical */
+            council_entry_encode(again, &read);
             assert_memory_equal(again, bytes, sizeof again);
         }
     }
@@ -201,7 +201,7 @@ static void assert_same_bytes(const struct council_table *table, const uint8_t *
     uint8_t *again = malloc(count);
     assert_non_null(again);
     assert_int_equal(table_bytes(table), count);
-    table_put(table, again);
+    table_encode(table, again);
     assert_memory_equal(again, bytes, count);
     free(again);
 }
@@ -215,7 +215,7 @@ static struct council_table random_table(struct rng *rng)
         entry.node %= NODES + 1;
         if (entry.node < NODES && rng_chance(rng, 900))
             entry.seen = table.row[entry.node].entry;
-        bool accepted = table_takes(&table, &entry);
+        bool accepted = table_accepts(&table, &entry);
         assert_int_equal(table_apply(&table, &entry), accepted);
     }
     return table;
@@ -230,17 +230,17 @@ static void tables_round_trip(void **state)
         struct council_table table = random_table(&rng), other = random_table(&rng), larger = create_table(NODES + 1);
         size_t count = table_bytes(&table);
         assert_true(count <= sizeof bytes);
-        table_put(&table, bytes);
-        assert_false(table_get(&larger, bytes, count));
-        assert_false(table_get(&other, bytes, count - 1));
-        assert_true(table_get(&other, bytes, count));
+        table_encode(&table, bytes);
+        assert_false(table_decode(&larger, bytes, count));
+        assert_false(table_decode(&other, bytes, count - 1));
+        assert_true(table_decode(&other, bytes, count));
         assert_same_bytes(&other, bytes, count);
         /* Corrupt bytes are either rejected, leaving the table unchanged, or decode to another valid table. */
         bytes[rng_below(&rng, (uint32_t)count)] ^= (uint8_t)(1u << rng_below(&rng, 8));
-        if (table_get(&other, bytes, count)) {
+        if (table_decode(&other, bytes, count)) {
             assert_same_bytes(&other, bytes, count);
         } else {
-            table_put(&table, bytes);
+            table_encode(&table, bytes);
             assert_same_bytes(&other, bytes, count);
         }
         table_close(&table);
@@ -260,8 +260,8 @@ static void random_bytes_are_rejected(void **state)
         for (size_t j = 0; j < count; j++)
             bytes[j] = (uint8_t)rng_next(&rng);
         struct council_entry entry;
-        assert_false(council_entry_get(&entry, bytes, count));
-        assert_false(table_get(&table, bytes, count));
+        assert_false(council_entry_decode(&entry, bytes, count));
+        assert_false(table_decode(&table, bytes, count));
     }
     assert_int_equal(table.last, 0);
     table_close(&table);

@@ -19,10 +19,10 @@
 /** The results delivered to a waiting request. */
 struct reply {
     int count;
-    enum owners_says says;
-    struct owners_taken taken;
+    enum owners_result says;
+    struct owners_grant taken;
     struct owners_view view;
-    struct owners_holder holders[OWNERS_TOLD_MAX > 32 ? 32 : OWNERS_TOLD_MAX];
+    struct owners_holder holders[OWNERS_REPLY_MAX > 32 ? 32 : OWNERS_REPLY_MAX];
 };
 
 struct node {
@@ -66,7 +66,7 @@ static inline uint64_t node_reserve(void *arg, uint64_t minimum, uint64_t count)
 }
 
 /** Starts or restarts the simulated server, keeping the node's memory. */
-static inline void node_start(struct node *node, struct owners_calls calls, uint64_t grace_ns)
+static inline void node_start(struct node *node, struct owners_callbacks calls, uint64_t grace_ns)
 {
     struct err err;
     calls.swap = node_swap;

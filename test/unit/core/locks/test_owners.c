@@ -8,9 +8,9 @@
 #define GRACE (30 * SECOND)
 
 static struct node node;
-static struct owners_contact contact[4];
+static struct owners_conn contact[4];
 
-static void taken_cb(void *arg, void *request, enum owners_says says, const struct owners_taken *taken)
+static void taken_cb(void *arg, void *request, enum owners_result says, const struct owners_grant *taken)
 {
     struct reply *reply = request;
     (void)arg;
@@ -19,18 +19,18 @@ static void taken_cb(void *arg, void *request, enum owners_says says, const stru
     reply->taken = *taken;
 }
 
-static void seen_cb(void *arg, void *request, enum owners_says says, const struct owners_lock *lock)
+static void seen_cb(void *arg, void *request, enum owners_result says, const struct owners_lock *lock)
 {
     struct reply *reply = request;
-    static struct owners_holder holders[OWNERS_TOLD_MAX];
+    static struct owners_holder holders[OWNERS_REPLY_MAX];
     (void)arg;
     reply->count++;
     reply->says = says;
-    owners_look(lock, &reply->view, holders);
+    owners_describe_lock(lock, &reply->view, holders);
     memcpy(reply->holders, holders, sizeof reply->holders);
 }
 
-static const struct owners_calls calls = {.taken = taken_cb, .seen = seen_cb};
+static const struct owners_callbacks calls = {.taken = taken_cb, .seen = seen_cb};
 
 static int setup(void **state)
 {
@@ -38,7 +38,7 @@ static int setup(void **state)
     owners_close(node.owners);
     node = (struct node){.now_ns = 5 * SECOND, .memory = 1};
     for (uint64_t i = 0; i < 4; i++)
-        contact[i] = (struct owners_contact){.number = i + 1};
+        contact[i] = (struct owners_conn){.number = i + 1};
     node_start(&node, calls, 0);
     return 0;
 }
@@ -59,17 +59,17 @@ static struct owners_request build_request(uint32_t owner, uint64_t ticket, bool
     return request;
 }
 
-static enum owners_says send_request(uint32_t on, const struct owners_request *request, struct reply *reply)
+static enum owners_result send_request(uint32_t on, const struct owners_request *request, struct reply *reply)
 {
     struct owners_ticket *ticket = NULL;
     *reply = (struct reply){0};
-    enum owners_says says = owners_take(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
-    if (says == OWNERS_WAITS)
+    enum owners_result says = owners_acquire(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
+    if (says == OWNERS_WAITING)
         owners_attach(ticket, reply);
     return says;
 }
 
-static enum owners_says acquire(uint32_t owner, uint64_t ticket, bool shared, uint32_t wait_ms, struct reply *reply)
+static enum owners_result acquire(uint32_t owner, uint64_t ticket, bool shared, uint32_t wait_ms, struct reply *reply)
 {
     struct owners_request request = build_request(owner, ticket, shared, wait_ms);
     return send_request(owner, &request, reply);
@@ -86,15 +86,15 @@ static bool release(uint32_t owner, uint64_t ticket)
 static void renew_lease(uint32_t owner)
 {
     struct owners_request request = build_request(owner, 0, false, 0);
-    uint64_t lost[OWNERS_TOLD_MAX];
+    uint64_t lost[OWNERS_REPLY_MAX];
     size_t count;
     bool known;
-    assert_int_equal(owners_keep(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
+    assert_int_equal(owners_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
 }
 
 static uint64_t holder_count(void)
 {
-    return node.word[1] & OWNERS_ALONE;
+    return node.word[1] & OWNERS_EXCLUSIVE;
 }
 
 static void release_hands_lock_to_next_waiter_atomically(void **state)
@@ -104,10 +104,10 @@ static void release_hands_lock_to_next_waiter_atomically(void **state)
     assert_int_equal(acquire(0, 1, false, 0, &a), OWNERS_DONE);
     assert_true(a.taken.taken);
     assert_int_equal(node.word[1], a.taken.value);
-    assert_int_equal(holder_count(), OWNERS_ALONE);
+    assert_int_equal(holder_count(), OWNERS_EXCLUSIVE);
     assert_int_equal(acquire(1, 1, false, 0, &b), OWNERS_DONE);
     assert_false(b.taken.taken);
-    assert_int_equal(acquire(1, 2, false, OWNERS_NO_LIMIT_MS, &b), OWNERS_WAITS);
+    assert_int_equal(acquire(1, 2, false, OWNERS_NO_LIMIT_MS, &b), OWNERS_WAITING);
     node.changes = 0;
     assert_true(release(0, 1));
     assert_int_equal(b.count, 1);
@@ -128,8 +128,8 @@ static void readers_do_not_overtake_waiting_writer(void **state)
     assert_int_equal(acquire(0, 2, true, 0, &reader[1]), OWNERS_DONE);
     assert_int_equal(holder_count(), 2);
     assert_int_equal(reader[0].taken.value >> 16, reader[1].taken.value >> 16);
-    assert_int_equal(acquire(1, 1, false, 1000, &writer), OWNERS_WAITS);
-    assert_int_equal(acquire(2, 1, true, 5000, &reader[2]), OWNERS_WAITS);
+    assert_int_equal(acquire(1, 1, false, 1000, &writer), OWNERS_WAITING);
+    assert_int_equal(acquire(2, 1, true, 5000, &reader[2]), OWNERS_WAITING);
     release(0, 1);
     assert_int_equal(writer.count, 0);
     node_advance(&node, 1000 * MS); /* the writer times out, which unblocks the reader queued after it */
@@ -145,7 +145,7 @@ static void disconnect_frees_lock_unless_owner_reconnects(void **state)
     acquire(0, 1, false, 0, &a);
     acquire(1, 1, false, OWNERS_NO_LIMIT_MS, &b);
     owners_disconnected(node.owners, &contact[0], node.now_ns);
-    node_advance(&node, OWNERS_AWAY_NS - 1);
+    node_advance(&node, OWNERS_RECONNECT_NS - 1);
     struct owners_request request = build_request(0, 1, false, 0);
     assert_int_equal(send_request(2, &request, &again), OWNERS_DONE);
     assert_int_equal(again.taken.value, a.taken.value);
@@ -153,7 +153,7 @@ static void disconnect_frees_lock_unless_owner_reconnects(void **state)
     renew_lease(1);
     assert_int_equal(b.count, 0);
     owners_disconnected(node.owners, &contact[2], node.now_ns);
-    node_advance(&node, OWNERS_AWAY_NS);
+    node_advance(&node, OWNERS_RECONNECT_NS);
     assert_true(b.count == 1 && b.taken.taken);
 }
 
@@ -184,10 +184,10 @@ static void server_stall_does_not_expire_leases(void **state)
     acquire(0, 1, false, 0, &a);
     node.now_ns += 60 * SECOND;
     owners_tick(node.owners, node.now_ns);
-    assert_int_equal(holder_count(), OWNERS_ALONE);
+    assert_int_equal(holder_count(), OWNERS_EXCLUSIVE);
     renew_lease(0);
     node_advance(&node, 9 * SECOND);
-    assert_int_equal(holder_count(), OWNERS_ALONE);
+    assert_int_equal(holder_count(), OWNERS_EXCLUSIVE);
     node_advance(&node, 1 * SECOND);
     assert_int_equal(holder_count(), 0);
 }
@@ -218,7 +218,7 @@ static void restarted_server_waits_for_previous_holders(void **state)
     node_start(&node, calls, GRACE);
     LIST_INIT(&contact[0].owners);
     LIST_INIT(&contact[1].owners);
-    assert_int_equal(acquire(1, 1, false, OWNERS_NO_LIMIT_MS, &b), OWNERS_WAITS);
+    assert_int_equal(acquire(1, 1, false, OWNERS_NO_LIMIT_MS, &b), OWNERS_WAITING);
     assert_int_equal(acquire(1, 2, false, 0, &c), OWNERS_DONE);
     assert_false(c.taken.taken);
     mine.value = a.taken.value;
@@ -231,7 +231,7 @@ static void restarted_server_waits_for_previous_holders(void **state)
     assert_int_equal(b.count, 0);
     release(0, 1);
     assert_int_equal(b.count, 0); /* earlier waiters may still reconnect */
-    node_advance(&node, OWNERS_AWAY_NS);
+    node_advance(&node, OWNERS_RECONNECT_NS);
     assert_int_equal(b.count, 1);
 
     node_start(&node, calls, GRACE);
@@ -267,7 +267,7 @@ static void release_retried_after_restart_counts_once(void **state)
     second.value = b.taken.value;
     assert_int_equal(owners_release(node.owners, &contact[1], &second, node.now_ns, &held), OWNERS_DONE);
     assert_true(held);
-    node_advance(&node, OWNERS_AWAY_NS);
+    node_advance(&node, OWNERS_RECONNECT_NS);
     assert_int_equal(writer.count, 1);
 }
 
@@ -276,7 +276,7 @@ static void frozen_lock_word_is_updated_later(void **state)
     struct reply a, b;
     (void)state;
     node.frozen = true;
-    assert_int_equal(acquire(0, 1, false, 0, &a), OWNERS_WAITS); /* waits although the lock is free */
+    assert_int_equal(acquire(0, 1, false, 0, &a), OWNERS_WAITING); /* waits although the lock is free */
     node_advance(&node, 50 * MS);
     assert_int_equal(a.count, 0);
     node.frozen = false;
@@ -292,19 +292,19 @@ static void frozen_lock_word_is_updated_later(void **state)
     assert_true(b.count == 1 && b.taken.taken);
 }
 
-static size_t get_lost_tickets(uint32_t owner, uint64_t lost[OWNERS_TOLD_MAX])
+static size_t get_lost_tickets(uint32_t owner, uint64_t lost[OWNERS_REPLY_MAX])
 {
     struct owners_request request = build_request(owner, 0, false, 0);
     size_t count;
     bool known;
-    assert_int_equal(owners_keep(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
+    assert_int_equal(owners_renew(node.owners, &contact[owner], &request.id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
     return count;
 }
 
 static void restore_frees_all_locks_without_writing(void **state)
 {
     struct reply a, waits, seen = {0}, late, next;
-    uint64_t lost[OWNERS_TOLD_MAX];
+    uint64_t lost[OWNERS_REPLY_MAX];
     struct owners_request before = build_request(2, 2, false, OWNERS_NO_LIMIT_MS);
     (void)state;
     acquire(0, 1, false, 0, &a);
@@ -320,7 +320,7 @@ static void restore_frees_all_locks_without_writing(void **state)
     release(1, 1);
     node_advance(&node, 2 * SECOND);
     assert_int_equal(node.changes, 0);
-    assert_int_equal(acquire(2, 3, false, 0, &next), OWNERS_WAITS); /* the old holder has not been notified yet */
+    assert_int_equal(acquire(2, 3, false, 0, &next), OWNERS_WAITING); /* the old holder has not been notified yet */
     node_advance(&node, 500 * MS);
     assert_int_equal(next.count, 0);
     assert_true(get_lost_tickets(0, lost) == 1 && lost[0] == 1);
@@ -342,16 +342,16 @@ static void restart_with_replaced_memory_rejects_old_waiters(void **state)
     request.waited_ns = 300 * MS;
     assert_int_equal(send_request(0, &request, &reply), OWNERS_REPLACED);
     request.waited_ns = 100 * MS;
-    assert_int_equal(send_request(0, &request, &reply), OWNERS_WAITS);
+    assert_int_equal(send_request(0, &request, &reply), OWNERS_WAITING);
     assert_int_equal(node.changes, 0);
-    node_advance(&node, OWNERS_AWAY_NS);
+    node_advance(&node, OWNERS_RECONNECT_NS);
     assert_true(reply.count == 1 && reply.taken.taken);
 }
 
 static void overwritten_lock_word_frees_lock_and_fails_waiters(void **state)
 {
     struct reply a, b, c, waits;
-    uint64_t lost[OWNERS_TOLD_MAX];
+    uint64_t lost[OWNERS_REPLY_MAX];
     (void)state;
     acquire(0, 1, true, 0, &a);
     node.word[1] = 0;
@@ -385,9 +385,9 @@ static void watching_does_not_write(void **state)
     (void)state;
     memcpy(&node.word[1], "1000EURO", 8);
     node_start(&node, calls, GRACE);
-    contact[3] = (struct owners_contact){.number = 4};
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), OWNERS_WAITS);
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &seen), OWNERS_WAITS);
+    contact[3] = (struct owners_conn){.number = 4};
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), OWNERS_WAITING);
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &seen), OWNERS_WAITING);
     node_advance(&node, 2 * GRACE);
     assert_int_equal(seen.count, 2);
     assert_int_equal(node.changes, 0);
@@ -439,10 +439,10 @@ static void waiters_keep_their_order_across_restart(void **state)
     struct owners_request mine = build_request(0, 1, false, 0);
     (void)state;
     send_request(0, &mine, &holder);
-    owners_end(node.owners);
+    owners_shut_down(node.owners);
     node_start(&node, calls, GRACE);
     for (uint32_t i = 0; i < 4; i++)
-        contact[i] = (struct owners_contact){.number = i + 1};
+        contact[i] = (struct owners_conn){.number = i + 1};
     mine.value = holder.taken.value;
     mine.memory = node.memory;
     assert_int_equal(send_request(0, &mine, &holder), OWNERS_DONE);
@@ -452,9 +452,9 @@ static void waiters_keep_their_order_across_restart(void **state)
         struct owners_request request = build_request(1, 1 + place, false, OWNERS_NO_LIMIT_MS);
         request.waited_ns = (WAITING - place) * MS;
         node.now_ns += 1000;
-        assert_int_equal(send_request(1, &request, &reply[place]), OWNERS_WAITS);
+        assert_int_equal(send_request(1, &request, &reply[place]), OWNERS_WAITING);
     }
-    node_advance(&node, OWNERS_AWAY_NS);
+    node_advance(&node, OWNERS_RECONNECT_NS);
     for (uint32_t i = 0; i < WAITING; i++) {
         assert_int_equal(reply[i].count, 1);
         assert_true(i + 1 == WAITING || reply[i + 1].count == 0);
@@ -468,9 +468,9 @@ static void watcher_is_notified_of_each_holder(void **state)
     struct owners_request request = build_request(0, 1, false, 0);
     (void)state;
     seen = next = (struct reply){0};
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), OWNERS_WAITS);
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, 0, 60000, node.now_ns, &seen), OWNERS_WAITING);
     assert_true(seen.count == 1 && seen.view.total == 0);
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &next), OWNERS_WAITS);
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, seen.view.version, 60000, node.now_ns, &next), OWNERS_WAITING);
     assert_int_equal(next.count, 0);
     request.name = "worker 7";
     send_request(0, &request, &a);
@@ -478,11 +478,11 @@ static void watcher_is_notified_of_each_holder(void **state)
     assert_string_equal(next.holders[0].name, "worker 7");
     assert_int_equal(next.holders[0].id, a.taken.holder);
     seen = (struct reply){0};
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, next.view.version, 500, node.now_ns, &seen), OWNERS_WAITS);
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, next.view.version, 500, node.now_ns, &seen), OWNERS_WAITING);
     node_advance(&node, 500 * MS);
     assert_true(seen.count == 1 && seen.view.version == next.view.version);
     seen = (struct reply){0};
-    assert_int_equal(owners_watch(node.owners, &contact[3], 8, next.view.version, 60000, node.now_ns, &seen), OWNERS_WAITS);
+    assert_int_equal(owners_watch(node.owners, &contact[3], 8, next.view.version, 60000, node.now_ns, &seen), OWNERS_WAITING);
     owners_disconnected(node.owners, &contact[3], node.now_ns);
     assert_true(seen.count == 1 && seen.says == OWNERS_GONE);
 }
@@ -494,7 +494,7 @@ static void stopping_server_grants_no_locks(void **state)
     acquire(0, 1, false, 0, &a);
     acquire(1, 1, false, OWNERS_NO_LIMIT_MS, &b);
     owners_watch(node.owners, &contact[1], 16, 1, 60000, node.now_ns, &seen);
-    owners_end(node.owners);
+    owners_shut_down(node.owners);
     assert_true(b.count == 1 && b.says == OWNERS_LATER && seen.count == 1 && seen.says == OWNERS_LATER);
     assert_int_equal(node.word[1], a.taken.value);
     assert_int_equal(acquire(1, 2, false, OWNERS_NO_LIMIT_MS, &b), OWNERS_LATER);

@@ -26,7 +26,7 @@ struct ticket {
 };
 
 struct client {
-    struct owners_contact contact;
+    struct owners_conn contact;
     bool connected, claims; /* claims: the server has restarted since the client's last request */
     uint64_t last_contact_ns, away_ns;
     uint32_t lease_ms;
@@ -49,7 +49,7 @@ static bool has_valid_lease(const struct client *c)
 static bool believes_it_holds(const struct ticket *t)
 {
     const struct client *c = &client[t->client];
-    bool away = !c->connected && !c->claims && node.now_ns >= c->away_ns + OWNERS_AWAY_NS;
+    bool away = !c->connected && !c->claims && node.now_ns >= c->away_ns + OWNERS_RECONNECT_NS;
     bool notified = t->memory != node.memory && node.now_ns >= replaced_ns + OWNERS_LEASE_MS_MAX * MS; /* a KeepOwner would have reported the loss by now */
     return t->state == HELD && has_valid_lease(c) && !away && !notified;
 }
@@ -78,7 +78,7 @@ static void record_grant(struct ticket *t, uint64_t value, bool earlier)
     t->memory = node.memory;
 }
 
-static void taken_cb(void *arg, void *request, enum owners_says says, const struct owners_taken *taken)
+static void taken_cb(void *arg, void *request, enum owners_result says, const struct owners_grant *taken)
 {
     struct ticket *t = request;
     (void)arg;
@@ -90,7 +90,7 @@ static void taken_cb(void *arg, void *request, enum owners_says says, const stru
         t->state = NONE;
 }
 
-static const struct owners_calls calls = {.taken = taken_cb};
+static const struct owners_callbacks calls = {.taken = taken_cb};
 
 static struct owners_request build_request(const struct ticket *t)
 {
@@ -110,11 +110,11 @@ static void send_request(struct ticket *t)
 {
     struct client *c = &client[t->client];
     struct owners_request request = build_request(t);
-    struct owners_taken taken;
+    struct owners_grant taken;
     struct owners_ticket *waits;
     bool had = t->state == HELD, again = t->connection != 0;
     t->connection = c->contact.number;
-    enum owners_says says = owners_take(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
+    enum owners_result says = owners_acquire(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
     if (says == OWNERS_LATER) { /* a real client would retry, or treat the lock as lost */
         t->state = NONE;
         return;
@@ -122,7 +122,7 @@ static void send_request(struct ticket *t)
     c->last_contact_ns = node.now_ns;
     if (!had && says != OWNERS_REPLACED)
         replacement[t->word] = 0;
-    if (says == OWNERS_WAITS) {
+    if (says == OWNERS_WAITING) {
         assert_false(had);
         owners_attach(waits, t);
         return;
@@ -159,7 +159,7 @@ static void release(struct rng *rng, uint32_t client_index)
     uint64_t memory = t->memory;
     bool held, believed = believes_it_holds(t);
     t->state = NONE; /* the release may grant the lock to others immediately */
-    enum owners_says says = owners_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
+    enum owners_result says = owners_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
     assert_int_equal(says, OWNERS_DONE);
     assert_true(held || !believed || memory != node.memory);
     client[client_index].last_contact_ns = node.now_ns;
@@ -180,8 +180,8 @@ static void reconnect(struct client *c)
 {
     if (c->connected)
         return;
-    bool late = c->claims ? node.now_ns >= started_ns + GRACE : node.now_ns >= c->away_ns + OWNERS_AWAY_NS;
-    c->contact = (struct owners_contact){.number = ++connections};
+    bool late = c->claims ? node.now_ns >= started_ns + GRACE : node.now_ns >= c->away_ns + OWNERS_RECONNECT_NS;
+    c->contact = (struct owners_conn){.number = ++connections};
     c->connected = true;
     c->claims = false;
     for (int state = HELD; state >= (int)WAITING; state--)
@@ -201,12 +201,12 @@ static void restart(uint64_t grace_ns)
             t->state = NONE;
         else
             t->late |= node.frozen; /* the word may show the lock as free, so the first request gets it */
-    owners_end(node.owners);
+    owners_shut_down(node.owners);
     started_ns = node.now_ns;
     for (struct client *c = client; c < client + CLIENTS; c++) {
         if (!c->connected)
             continue;
-        c->contact = (struct owners_contact){0};
+        c->contact = (struct owners_conn){0};
         c->connected = false;
         c->claims = true;
     }
@@ -235,11 +235,11 @@ static void replace_memory(struct rng *rng)
 
 static void renew_lease(uint32_t client_index)
 {
-    uint64_t lost[OWNERS_TOLD_MAX];
+    uint64_t lost[OWNERS_REPLY_MAX];
     struct owners_id id = {.bytes = {(uint8_t)(1 + client_index)}};
     size_t count;
     bool known;
-    assert_int_equal(owners_keep(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
+    assert_int_equal(owners_renew(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
     client[client_index].last_contact_ns = known ? node.now_ns : client[client_index].last_contact_ns;
     for (size_t i = 0; i < count; i++)
         for (struct ticket *t = ticket; t < ticket + TICKETS; t++)
@@ -297,8 +297,8 @@ static void check_settled_state(void)
             alone |= holds && !t->shared;
             waits += t->state == WAITING && client[t->client].connected && has_valid_lease(&client[t->client]);
         }
-        uint64_t low = node.word[word] & OWNERS_ALONE;
-        assert_true(alone ? low == OWNERS_ALONE : low >= has);
+        uint64_t low = node.word[word] & OWNERS_EXCLUSIVE;
+        assert_true(alone ? low == OWNERS_EXCLUSIVE : low >= has);
         assert_true(waits == 0 || low > 0 || pause);
         assert_true(!replacement[word] || node.word[word] == replacement[word]);
     }
@@ -322,7 +322,7 @@ static void simulate(uint64_t seed)
         if (i % 10 == 9)
             check_settled_state();
     }
-    owners_end(node.owners);
+    owners_shut_down(node.owners);
 }
 
 /** Set SEED=N to rerun a single seed. */

@@ -41,8 +41,8 @@ static uint64_t fill(uint8_t *bytes, uint64_t segment_bytes, uint32_t nodes, uin
 {
     uint64_t size = segment_bytes * nodes;
     struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_places_for(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
-    uint64_t begin = region_directory_begin(&directory);
+                                         .header = {.places = region_default_slots(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
+    uint64_t begin = region_directory_start(&directory);
     for (uint64_t at = 0; at < begin; at++)
         bytes[at] = (uint8_t)(at * 31 % 251 + 1);
     for (uint32_t i = 0; i < regions; i++) {
@@ -77,12 +77,12 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
     assert_int_equal(directory.count, regions);
     for (uint32_t i = 0; i < regions; i++)
         assert_true(directory.entries[i].info.id == i + 1 && directory.entries[i].info.address == i * 64);
-    uint64_t moved = region_directory_begin(&directory);
+    uint64_t moved = region_directory_start(&directory);
     assert_true(moved >= begin);
     for (uint64_t at = begin; at < moved && at < before; at++) /* the old directory's space is zeroed for reuse */
         assert_int_equal(reshaped[at], 0);
     if (moved >= before)
-        assert_true(directory.header.places >= region_places_for(segment_after)); /* as many slots as in a new grid */
+        assert_true(directory.header.places >= region_default_slots(segment_after)); /* as many slots as in a new grid */
     region_directory_free(&directory);
     region_move_free(&move);
     free(bytes);
@@ -140,7 +140,7 @@ static uint8_t *build_grid(const struct test_region *placed, uint32_t count, uin
     uint8_t *bytes = calloc(1, capacity);
     uint64_t size = 64 * STRIPE;
     struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_places_for(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
+                                         .header = {.places = region_default_slots(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
     assert_non_null(bytes);
     for (uint32_t i = 0; i < count; i++) {
         struct region_entry entry = {.state = REGION_IN_USE, .place = i,
@@ -181,7 +181,7 @@ static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64
         assert_true(info->bytes == placed[i].bytes && memcmp(reshaped + info->address, bytes + placed[i].address, info->bytes) == 0);
         named += info->bytes;
     }
-    for (uint64_t at = 0; at < region_directory_begin(&directory); at++) /* the old locations are zeroed */
+    for (uint64_t at = 0; at < region_directory_start(&directory); at++) /* the old locations are zeroed */
         named -= reshaped[at] != 0;
     assert_int_equal(named, 0);
     *left = move.left[0];

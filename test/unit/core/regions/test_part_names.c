@@ -20,10 +20,10 @@ static void part_names_round_trip(void **state)
     struct err err;
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        assert_int_equal(region_name_part(cases[i].base_name, cases[i].part, name, &err), MCOMP_OK);
+        assert_int_equal(region_format_part_name(cases[i].base_name, cases[i].part, name, &err), MCOMP_OK);
         assert_string_equal(name, cases[i].name);
-        assert_true(region_is_for_structure(name));
-        assert_int_equal(region_later_part(name, base_name), cases[i].part);
+        assert_true(region_is_structure_name(name));
+        assert_int_equal(region_parse_part_name(name, base_name), cases[i].part);
         if (cases[i].part)
             assert_string_equal(base_name, cases[i].base_name);
     }
@@ -35,8 +35,8 @@ static void malformed_part_names_are_rejected(void **state)
                                         "dict-1x/one", "dicts/one", "jobs-1/one", "my/dict-1/one", "d"};
     (void)state;
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        assert_int_equal(region_later_part(names[i], NULL), 0);
-        assert_false(region_is_for_structure(names[i]));
+        assert_int_equal(region_parse_part_name(names[i], NULL), 0);
+        assert_false(region_is_structure_name(names[i]));
     }
 }
 
@@ -47,7 +47,7 @@ static void part_needs_matching_attributes(void **state)
     struct mcomp_region_info others[] = {part, part, part, part, part};
     char base_name[MCOMP_REGION_NAME_BYTES];
     (void)state;
-    assert_int_equal(region_part_of(&part, base_name), 1);
+    assert_int_equal(region_part_number(&part, base_name), 1);
     assert_string_equal(base_name, "dict/one");
     others[0].name[4] = '/';
     others[1].alignment = 4096;
@@ -55,7 +55,7 @@ static void part_needs_matching_attributes(void **state)
     others[3].in_place = 1;
     others[4].type[0] = '<';
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
-        assert_int_equal(region_part_of(&others[i], base_name), 0);
+        assert_int_equal(region_part_number(&others[i], base_name), 0);
 }
 
 static void name_length_is_limited(void **state)
@@ -64,10 +64,10 @@ static void name_length_is_limited(void **state)
     struct err err;
     (void)state;
     memset(base_name + 5, 'n', 55);
-    assert_int_equal(region_name_part(base_name, 255, name, &err), MCOMP_OK);
+    assert_int_equal(region_format_part_name(base_name, 255, name, &err), MCOMP_OK);
     assert_int_equal(strlen(name), MCOMP_REGION_NAME_BYTES - 1);
     base_name[60] = 'n';
-    assert_int_equal(region_name_part(base_name, 255, name, &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(region_format_part_name(base_name, 255, name, &err), MCOMP_INVALID_ARGUMENT);
     assert_non_null(strstr(err.text, "up to 55 characters"));
 }
 

@@ -28,11 +28,11 @@ static uint64_t random_below(uint64_t bound)
 
 static bool is_free(const struct region_directory *directory, const struct region_span *used, uint64_t at, uint64_t bytes)
 {
-    return !region_meets(directory, at, at + bytes, NULL) && !(used->from < at + bytes && used->to > at);
+    return !region_find_overlap(directory, at, at + bytes, NULL) && !(used->from < at + bytes && used->to > at);
 }
 
 /** Returns the lowest address in [from, to) at which the region fits, or UINT64_MAX, by trying each one. */
-static uint64_t search(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used, uint64_t from, uint64_t to)
+static uint64_t search(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, uint64_t from, uint64_t to)
 {
     for (uint64_t at = from; at + spec->bytes <= to; at += UNIT) {
         if (at % spec->alignment == 0 && is_free(directory, used, at, spec->bytes))
@@ -41,9 +41,9 @@ static uint64_t search(const struct region_directory *directory, const struct re
     return UINT64_MAX;
 }
 
-static uint64_t search_all(const struct region_directory *directory, const struct region_wish *spec, const struct region_span *used)
+static uint64_t search_all(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used)
 {
-    uint64_t end = region_directory_begin(directory);
+    uint64_t end = region_directory_start(directory);
     for (uint64_t node = 0; node < NODES; node++) {
         uint64_t node_end = (node + 1) * SEGMENT;
         if (spec->node != MCOMP_NO_NODE && spec->node != node)
@@ -64,12 +64,12 @@ static void placement_is_first_fit(void **state)
     struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.places = SLOTS}, entries, 0};
     size_t placed = 0, refused = 0;
     for (unsigned round = 0; round < ROUNDS; round++) {
-        struct region_wish spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
+        struct region_spec spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
         if (random_below(2))
             spec.node = (uint32_t)random_below(NODES);
         uint64_t from = random_below(SEGMENT * NODES / UNIT) * UNIT, address;
         struct region_span used = {from, from + random_below(20) * UNIT};
-        bool found = region_place(&directory, &spec, &used, 1, &address);
+        bool found = region_choose_address(&directory, &spec, &used, 1, &address);
         assert_true(address == search_all(&directory, &spec, &used));
         assert_int_equal(found, address != UINT64_MAX);
         placed += found;
@@ -87,11 +87,11 @@ static void placement_is_first_fit(void **state)
 static void directory_uses_at_most_a_sixteenth_of_a_node(void **state)
 {
     (void)state;
-    assert_int_equal(region_places_for(REGION_PAGE_BYTES), 0);
-    assert_int_equal(region_places_for(2 * REGION_PAGE_BYTES), 16);
-    assert_int_equal(region_places_for(UINT64_C(1) << 20), 240);
-    assert_int_equal(region_places_for(UINT64_C(64) << 20), REGION_PLACES_MAX);
-    assert_int_equal(region_places_for(UINT64_C(1) << 50), REGION_PLACES_MAX);
+    assert_int_equal(region_default_slots(REGION_PAGE_BYTES), 0);
+    assert_int_equal(region_default_slots(2 * REGION_PAGE_BYTES), 16);
+    assert_int_equal(region_default_slots(UINT64_C(1) << 20), 240);
+    assert_int_equal(region_default_slots(UINT64_C(64) << 20), REGION_SLOTS_MAX);
+    assert_int_equal(region_default_slots(UINT64_C(1) << 50), REGION_SLOTS_MAX);
 }
 
 /* However an entry is corrupted, it is either rejected or decodes to values that are within bounds. */

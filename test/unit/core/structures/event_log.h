@@ -20,7 +20,7 @@ struct event_log {
 static inline bool event_log_reload(struct event_log *log)
 {
     struct err err;
-    return dict_read_head(log->bytes, log->length, &log->dict, &err) == MCOMP_OK && log->dict.is_log;
+    return dict_parse_header(log->bytes, log->length, &log->dict, &err) == MCOMP_OK && log->dict.is_log;
 }
 
 static inline void event_log_open(struct event_log *log, uint64_t length, uint64_t room)
@@ -31,8 +31,8 @@ static inline void event_log_open(struct event_log *log, uint64_t length, uint64
 
 static inline uint8_t *event_log_block(const struct event_log *log, uint32_t block)
 {
-    MC_ASSERT(block < log->dict.blocks && dict_block_at(&log->dict, block) + DICT_BLOCK_BYTES <= log->length);
-    return log->bytes + dict_block_at(&log->dict, block);
+    MC_ASSERT(block < log->dict.blocks && dict_block_offset(&log->dict, block) + DICT_BLOCK_BYTES <= log->length);
+    return log->bytes + dict_block_offset(&log->dict, block);
 }
 
 static inline enum dict_status event_log_next_block(struct event_log *log)
@@ -68,9 +68,9 @@ static inline enum dict_status event_log_append(struct event_log *log, const str
     return says;
 }
 
-static inline bool event_log_look(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static inline bool event_log_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
 {
-    memcpy(head, event_log_block(arg, block), DICT_BLOCK_HEAD_BYTES);
+    memcpy(head, event_log_block(arg, block), DICT_BLOCK_HEADER_BYTES);
     return true;
 }
 

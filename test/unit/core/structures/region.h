@@ -17,7 +17,7 @@ struct region {
     struct dict dict;
     struct dict_compaction *room;     /* Owned. */
     struct dict_change change;  /* Changes of the last step. */
-    struct dict_answer answer;
+    struct dict_step_result answer;
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
     uint32_t rooms;             /* How often space was freed. */
     const uint64_t *gone;       /* Unreferenced long values, as in struct dict_full_block. */
@@ -29,7 +29,7 @@ struct region {
 static inline void region_reload(struct region *region)
 {
     struct err err;
-    MC_ASSERT(dict_read_head(region->bytes, region->length, &region->dict, &err) == MCOMP_OK);
+    MC_ASSERT(dict_parse_header(region->bytes, region->length, &region->dict, &err) == MCOMP_OK);
 }
 
 static inline void region_open(struct region *region, uint64_t length, bool cache)
@@ -56,19 +56,19 @@ static inline void region_close(struct region *region)
 static inline uint32_t region_find(const struct region *region, uint64_t hash)
 {
     uint32_t slot = dict_slot(&region->dict, hash), word;
-    memcpy(&word, region->bytes + dict_slot_at(slot), sizeof word);
+    memcpy(&word, region->bytes + dict_slot_offset(slot), sizeof word);
     return dict_block_of(&region->dict, slot, word);
 }
 
 static inline uint8_t *region_block(const struct region *region, uint32_t block)
 {
     MC_ASSERT(block < region->dict.blocks);
-    return region->bytes + dict_block_at(&region->dict, block);
+    return region->bytes + dict_block_offset(&region->dict, block);
 }
 
-static inline bool region_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEAD_BYTES])
+static inline bool region_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
 {
-    memcpy(head, region_block(arg, block), DICT_BLOCK_HEAD_BYTES);
+    memcpy(head, region_block(arg, block), DICT_BLOCK_HEADER_BYTES);
     return true;
 }
 
@@ -99,7 +99,7 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
     if (room->to_bytes > 0) {
         MC_ASSERT((uint64_t)room->slot + room->words <= dict->slots);
         memcpy(region_block(region, to), room->to, room->to_bytes);
-        memcpy(region->bytes + dict_slot_at(room->slot), room->word, room->words * sizeof *room->word);
+        memcpy(region->bytes + dict_slot_offset(room->slot), room->word, room->words * sizeof *room->word);
         dict_set_used(region->bytes, to);
     }
     region_reload(region);
@@ -107,7 +107,7 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
 }
 
 /** Executes a step, freeing space if necessary. Refuses it with DICT_FULL if no space can be freed. */
-static inline enum dict_status region_do(struct region *region, struct dict_step *step, uint64_t now_us)
+static inline enum dict_status region_execute(struct region *region, struct dict_step *step, uint64_t now_us)
 {
     enum dict_status says = DICT_NO_SPACE;
     step->hash = region_hash(region, step);
@@ -116,7 +116,7 @@ static inline enum dict_status region_do(struct region *region, struct dict_step
         if (number >= region->dict.used)
             return DICT_DAMAGED;
         uint8_t *block = region_block(region, number);
-        says = dict_do(block, step, now_us, &region->change, &region->answer);
+        says = dict_eval_step(block, step, now_us, &region->change, &region->answer);
         if (region->answer.has_value)
             memcpy(region->value, region->answer.value.data, region->answer.value.bytes);
         for (uint32_t j = 0; says == DICT_DONE && j < region->change.store_count; j++) {

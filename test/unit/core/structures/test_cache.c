@@ -21,7 +21,7 @@ static void put(struct region *region, uint32_t number)
 {
     static const uint8_t value[VALUE_BYTES];
     struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)&number, .key_bytes = sizeof number, .value = {DICT_DATA, sizeof value, value}};
-    assert_int_equal(region_do(region, &step, ++now_us), DICT_DONE);
+    assert_int_equal(region_execute(region, &step, ++now_us), DICT_DONE);
 }
 
 static bool get(const struct region *region, uint32_t number)

@@ -47,7 +47,7 @@ static enum dict_status put(const char *key, const char *text, uint64_t expire_m
 {
     struct dict_step step = put_of(key, text);
     step.expire_ms = expire_ms;
-    return region_do(&region, &step, now_us);
+    return region_execute(&region, &step, now_us);
 }
 
 static bool has(const char *key, const char *text, uint64_t now_us)
@@ -64,7 +64,7 @@ static int64_t add(const char *key, int64_t delta, uint64_t expire_ms, uint64_t 
     int64_t sum;
     step.value = (struct dict_value){DICT_INTEGER, sizeof delta, (const uint8_t *)&delta};
     step.expire_ms = expire_ms;
-    assert_int_equal(region_do(&region, &step, now_us), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, now_us), DICT_DONE);
     memcpy(&sum, region.value, sizeof sum);
     return sum;
 }
@@ -90,22 +90,22 @@ static void test_conditions(void **state)
     struct dict_step step = put_of("ana", "2");
     (void)state;
     step.if_present = true;
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_REFUSED);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_ABSENT);
     assert_int_equal(put("ana", "1", 0, NOW_US), DICT_DONE);
     uint64_t version = region.answer.version;
     step = put_of("ana", "2");
     step.if_absent = true;
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_REFUSED);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_PRESENT);
     step = put_of("ana", "2");
     step.if_version = version + 1;
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_REFUSED);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_VERSION);
     assert_true(has("ana", "1", NOW_US));
     step.if_version = version;
     step.want_before = true;
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_memory_equal(region.value, "1", 1);
     assert_int_equal(region.answer.value_version, version);
     assert_true(region.answer.version > version);
@@ -117,7 +117,7 @@ static void test_empty_value(void **state)
     struct dict_step step = step_of(DICT_PUT, "ana");
     (void)state;
     step.value = (struct dict_value){.type = DICT_DATA};
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_true(has("ana", "", NOW_US));
 }
 
@@ -127,7 +127,7 @@ static void test_version_after_removal(void **state)
     assert_int_equal(put("ana", "1", 0, NOW_US), DICT_DONE);
     uint64_t version = region.answer.version;
     struct dict_step step = step_of(DICT_REMOVE, "ana");
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_true(region.answer.found);
     assert_int_equal(put("ana", "1", 0, NOW_US - SECOND_US), DICT_DONE); /* The clock was set back. */
     assert_true(region.answer.version > version);
@@ -141,10 +141,10 @@ static void test_expiry(void **state)
     assert_false(has("ana", "1", NOW_US + SECOND_US));
     struct dict_step step = step_of(DICT_RENEW, "ana");
     step.expire_ms = 5000;
-    assert_int_equal(region_do(&region, &step, NOW_US + SECOND_US / 2), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US + SECOND_US / 2), DICT_DONE);
     assert_int_equal(region.answer.value_left_ms, 5000);
     assert_true(has("ana", "1", NOW_US + 5 * SECOND_US));
-    assert_int_equal(region_do(&region, &step, NOW_US + 6 * SECOND_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US + 6 * SECOND_US), DICT_DONE);
     assert_false(region.answer.found);
 }
 
@@ -160,10 +160,10 @@ static void test_add(void **state)
     double half = 0.5;
     struct dict_step step = step_of(DICT_ADD, "most");
     step.value = (struct dict_value){DICT_INTEGER, sizeof one, (const uint8_t *)&one};
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_REFUSED);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_RANGE);
     step.value = (struct dict_value){DICT_REAL, sizeof half, (const uint8_t *)&half};
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_REFUSED);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_TYPE);
 }
 
@@ -173,7 +173,7 @@ static bool allow(uint32_t count, uint64_t now_us)
     step.count = count;
     step.limit = 10;
     step.period_ms = 60000;
-    assert_int_equal(region_do(&region, &step, now_us), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, now_us), DICT_DONE);
     return region.answer.allowed;
 }
 
@@ -205,7 +205,7 @@ static void test_allow_in_a_full_cache(void **state)
         step.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u%.*s", i, (int)(i % 30), "                              ");
         step.count = step.limit = 1;
         step.period_ms = 1000000;
-        assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+        assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     }
     assert_true(region.rooms > 0);
 }
@@ -234,7 +234,7 @@ static void test_grown_region(void **state)
         assert_true(snprintf(key, sizeof key, "%u", i) > 0);
         assert_true(has(key, text, NOW_US));
     }
-    assert_int_equal(dict_read_head(region.bytes, SMALL_REGION, &region.dict, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(dict_parse_header(region.bytes, SMALL_REGION, &region.dict, &err), MCOMP_NOT_FOUND);
 }
 
 /** A chain with a cycle is reported as damage, and does not loop forever. */
@@ -248,32 +248,32 @@ static void test_chain_with_a_cycle(void **state)
     uint16_t at;
     memcpy(&at, block + 64 + 2 * (hash % 1024), sizeof at);
     memcpy(block + at * 16, &at, sizeof at);
-    block[at * 16 + DICT_ENTRY_HEAD_BYTES] = 'b'; /* Otherwise the key would be found before the cycle. */
+    block[at * 16 + DICT_ENTRY_HEADER_BYTES] = 'b'; /* Otherwise the key would be found before the cycle. */
     assert_int_equal(region_get(&region, "ana", 3, NOW_US, &entry), DICT_DAMAGED);
     assert_int_equal(put("ana", "2", 0, NOW_US), DICT_DAMAGED);
 }
 
 static void test_headers(void **state)
 {
-    uint8_t head[DICT_HEAD_BYTES] = {0};
+    uint8_t head[DICT_HEADER_BYTES] = {0};
     struct dict dict;
     struct err err;
     (void)state;
-    assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
     memcpy(head, region.bytes, sizeof head);
     head[12] = 4; /* An unknown feature bit. */
-    assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
+    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(head, "something", 9);
-    assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
+    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(head, region.bytes, sizeof head);
     head[36]++; /* The number of slots. */
-    assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
+    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
     assert_false(dict_init_header(head, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
     /* Blocks are aligned to the segment's stripes, wherever the region starts. */
     assert_true(dict_init_header(head, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
-    assert_int_equal(dict_read_head(head, SMALL_REGION, &dict, &err), MCOMP_OK);
+    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);
-    assert_int_equal((12288 + dict_block_at(&dict, 0)) % DICT_BLOCK_BYTES, 0);
+    assert_int_equal((12288 + dict_block_offset(&dict, 0)) % DICT_BLOCK_BYTES, 0);
 }
 
 int main(void)

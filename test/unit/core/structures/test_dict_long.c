@@ -42,7 +42,7 @@ static enum dict_status execute_piece_step(enum dict_step_kind kind, uint64_t id
     const struct dict_piece piece = {.id = id, .number = number};
     memset(data, (int)(id + number), bytes);
     struct dict_step step = {.kind = kind, .key = (const uint8_t *)&piece, .key_bytes = sizeof piece, .value = {DICT_DATA, bytes, data}, .is_piece = true};
-    return region_do(&region, &step, now_us);
+    return region_execute(&region, &step, now_us);
 }
 
 static bool has_piece(uint64_t id, uint32_t number, uint32_t bytes)
@@ -93,7 +93,7 @@ static void test_keys_and_piece_keys_are_distinct(void **state)
     (void)state;
     assert_int_equal(execute_piece_step(DICT_PUT, 7, 0, 100, NOW_US), DICT_DONE);
     assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_REFUSED);
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_int_equal(region_get(&region, &piece, sizeof piece, NOW_US, &entry), DICT_DONE);
     assert_true(has_piece(7, 0, 100));
     assert_int_equal(count_entries(), 1);
@@ -173,14 +173,14 @@ static void test_a_cache_keeps_claimed_pieces(void **state)
 
 static void test_owning_entry(void **state)
 {
-    const struct dict_long named = {.id = 5, .bytes = 5000};
+    const struct dict_long_ref named = {.id = 5, .bytes = 5000};
     uint8_t key[] = "ana";
     struct dict_step step = {.kind = DICT_PUT, .key = key, .key_bytes = 3, .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named,
                                                                                       (const uint8_t *)&named}, .expire_ms = 1000};
     struct dict_change change;
     uint64_t end_ms;
     (void)state;
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     const uint8_t *block = region_block(&region, region_find(&region, step.hash));
     struct dict_piece piece = {.id = 5, .owner = step.hash};
     assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_DONE);
@@ -189,10 +189,10 @@ static void test_owning_entry(void **state)
     assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_REFUSED);
     assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change), DICT_REFUSED);
     step.value = (struct dict_value){DICT_TEXT, 1, key};
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_int_equal(region.answer.gone.id, 5);
     assert_int_equal(region.answer.gone.bytes, 5000);
-    assert_int_equal(region_do(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     assert_int_equal(region.answer.gone.id, 0);
 }
 

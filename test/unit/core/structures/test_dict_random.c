@@ -102,7 +102,7 @@ static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t
         next = (struct value){0};
     }
     uint32_t rooms = model->region.rooms;
-    enum dict_status says = region_do(&model->region, &step, model->now_us);
+    enum dict_status says = region_execute(&model->region, &step, model->now_us);
     if (says == DICT_REFUSED) {
         enum dict_refusal refusal = model->region.change.refusal;
         CHECK(refusal == DICT_FULL ? !model->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
@@ -137,7 +137,7 @@ static void count(void *arg, uint64_t hash, const struct dict_entry *entry)
     CHECK(number < KEYS && is_live(counter->model, &counter->model->value[number]));
     CHECK(region_find(&counter->model->region, hash) == counter->block);
     counter->entries++;
-    counter->bytes += DICT_ENTRY_HEAD_BYTES + entry->key_bytes + entry->value.bytes;
+    counter->bytes += DICT_ENTRY_HEADER_BYTES + entry->key_bytes + entry->value.bytes;
 }
 
 /** Checks that each key occurs exactly once. Returns the total size of the entries. */
@@ -150,7 +150,7 @@ static uint64_t check_all_keys(struct model *model, uint64_t seed)
         there += is_live(model, &model->value[i]);
     }
     for (; counter.block < model->region.dict.used; counter.block++)
-        CHECK(dict_each(&model->region.dict, region_block(&model->region, counter.block), model->now_us / 1000, count, &counter) == DICT_DONE);
+        CHECK(dict_for_each(&model->region.dict, region_block(&model->region, counter.block), model->now_us / 1000, count, &counter) == DICT_DONE);
     CHECK(counter.entries == there);
     return counter.bytes;
 }

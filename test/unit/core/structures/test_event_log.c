@@ -37,13 +37,13 @@ static uint64_t read_all(struct event_log *log, uint64_t after, uint32_t entries
     while (after < log->number) {
         struct events_run run;
         struct event event;
-        const uint8_t *block = event_log_block(log, events_find(&log->dict, after + 1, event_log_look, log));
+        const uint8_t *block = event_log_block(log, events_find(&log->dict, after + 1, event_log_read_header, log));
         assert_true(events_select(block, after + 1, entries, 65536, &run));
         assert_true(run.entries >= 1 && run.entries <= entries && (run.number == after + 1 || !first));
         const uint8_t *at = block + run.at;
         for (uint32_t i = 0; i < run.entries; i++) {
             uint64_t number = run.number + i;
-            at = events_take(at, block + run.end, &event);
+            at = events_parse_entry(at, block + run.end, &event);
             assert_non_null(at);
             assert_int_equal(event.time_ms, BEGIN_MS + number);
             assert_int_equal(event.value.type, number % 2 ? DICT_TEXT : DICT_DATA);
@@ -114,12 +114,12 @@ static void test_client_with_outdated_length(void **state)
     struct dict dict;
     struct err err;
     event_log_open(&log, 2 * MIB, 2 * MIB);
-    assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_OK); /* No block past the old length is in use yet. */
+    assert_int_equal(dict_parse_header(log.bytes, MIB, &dict, &err), MCOMP_OK); /* No block past the old length is in use yet. */
     for (uint64_t number = 1; log.turns < 20; number++)
         append(&log, number, 4000);
-    assert_int_equal(dict_read_head(log.bytes, MIB, &dict, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(dict_parse_header(log.bytes, MIB, &dict, &err), MCOMP_NOT_FOUND);
     free(log.bytes);
-    uint8_t head[DICT_HEAD_BYTES];
+    uint8_t head[DICT_HEADER_BYTES];
     assert_false(dict_init_log_header(head, 65536, 4096, 7));
 }
 
@@ -152,7 +152,7 @@ static void test_damage(void **state)
         assert_true(run.at <= run.end && run.end <= DICT_BLOCK_BYTES);
         const uint8_t *at = block + run.at;
         for (uint32_t i = 0; at && i < run.entries; i++)
-            at = events_take(at, block + run.end, &event);
+            at = events_parse_entry(at, block + run.end, &event);
         damaged += !at;
     }
     assert_true(damaged > 100);

@@ -35,7 +35,7 @@ static int close_region(void **state)
 static enum dict_status do_allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
 {
     struct dict_step step = {.kind = kind, .key = (const uint8_t *)"ana", .key_bytes = 3, .count = count, .limit = limit, .period_ms = PERIOD_MS};
-    return region_do(&region, &step, now_us);
+    return region_execute(&region, &step, now_us);
 }
 
 static bool allow(enum dict_step_kind kind, uint32_t count, uint32_t limit, uint64_t now_us)
@@ -95,7 +95,7 @@ static void other_values_are_refused(void **state)
 {
     (void)state;
     struct dict_step put = {.kind = DICT_PUT, .key = (const uint8_t *)"ana", .key_bytes = 3, .value = {DICT_DATA, 20, (const uint8_t[20]){0}}};
-    assert_int_equal(region_do(&region, &put, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &put, NOW_US), DICT_DONE);
     assert_int_equal(do_allow(DICT_ALLOW_STRICT, 1, 10, NOW_US), DICT_REFUSED);
     assert_int_equal(region.change.refusal, DICT_TYPE);
 }

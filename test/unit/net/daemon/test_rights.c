@@ -45,7 +45,7 @@ static struct rights *make(enum identity_role role, const char *name)
     struct rights *rights;
     struct err err;
     snprintf(who.name, sizeof who.name, "%s", name);
-    if (rights_make(&rights, &who, &err) != MCOMP_OK)
+    if (rights_create(&rights, &who, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     return rights;
 }
@@ -65,7 +65,7 @@ static void range_checks_match_bytewise_model(void **unused)
         }
         snprintf(users + strlen(users), sizeof users - strlen(users), "\" }");
         struct config config = load(users);
-        rights_start(&config);
+        rights_init(&config);
         struct rights *rights = make(IDENTITY_USER, "a");
         for (uint64_t from = 0; from < WORLD; from++) {
             bool whole = true;
@@ -86,7 +86,7 @@ static void roles(void **unused)
     struct config config = load("user a { serial = A1 }\nuser b { serial = a2 }\nuser c { write = all snapshots = yes }\nuser d { read = all }");
     struct rights *rights;
     struct err err;
-    rights_start(&config);
+    rights_init(&config);
     struct rights *admin = make(IDENTITY_ADMIN, "b"), *node = make(IDENTITY_NODE, ""), *a = make(IDENTITY_USER, "a"), *c = make(IDENTITY_USER, "c"),
                   *d = make(IDENTITY_USER, "d");
     assert_int_equal(rights_check(admin, true, 0, 8192, &err), MCOMP_OK);
@@ -102,7 +102,7 @@ static void roles(void **unused)
     for (const char *const *name = (const char *const[]){"b", "e", "", "A", NULL}; *name; name++) {
         struct identity who = {.role = IDENTITY_USER, .grid = "g", .serial = "a1"};
         snprintf(who.name, sizeof who.name, "%s", *name);
-        assert_int_equal(rights_make(&rights, &who, &err), MCOMP_UNAUTHENTICATED);
+        assert_int_equal(rights_create(&rights, &who, &err), MCOMP_UNAUTHENTICATED);
     }
     rights_free(admin);
     rights_free(node);
@@ -122,13 +122,13 @@ static void refusals_suggest_a_fix(void **unused)
         snprintf(users + strlen(users), sizeof users - strlen(users), "%s%u..%u", i ? "," : "", 16 * i, 16 * i + 8);
     snprintf(users + strlen(users), sizeof users - strlen(users), "\"\nwrite = 0..1KiB }");
     struct config config = load(users);
-    rights_start(&config);
+    rights_init(&config);
     struct rights *a = make(IDENTITY_USER, "a");
     assert_int_equal(rights_check(a, false, 4, 12, &err), MCOMP_PERMISSION_DENIED);
     assert_string_equal(err.text, "user a may not read 0x8..0xc: it takes  read = \"..., 0x8..0xc\"  in the section  user \"a\"  (t.cfg:2)");
     assert_int_equal(rights_check(a, true, 1000, 1032, &err), MCOMP_PERMISSION_DENIED);
     assert_string_equal(err.text, "user a may not write 0x400..0x408: it takes  write = \"0..1KiB, 0x400..0x408\"  in the section  user \"a\"  (t.cfg:2)");
-    assert_int_equal(rights_check_may(a, MAY_FETCH, "fetch snapshots", &err), MCOMP_PERMISSION_DENIED);
+    assert_int_equal(rights_check_privilege(a, MAY_FETCH, "fetch snapshots", &err), MCOMP_PERMISSION_DENIED);
     assert_non_null(strstr(err.text, "snapshots = true  read = \"all\""));
     rights_free(a);
     config_free(&config);

@@ -165,14 +165,14 @@ static void lost(void *arg, uint32_t node, const struct err *err)
     struct fixture *fixture = arg;
     assert_int_equal(dialler_state(&fixture->dialler, node), DIAL_CLOSED);
     fixture->losses++;
-    fixture->news += dialler_is_news(&fixture->dialler, node, err);
+    fixture->news += dialler_should_log(&fixture->dialler, node, err);
     fixture->err = *err;
 }
 
 static int set_up(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct dialler_calls calls = {.greet = greet, .frame = frame, .lost = lost, .arg = fixture};
+    const struct dialler_callbacks calls = {.greet = greet, .frame = frame, .lost = lost, .arg = fixture};
     struct err err;
     fixture->loop = ev_loop_new(0);
     fixture->config = (struct config){.nodes = 1, .node = fixture->node};
@@ -230,7 +230,7 @@ static void wrong_node_receives_only_the_handshake(void **state)
     run_until(fixture, &fixture->losses, 1);
     assert_string_equal(fixture->err.text, "place 2 answers");
     assert_int_equal(fixture->place[2].frames, 1);
-    assert_true(dialler_rests(&fixture->dialler, 0, 0));
+    assert_true(dialler_is_backing_off(&fixture->dialler, 0, 0));
     name_places = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->answers, 1);
@@ -265,7 +265,7 @@ static void discarded_frames_are_not_sent(void **state)
     struct fixture *fixture = *state;
     name_places = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    dialler_forget(&fixture->dialler, 0);
+    dialler_discard_queued(&fixture->dialler, 0);
     while (dialler_state(&fixture->dialler, 0) != DIAL_OPEN)
         ev_run(fixture->loop, EVRUN_ONCE);
     dialler_send(&fixture->dialler, 0, byte_frame(7));

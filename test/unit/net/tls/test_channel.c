@@ -111,7 +111,7 @@ static void carry(struct channel *from, struct channel *to, const uint8_t *data,
             ssize_t n = channel_recv(to, arrived + got, room < BYTES - got ? room : BYTES - got);
             assert_true(n > 0 || (n < 0 && errno == EAGAIN));
             got += n > 0 ? (size_t)n : 0;
-        } while (channel_has_more(to) && got < BYTES && rand_r(&seed) % 4);
+        } while (channel_has_buffered_input(to) && got < BYTES && rand_r(&seed) % 4);
         channel_trim(rand_r(&seed) % 2 ? to : from); /* also in the middle of a record that was read in part */
     }
     assert_int_equal(sent, BYTES);
@@ -168,7 +168,7 @@ static void end_both_ways(struct pair *pair)
     char byte;
     char x = 'x';
     const struct iovec last = {&x, 1};
-    assert_int_equal(channel_finish(&pair->client), 0);
+    assert_int_equal(channel_shutdown(&pair->client), 0);
     assert_int_equal(channel_recv(&pair->server, &byte, 1), 0);
     assert_int_equal(channel_send(&pair->server, &last, 1), 1); /* a half-closed connection still carries data */
     assert_int_equal(channel_recv(&pair->client, &byte, 1), 1);
@@ -183,7 +183,7 @@ static void end_both_ways(struct pair *pair)
 static void allow_only(struct context *context, const char *suite)
 {
     struct identity self;
-    SSL *session = context_session(context, &self);
+    SSL *session = context_new_session(context, &self);
     assert_int_equal(SSL_CTX_set_ciphersuites(SSL_get_SSL_CTX(session), suite), 1);
     SSL_free(session);
 }
@@ -310,7 +310,7 @@ static void new_keys_have_bounds_with(const char *suite)
     assert_int_equal(channel_send(&pair.server, &part, 1), sizeof said);
     assert_int_equal(SSL_read(eve, heard, sizeof heard), sizeof heard);
     assert_false(ask_for_keys(&pair, eve, 20000));
-    assert_in_range(channel_unsent(&pair.server), 0, 256u << 10);
+    assert_in_range(channel_unsent_bytes(&pair.server), 0, 256u << 10);
     SSL_free(eve);
     close_pair(&pair);
     context_close(server);
@@ -335,16 +335,16 @@ static void records_may_come_in_parts_with(const char *suite)
     for (long first = 5; first < 8; first++) {
         assert_int_equal(SSL_write(eve, said, sizeof said), sizeof said);
         long bytes = BIO_get_mem_data(out, &record);
-        assert_false(channel_has_part(&pair.server));
+        assert_false(channel_has_partial_record(&pair.server));
         assert_int_equal(write(pair.client.fd, record, (size_t)first), first);
         assert_int_equal(channel_recv(&pair.server, heard, sizeof heard), -1);
         assert_int_equal(errno, EAGAIN);
-        assert_true(channel_has_part(&pair.server));
+        assert_true(channel_has_partial_record(&pair.server));
         channel_trim(&pair.server);
         assert_int_equal(write(pair.client.fd, record + first, (size_t)(bytes - first)), bytes - first);
         assert_int_equal(channel_recv(&pair.server, heard, sizeof heard), sizeof heard);
         assert_string_equal(heard, said);
-        assert_false(channel_has_part(&pair.server));
+        assert_false(channel_has_partial_record(&pair.server));
         (void)BIO_reset(out);
     }
     SSL_free(eve);
@@ -373,7 +373,7 @@ static void errors_after_data_are_reported(void **state)
     assert_int_equal(write(pair.server.fd, nonsense, sizeof nonsense), sizeof nonsense);
     assert_int_equal(socket_receive(&pair.client, places, 2), sizeof said);
     assert_string_equal(heard, said);
-    assert_true(channel_has_more(&pair.client));
+    assert_true(channel_has_buffered_input(&pair.client));
     assert_int_equal(socket_receive(&pair.client, places, 2), -1);
     assert_int_equal(errno, EPROTO);
     close_pair(&pair);
@@ -400,7 +400,7 @@ static void closing_does_not_flush_last_byte(void **state)
             assert_int_equal(errno, EPROTO);
             assert_int_equal(channel_recv(&pair.server, heard, sizeof heard), -1);
         }
-        assert_int_equal(channel_finish(&pair.client), 0);
+        assert_int_equal(channel_shutdown(&pair.client), 0);
         assert_true(channel_recv(&pair.server, heard, sizeof heard) <= 0);
         close_pair(&pair);
     }
@@ -667,15 +667,15 @@ static void files_are_reloaded(void **state)
     struct context *context = context_of("late", "mcomp://main/user/early", NULL);
     assert_int_equal(context_refresh(context, &err), MCOMP_OK);
     authority_issue(authority, folder, "late", "mcomp://main/user/later", NULL, &files);
-    context_self(context, &self);
+    context_get_identity(context, &self);
     assert_string_equal(self.name, "early");
     assert_int_equal(context_refresh(context, &err), MCOMP_OK);
-    context_self(context, &self);
+    context_get_identity(context, &self);
     assert_string_equal(self.name, "later");
     assert_int_equal(unlink(files.key), 0);
     assert_int_equal(context_refresh(context, &err), MCOMP_NOT_FOUND);
-    assert_int_equal(context_move(context, &files, &err), MCOMP_NOT_FOUND);
-    context_self(context, &self);
+    assert_int_equal(context_reload(context, &files, &err), MCOMP_NOT_FOUND);
+    context_get_identity(context, &self);
     assert_string_equal(self.name, "later");
     assert_int_equal(context_check_dates(context, &err), MCOMP_OK);
     context_close(context);

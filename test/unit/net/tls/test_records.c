@@ -32,7 +32,7 @@ static struct records *open_echo(bool connected)
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     SSL *session = SSL_new(context);
     const SSL_CIPHER *cipher = SSL_CIPHER_find(session, (const uint8_t[]){0x13, 0x01});
-    keys_take_line(&secrets, line);
+    keys_parse_keylog_line(&secrets, line);
     assert_int_equal(secrets.client.count, 32);
     records->key_max = RECORD_KEY_MAX;
     records->connected = connected;
@@ -155,7 +155,7 @@ static void corruption_is_detected(void **state)
     static const uint8_t none[64] = {0};
     uint8_t said[] = "all or nothing", record[64], heard[64];
     size_t data;
-    for (size_t bit = 0; bit < 8 * (RECORD_HEAD_BYTES + sizeof said + 1 + KEYS_TAG_BYTES); bit++) {
+    for (size_t bit = 0; bit < 8 * (TLS_HEADER_BYTES + sizeof said + 1 + KEYS_TAG_BYTES); bit++) {
         struct records *records = open_echo(false);
         size_t bytes = records_seal(records, said, sizeof said, record);
         record[bit / 8] ^= (uint8_t)(1 << bit % 8);
@@ -173,9 +173,9 @@ static void corruption_is_detected(void **state)
     records_close(records);
     for (uint8_t length = 0; length <= KEYS_TAG_BYTES; length++) {
         records = open_echo(false);
-        const uint8_t tiny[RECORD_HEAD_BYTES + KEYS_TAG_BYTES] = {DATA, 3, 3, 0, length};
-        assert_int_equal(records_measure(tiny, sizeof tiny), RECORD_HEAD_BYTES + length);
-        assert_int_equal(records_unseal(records, tiny, RECORD_HEAD_BYTES + length, heard, &data), RECORD_FAILED);
+        const uint8_t tiny[TLS_HEADER_BYTES + KEYS_TAG_BYTES] = {DATA, 3, 3, 0, length};
+        assert_int_equal(records_peek_length(tiny, sizeof tiny), TLS_HEADER_BYTES + length);
+        assert_int_equal(records_unseal(records, tiny, TLS_HEADER_BYTES + length, heard, &data), RECORD_FAILED);
         records_close(records);
     }
 }
@@ -187,9 +187,9 @@ static void record_length_is_limited(void **state)
     size_t data;
     const uint8_t none[] = {DATA, 3, 3, 0x41, 1}, most[] = {DATA, 3, 3, 0x41, 0};
     struct records *records = open_echo(false);
-    assert_int_equal(records_measure(most, 4), 0);
-    assert_int_equal(records_measure(most, 5), 0);
-    assert_int_equal(records_measure(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
+    assert_int_equal(records_peek_length(most, 4), 0);
+    assert_int_equal(records_peek_length(most, 5), 0);
+    assert_int_equal(records_peek_length(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
     assert_int_equal(records_unseal(records, none, 5 + RECORD_SEALED_BYTES + 1, heard, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_RECORD_OVERFLOW);
     said[RECORD_BYTES] = 1;
@@ -213,7 +213,7 @@ static uint8_t fragment; /* the TLSEXT_max_fragment_length_* value that the peer
 static void see_keys(const SSL *session, const char *text)
 {
     (void)session;
-    keys_take_line(&seen, text);
+    keys_parse_keylog_line(&seen, text);
 }
 
 static SSL *make_side(bool accepting, const char *suite)
@@ -258,7 +258,7 @@ static size_t hear(struct records *records, SSL *other, uint8_t *heard)
     uint8_t *copy = malloc(left + 1), *record = copy;
     memcpy(copy, at, left);
     (void)BIO_reset(SSL_get_wbio(other));
-    for (; (bytes = records_measure(record, left)) > 0; record += bytes, left -= bytes) {
+    for (; (bytes = records_peek_length(record, left)) > 0; record += bytes, left -= bytes) {
         assert_in_range(records_unseal(records, record, bytes, heard + got, &data), RECORD_DATA, RECORD_NOTHING);
         got += data;
     }
@@ -269,9 +269,9 @@ static size_t hear(struct records *records, SSL *other, uint8_t *heard)
 
 static void tell(struct records *records, SSL *other, const uint8_t *said, size_t bytes, uint8_t *record)
 {
-    size_t renewed = records_are_due(records) ? records_renew(records, record) : 0;
+    size_t renewed = records_need_key_update(records) ? records_update_key(records, record) : 0;
     size_t sealed = records_seal(records, said, bytes, record + renewed);
-    assert_in_range(sealed, bytes + 1, bytes + RECORD_MORE_BYTES - renewed);
+    assert_in_range(sealed, bytes + 1, bytes + RECORD_OVERHEAD_BYTES - renewed);
     assert_int_equal(BIO_write(SSL_get_rbio(other), record, (int)(renewed + sealed)), renewed + sealed);
 }
 

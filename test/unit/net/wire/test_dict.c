@@ -15,7 +15,7 @@ static const size_t sizes[] = {1, 100, 127, 128, 1024, 4000};
 #define SIZES (sizeof sizes / sizeof *sizes)
 
 static uint8_t data[4000];
-static bool was_short; /* true if wire_key_take() recognized the layout of the last request */
+static bool was_short; /* true if wire_decode_key_request() recognized the layout of the last request */
 static const struct lane_id lane = {.session = 300, .lane = 2, .generation = 5, .sequence = 1u << 20};
 
 /** Encodes the request in a frame. */
@@ -29,8 +29,8 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
     arena_init(&arena);
     wire_compare_request(frame + header, body, &arena);
     arena_close(&arena);
-    struct wire_key key;
-    was_short = wire_key_take(frame + header, end, &key);
+    struct wire_key_request key;
+    was_short = wire_decode_key_request(frame + header, end, &key);
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, body, frame + header);
     assert_non_null(request);
     assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body); /* the request has the usual layout and no unknown fields */
@@ -40,9 +40,9 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
 static Mcomp__V1__Request *send_waiting(const struct wire_step *step, uint32_t wait_ms)
 {
     uint8_t frame[FRAME_BYTES], message[FRAME_BYTES];
-    assert_true(wire_step_bytes_most(step) <= sizeof message);
+    assert_true(wire_step_max_bytes(step) <= sizeof message);
     uint8_t *end = wire_step_put(message, step);
-    assert_true((size_t)(end - message) <= wire_step_bytes_most(step));
+    assert_true((size_t)(end - message) <= wire_step_max_bytes(step));
     end = wire_put_step(frame, 7, 1000, &lane, message, (size_t)(end - message), wait_ms);
     Mcomp__V1__Request *request = unpack(frame, end);
     assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_EXECUTE_STEPS);
@@ -175,14 +175,14 @@ static void append_responses_match(void **state)
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
         uint8_t wanted[WIRE_STEP_ANSWER_BYTES], found[WIRE_STEP_ANSWER_BYTES], record[WIRE_KEY_RECORD_BYTES];
-        struct wire_dict_answer answer;
+        struct wire_dict_result answer;
         result.number = numbers[i];
         size_t bytes = mcomp__v1__step_result__pack(&result, wanted);
-        assert_ptr_equal(wire_put_step_answer(found, &result), found + 1 + bytes);
+        assert_ptr_equal(wire_put_step_record(found, &result), found + 1 + bytes);
         wire_put_append_record(record, numbers[i]);
         assert_memory_equal(record, found, 1 + bytes);
         assert_memory_equal(record + 1, wanted, bytes);
-        assert_true(wire_step_result_take(wanted, bytes, &answer) && answer.number == numbers[i]);
+        assert_true(wire_decode_step_result(wanted, bytes, &answer) && answer.number == numbers[i]);
     }
 }
 
@@ -213,14 +213,14 @@ static void pass(Mcomp__V1__Response *full, struct wire_response *response, stru
         assert_int_equal(wire_put_dict_get_result(frame, full->id, full->dict_get->entry) - frame, header + bytes);
         assert_memory_equal(frame + header, body, bytes);
         const Mcomp__V1__DictEntry *entry = full->dict_get->entry;
-        struct wire_found found = {0};
+        struct wire_dict_entry found = {0};
         if (entry)
-            found = (struct wire_found){(enum wire_value_type)entry->value->value_case, (uint32_t)entry->value->json.len, entry->value->json.data,
+            found = (struct wire_dict_entry){(enum wire_value_type)entry->value->value_case, (uint32_t)entry->value->json.len, entry->value->json.data,
                                         entry->version, entry->left_ms};
         if (entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_JSON)
             found.data = (const uint8_t *)&entry->value->integer;
         memset(frame, 0, sizeof frame);
-        assert_int_equal(wire_put_key_found(frame, body, 2, entry ? &found : NULL) - frame, header + bytes);
+        assert_int_equal(wire_put_get_response(frame, body, 2, entry ? &found : NULL) - frame, header + bytes);
         assert_memory_equal(frame + header, body, bytes);
     }
     wire_compare_response(body, bytes, arena);
@@ -247,7 +247,7 @@ static void step_responses_match(void **state)
             else if (k > 1)
                 value.integer = sums[k - 2];
             size_t bytes = mcomp__v1__step_result__pack(&result, wanted);
-            assert_ptr_equal(wire_put_step_answer(found, &result), found + 1 + bytes);
+            assert_ptr_equal(wire_put_step_record(found, &result), found + 1 + bytes);
             assert_int_equal(found[0], bytes);
             assert_memory_equal(found + 1, wanted, bytes);
             uint8_t record[WIRE_KEY_RECORD_BYTES], usual[128], quick[128];
@@ -257,7 +257,7 @@ static void step_responses_match(void **state)
             for (size_t at = 1 + bytes; at < sizeof record; at++)
                 assert_int_equal(record[at], 0);
             const uint8_t *end = wire_put_step_result(usual, 7, MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED, wanted, bytes);
-            assert_int_equal(wire_put_key_done(quick, id, 2, record) - quick, end - usual);
+            assert_int_equal(wire_put_step_response(quick, id, 2, record) - quick, end - usual);
             assert_memory_equal(quick, usual, (size_t)(end - usual));
         }
     }
@@ -268,7 +268,7 @@ static void results(void **state)
     (void)state;
     struct arena arena;
     struct wire_response response;
-    struct wire_dict_answer answer;
+    struct wire_dict_result answer;
     Mcomp__V1__Value value = MCOMP__V1__VALUE__INIT;
     Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
     Mcomp__V1__DictGetResult got = MCOMP__V1__DICT_GET_RESULT__INIT;
@@ -278,16 +278,16 @@ static void results(void **state)
     full.dict_get = &got;
     pass(&full, &response, &arena);
     assert_int_equal(response.result, WIRE_OP_DICT_GET);
-    assert_true(wire_dict_get_result_take(response.data, response.data_bytes, &answer) && !answer.found);
+    assert_true(wire_decode_dict_get_result(response.data, response.data_bytes, &answer) && !answer.found);
     got.entry = &entry;
     entry.value = &value;
     entry.version = UINT64_MAX;
     value.value_case = MCOMP__V1__VALUE__VALUE_JSON;
     value.json = (ProtobufCBinaryData){4000, data};
     pass(&full, &response, &arena);
-    assert_true(wire_dict_get_result_take(response.data, response.data_bytes, &answer) && answer.found);
+    assert_true(wire_decode_dict_get_result(response.data, response.data_bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_JSON && answer.value.bytes == 4000 && memcmp(answer.value.data, data, 4000) == 0);
-    assert_false(wire_dict_get_result_take(response.data, response.data_bytes - 1, &answer));
+    assert_false(wire_decode_dict_get_result(response.data, response.data_bytes - 1, &answer));
     value.value_case = MCOMP__V1__VALUE__VALUE_REAL;
     value.real = -1.5;
     entry.left_ms = 300;
@@ -316,7 +316,7 @@ static void results(void **state)
     step.allowance = &allowance;
     allowance = (Mcomp__V1__Allowance){.base = allowance.base, .allowed = true, .left = 300, .retry_after_ms = 70000};
     pass(&full, &response, &arena);
-    assert_true(wire_step_result_take(response.txn->step.data, response.txn->step.bytes, &answer) && answer.found);
+    assert_true(wire_decode_step_result(response.txn->step.data, response.txn->step.bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_INTEGER && answer.value.integer == INT64_MIN);
     assert_true(answer.allowed && answer.left == 300 && answer.retry_after_ms == 70000);
     result = (Mcomp__V1__TransactionResult){.base = result.base, .outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED, .reason = 2,

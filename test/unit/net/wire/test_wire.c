@@ -181,7 +181,7 @@ static void short_requests_are_taken(void **state)
             frame[1 + (random >> 40) % bytes] ^= (uint8_t)(1u << (random >> 36) % 8);
         wire_compare_request(body, bytes, &arena);
         struct wire_request request;
-        taken += is_whole && bytes < 0x80 && wire_take_short_request(frame, &request);
+        taken += is_whole && bytes < 0x80 && wire_decode_short_request(frame, &request);
         arena_reset(&arena);
     }
     assert_true(taken > 80000);
@@ -451,26 +451,26 @@ static void short_answers_are_recognised(void **state)
 {
     (void)state;
     uint8_t frames[2 * (WIRE_HEADER_BYTES + 200)] = {0};
-    struct wire_short_answer answer = {0};
+    struct wire_short_response answer = {0};
     for (uint32_t id = 1; id < 1u << 28; id = id * 5 + 3) {
         uint8_t *end = wire_put_write_result(frames, id);
-        memset(end, 0x0a, WIRE_SHORT_ANSWER_BYTES); /* the next one, whatever it is */
-        assert_int_equal(wire_take_short_answer(frames, &answer), end - frames);
+        memset(end, 0x0a, WIRE_SHORT_RESPONSE_BYTES); /* the next one, whatever it is */
+        assert_int_equal(wire_decode_short_response(frames, &answer), end - frames);
         assert_true(answer.id == id && !answer.data && answer.data_bytes == 0);
-        assert_int_equal(wire_take_short_answer(frames, &answer), end - frames);
+        assert_int_equal(wire_decode_short_response(frames, &answer), end - frames);
         for (uint32_t length = 1; length < 200; length++) {
             uint8_t *data = wire_put_read_result_header(frames, id, length);
-            size_t taken = wire_take_short_answer(frames, &answer);
+            size_t taken = wire_decode_short_response(frames, &answer);
             if (length <= 100)
                 assert_int_equal(taken, data + length - frames);
             if (taken)
                 assert_true(answer.id == id && answer.data == data && answer.data_bytes == length);
         }
         wire_put_fetch_add_result(frames, id, 5);
-        assert_int_equal(wire_take_short_answer(frames, &answer), 0);
+        assert_int_equal(wire_decode_short_response(frames, &answer), 0);
     }
     wire_put_write_result(frames, 1u << 28); /* a longer id than any piece has */
-    assert_int_equal(wire_take_short_answer(frames, &answer), 0);
+    assert_int_equal(wire_decode_short_response(frames, &answer), 0);
 }
 
 /* Goal: the peek finds the data as soon as its header is there, never before, and never in another message. */

@@ -12,23 +12,23 @@
 static void lines_are_served_round_robin(void **state)
 {
     struct fair_queue queue = {0};
-    struct fair_line greedy = {0}, light = {0};
+    struct fair_fifo greedy = {0}, light = {0};
     struct fair_item many[4], few[2];
     (void)state;
-    assert_null(fair_take(&queue));
+    assert_null(fair_queue_pop(&queue));
     for (int i = 0; i < 4; i++)
-        fair_put(&queue, &greedy, &many[i]);
-    fair_put(&queue, &light, &few[0]);
-    assert_ptr_equal(fair_take(&queue), &many[0]);
-    assert_ptr_equal(fair_take(&queue), &few[0]);
-    assert_ptr_equal(fair_take(&queue), &many[1]);
-    fair_put(&queue, &light, &few[1]); /* its line had become empty */
-    assert_ptr_equal(fair_take(&queue), &many[2]);
-    assert_ptr_equal(fair_take(&queue), &few[1]);
-    assert_ptr_equal(fair_take(&queue), &many[3]);
-    assert_null(fair_take(&queue));
-    fair_put(&queue, &greedy, &many[0]);
-    assert_ptr_equal(fair_take(&queue), &many[0]);
+        fair_queue_push(&queue, &greedy, &many[i]);
+    fair_queue_push(&queue, &light, &few[0]);
+    assert_ptr_equal(fair_queue_pop(&queue), &many[0]);
+    assert_ptr_equal(fair_queue_pop(&queue), &few[0]);
+    assert_ptr_equal(fair_queue_pop(&queue), &many[1]);
+    fair_queue_push(&queue, &light, &few[1]); /* its line had become empty */
+    assert_ptr_equal(fair_queue_pop(&queue), &many[2]);
+    assert_ptr_equal(fair_queue_pop(&queue), &few[1]);
+    assert_ptr_equal(fair_queue_pop(&queue), &many[3]);
+    assert_null(fair_queue_pop(&queue));
+    fair_queue_push(&queue, &greedy, &many[0]);
+    assert_ptr_equal(fair_queue_pop(&queue), &many[0]);
 }
 
 int main(void)

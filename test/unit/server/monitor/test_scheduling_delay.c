@@ -21,7 +21,7 @@ static void punctual_timer_has_no_delay(void **state)
     assert_int_equal(delay_worst_ns(&delay, 0), 0);
     assert_int_equal(delay_worst_ns(&delay, BEGIN), 0);
     for (uint64_t now = BEGIN; now < BEGIN + 30 * SECOND; now += 100 * MS) {
-        delay_note(&delay, &due_ns, now, 100 * MS);
+        delay_record(&delay, &due_ns, now, 100 * MS);
         assert_int_equal(delay_worst_ns(&delay, now), 0);
     }
 }
@@ -31,10 +31,10 @@ static void worst_delay_is_reported_for_ten_seconds(void **state)
     struct delay delay = {0};
     uint64_t due_ns = 0;
     (void)state;
-    delay_note(&delay, &due_ns, BEGIN, SECOND);
-    delay_note(&delay, &due_ns, BEGIN + SECOND + 80 * MS, SECOND);
+    delay_record(&delay, &due_ns, BEGIN, SECOND);
+    delay_record(&delay, &due_ns, BEGIN + SECOND + 80 * MS, SECOND);
     for (uint64_t now = BEGIN + 2 * SECOND + 85 * MS, i = 0; i < 8; i++, now += SECOND + 5 * MS) {
-        delay_note(&delay, &due_ns, now, SECOND);
+        delay_record(&delay, &due_ns, now, SECOND);
         assert_int_equal(delay_worst_ns(&delay, now), 80 * MS);
     }
     assert_int_equal(delay_worst_ns(&delay, BEGIN + 12 * SECOND), 5 * MS);
@@ -46,12 +46,12 @@ static void timers_are_tracked_independently(void **state)
     struct delay delay = {0};
     uint64_t slow = 0, quick = 0;
     (void)state;
-    delay_note(&delay, &slow, BEGIN, SECOND);
+    delay_record(&delay, &slow, BEGIN, SECOND);
     for (uint64_t at = 0; at < SECOND; at += 100 * MS)
-        delay_note(&delay, &quick, BEGIN + at, 100 * MS);
-    delay_note(&delay, &slow, BEGIN + SECOND, SECOND);
+        delay_record(&delay, &quick, BEGIN + at, 100 * MS);
+    delay_record(&delay, &slow, BEGIN + SECOND, SECOND);
     assert_int_equal(delay_worst_ns(&delay, BEGIN + SECOND), 0);
-    delay_note(&delay, &quick, BEGIN + SECOND + 40 * MS, 100 * MS);
+    delay_record(&delay, &quick, BEGIN + SECOND + 40 * MS, 100 * MS);
     assert_int_equal(delay_worst_ns(&delay, BEGIN + SECOND), 40 * MS);
 }
 

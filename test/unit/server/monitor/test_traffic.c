@@ -82,18 +82,18 @@ static void connections_are_listed_in_order(void **state)
         char name[2] = {(char)('a' + i), 0};
         Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
         hello.program = name;
-        connected_users_enter(&users[i], &client);
-        connected_users_introduce(&users[i], &hello);
+        connected_users_add(&users[i], &client);
+        connected_users_set_hello(&users[i], &hello);
     }
-    connected_users_each(users[0].connection, append_program_initial, seen);
+    connected_users_for_each(users[0].connection, append_program_initial, seen);
     assert_string_equal(seen, "bc"); /* the callback stops the iteration at "c" */
-    connected_users_leave(&users[1]);
-    connected_users_leave(&users[1]);
+    connected_users_remove(&users[1]);
+    connected_users_remove(&users[1]);
     seen[0] = 0;
-    connected_users_each(0, append_program_initial, seen);
+    connected_users_for_each(0, append_program_initial, seen);
     assert_string_equal(seen, "ac");
     for (int i = 0; i < 4; i++)
-        connected_users_leave(&users[i]);
+        connected_users_remove(&users[i]);
 }
 
 static void client_strings_are_sanitized(void **state)
@@ -106,7 +106,7 @@ static void client_strings_are_sanitized(void **state)
     longest[sizeof longest - 1] = 0;
     hello.program = (char *)"\033[31mred\n\xff";
     hello.client = longest; /* old clients send only this field */
-    connected_users_introduce(&user, &hello);
+    connected_users_set_hello(&user, &hello);
     assert_string_equal(user.program, "\\x1b[31mred\\n\\xff");
     assert_int_equal(strlen(user.library), CLIENT_TEXT_BYTES - 1);
     assert_string_equal(user.library + CLIENT_TEXT_BYTES - 4, "...");
@@ -129,9 +129,9 @@ static void user_totals_persist_and_are_bounded(void **state)
         struct identity who = {.role = i % 2 ? IDENTITY_NODE : IDENTITY_USER, .node = i};
         struct connected_user user = {0};
         snprintf(who.name, sizeof who.name, "u%u", i);
-        connected_users_enter(&user, &(struct oplog_client){.who = connected_users_number(&who)});
+        connected_users_add(&user, &(struct oplog_client){.who = connected_users_number(&who)});
         traffic_count(&user.traffic, TRAFFIC_READS, 1, 10);
-        connected_users_leave(&user);
+        connected_users_remove(&user);
         connected_users_count(&user, &(struct traffic){{1, 10}}); /* a worker finishes after the connection has closed */
     }
     size_t count = connected_users_sum(sums);
@@ -141,12 +141,12 @@ static void user_totals_persist_and_are_bounded(void **state)
     assert_int_equal(find(sums, count, "others")->count[TRAFFIC_READS], 0);
     struct connected_user late = {0};
     const struct identity who = {.role = IDENTITY_USER, .name = "late"};
-    connected_users_enter(&late, &(struct oplog_client){.who = connected_users_number(&who)});
+    connected_users_add(&late, &(struct oplog_client){.who = connected_users_number(&who)});
     traffic_count(&late.traffic, TRAFFIC_READS, 1, 10);
     assert_int_equal(connected_users_sum(sums), count);
     assert_int_equal(find(sums, count, "others")->count[TRAFFIC_READS], 1);
     assert_int_equal(find(sums, count, "others")->connections, 1);
-    connected_users_leave(&late);
+    connected_users_remove(&late);
 }
 
 int main(void)

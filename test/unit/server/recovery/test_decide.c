@@ -24,8 +24,8 @@
 static void serving_node_takes_no_action(void **state)
 {
     (void)state;
-    CHECK(0, DECIDE_REST, 0, SERVED);
-    CHECK(1, DECIDE_REST, 1, LOST(), SERVED, {0});
+    CHECK(0, DECIDE_IDLE, 0, SERVED);
+    CHECK(1, DECIDE_IDLE, 1, LOST(), SERVED, {0});
 }
 
 static void recovery_waits_for_all_nodes(void **state)
@@ -162,10 +162,10 @@ static void newer_snapshot_wins_over_mark(void **state)
 static void operator_decides_if_journals_diverge(void **state)
 {
     (void)state;
-    CHECK(0, DECIDE_APART, 0, OLD_JOURNAL({50, 50, 0}), MARKS({40, 40, 0}));
+    CHECK(0, DECIDE_DIVERGED, 0, OLD_JOURNAL({50, 50, 0}), MARKS({40, 40, 0}));
     CHECK(0, DECIDE_ZEROS, 0, MARKS({50, 50, 0}), MARKS({40, 40, 0})); /* the journals are too new to have a common mark */
-    CHECK(0, DECIDE_APART, 1, LOST(.saved_round = 3), MARKS({40, 40, 0})); /* one journal is lost, and the others may be newer than the snapshot */
-    CHECK(0, DECIDE_APART, 0, MARKS({50, 50, 11 * S}), MARKS({50, 50, 0})); /* node 0 kept running while node 1 was down */
+    CHECK(0, DECIDE_DIVERGED, 1, LOST(.saved_round = 3), MARKS({40, 40, 0})); /* one journal is lost, and the others may be newer than the snapshot */
+    CHECK(0, DECIDE_DIVERGED, 0, MARKS({50, 50, 11 * S}), MARKS({50, 50, 0})); /* node 0 kept running while node 1 was down */
     CHECK(0, DECIDE_MARK, 0, MARKS({50, 50, 9 * S}), MARKS({50, 50, 0}));
     CHECK(0, DECIDE_ASK, 1, MARKS({50, 50, 0}), SERVED);
 }
@@ -183,7 +183,7 @@ static void restore_in_progress_is_not_disturbed(void **state)
     (void)state;
     CHECK(0, DECIDE_WATCH, 1, LOST(.saved_round = 5), LOST(.restoring = true));
     CHECK(0, DECIDE_WATCH, 1, LOST(), {.answered = true, .restoring = true});
-    CHECK(0, DECIDE_BY_HAND, 0, {.answered = true, .bytes = DECIDE_PART, .restore_id = 3, .saved_round = 9}); /* nothing was lost */
+    CHECK(0, DECIDE_MANUAL, 0, {.answered = true, .bytes = DECIDE_PART, .restore_id = 3, .saved_round = 9}); /* nothing was lost */
 }
 
 int main(void)

@@ -63,7 +63,7 @@ static void rollback_target_is_recognized_by_its_copy(void **state)
     char target[SNAPSHOT_NAME_BYTES], newer[SNAPSHOT_NAME_BYTES], copies[4096];
     struct config config = {.grid = GRID, .segment_size = K, .nodes = NODES};
     struct array array = array_make(K, NODES);
-    struct saved_bad bad = {0};
+    struct bad_snapshots bad = {0};
     struct local_snapshot saved;
     fill_random(array.bytes, array_size(&array), 1);
     snapshot_name(target, GRID, FIXTURE_ROUND, FIXTURE_UTC_NS);
@@ -76,16 +76,16 @@ static void rollback_target_is_recognized_by_its_copy(void **state)
     uint64_t chosen = identity_of(path_in(directory, target));
     assert_int_not_equal(identity_of(path_in(copies, target)), chosen); /* the copy has its chunks in a different order */
 
-    struct note_back back = {.file = chosen, .round = FIXTURE_ROUND + 1};
+    struct rollback back = {.file = chosen, .round = FIXTURE_ROUND + 1};
     snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", copies);
-    saved_find(&config, &bad, &back, &saved);
+    local_snapshots_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, FIXTURE_ROUND);
     back.file = identity_of(path_in(copies, target));
     snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", directory);
-    saved_find(&config, &bad, &back, &saved);
+    local_snapshots_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, FIXTURE_ROUND);
     back.file = 0; /* a rollback to no file excludes both snapshots */
-    saved_find(&config, &bad, &back, &saved);
+    local_snapshots_find(&config, &bad, &back, &saved);
     assert_int_equal(saved.round, 0);
     assert_string_not_equal(saved.problem, "");
     array_free(&array);

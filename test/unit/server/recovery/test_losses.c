@@ -44,7 +44,7 @@ struct driver {
 struct node {
     bool up;
     bool lost;
-    enum decide_bytes bytes;
+    enum decide_data_state bytes;
     uint64_t restore_id;
     uint32_t version;           /* version of the node's data, if it is consistent */
     uint32_t unchanged_since;  /* round of the snapshot with identical data, or 0 */

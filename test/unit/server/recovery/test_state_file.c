@@ -16,7 +16,7 @@
 
 #include "server/recovery/state_file.h"
 
-static const struct note written = {.back = {3, 0x100}, .snapshots = 1, .segment_id = 0x0123456789abcdefu, .start = {{UINT64_MAX, 7}, {1, UINT64_MAX}}};
+static const struct state_file written = {.back = {3, 0x100}, .snapshots = 1, .segment_id = 0x0123456789abcdefu, .start = {{UINT64_MAX, 7}, {1, UINT64_MAX}}};
 
 static int setup(void **state)
 {
@@ -55,79 +55,79 @@ static size_t read_file(const char *path, char *text, size_t capacity)
 static void state_file_round_trips(void **state)
 {
     char directory[128];
-    struct note note;
+    struct state_file note;
     struct err err;
     snprintf(directory, sizeof directory, "%s/a/b", (char *)*state); /* neither directory exists yet */
-    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_write(directory, "demo", 3, &written, &err), MCOMP_OK);
-    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_WHOLE);
+    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_write(directory, "demo", 3, &written, &err), MCOMP_OK);
+    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_VALID);
     assert_memory_equal(&note, &written, sizeof note);
-    assert_int_equal(note_read(directory, "demo", 2, &note, &err), NOTE_NONE);
-    assert_int_equal(note_read(directory, "other", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_write(directory, "demo", 3, &(struct note){.segment_id = 1}, &err), MCOMP_OK);
-    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_WHOLE);
+    assert_int_equal(state_file_read(directory, "demo", 2, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "other", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_write(directory, "demo", 3, &(struct state_file){.segment_id = 1}, &err), MCOMP_OK);
+    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_VALID);
     assert_true(note.segment_id == 1 && note.start[0].file == 0);
-    assert_int_equal(note_remove(directory, "demo", 3, &err), MCOMP_OK);
-    assert_int_equal(note_read(directory, "demo", 3, &note, &err), NOTE_NONE);
-    assert_int_equal(note_remove(directory, "demo", 3, &err), MCOMP_OK);
+    assert_int_equal(state_file_remove(directory, "demo", 3, &err), MCOMP_OK);
+    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_remove(directory, "demo", 3, &err), MCOMP_OK);
 }
 
 /* Detects a change in any single byte, and truncation at any length. */
 static void damage_is_detected(void **state)
 {
-    char path[NOTE_PATH_BYTES], text[512];
-    struct note note;
+    char path[STATE_PATH_BYTES], text[512];
+    struct state_file note;
     struct err err;
-    assert_int_equal(note_write(*state, "demo", 0, &written, &err), MCOMP_OK);
-    size_t bytes = read_file(note_path(path, *state, "demo", 0), text, sizeof text);
+    assert_int_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
+    size_t bytes = read_file(state_file_path(path, *state, "demo", 0), text, sizeof text);
     for (size_t i = 0; i < bytes; i++) {
         text[i] ^= 1;
         write_file(path, text, bytes);
-        assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_DAMAGED);
+        assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
         assert_true(note.segment_id == 0 && note.start[0].file == 0);
         text[i] ^= 1;
         write_file(path, text, i);
-        assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_DAMAGED);
+        assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
     }
     write_file(path, text, bytes);
-    assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_WHOLE);
+    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_VALID);
 }
 
 /* A directory at the file's path counts as a damaged state file, not as a missing one. */
 static void directory_in_place_of_file_is_damage(void **state)
 {
-    char path[NOTE_PATH_BYTES];
-    struct note note;
+    char path[STATE_PATH_BYTES];
+    struct state_file note;
     struct err err;
-    assert_int_equal(mkdir(note_path(path, *state, "demo", 0), 0700), 0);
-    assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_DAMAGED);
-    assert_int_not_equal(note_write(*state, "demo", 0, &written, &err), MCOMP_OK);
+    assert_int_equal(mkdir(state_file_path(path, *state, "demo", 0), 0700), 0);
+    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
+    assert_int_not_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
     assert_non_null(strstr(err.text, path));
 }
 
 static void file_in_place_of_directory_fails_writes(void **state)
 {
     char directory[128];
-    struct note note;
+    struct state_file note;
     struct err err;
     snprintf(directory, sizeof directory, "%s/file", (char *)*state);
     write_file(directory, "x", 1);
-    assert_int_equal(note_read(directory, "demo", 0, &note, &err), NOTE_NONE);
-    assert_int_not_equal(note_write(directory, "demo", 0, &written, &err), MCOMP_OK);
-    assert_int_equal(note_remove(directory, "demo", 0, &err), MCOMP_OK);
+    assert_int_equal(state_file_read(directory, "demo", 0, &note, &err), STATE_FILE_NONE);
+    assert_int_not_equal(state_file_write(directory, "demo", 0, &written, &err), MCOMP_OK);
+    assert_int_equal(state_file_remove(directory, "demo", 0, &err), MCOMP_OK);
 }
 
 /* A failed write, as on a full disk, leaves the previous file intact. */
 static void failed_write_keeps_previous_file(void **state)
 {
-    char path[NOTE_PATH_BYTES], temporary[NOTE_PATH_BYTES + 8];
-    struct note note;
+    char path[STATE_PATH_BYTES], temporary[STATE_PATH_BYTES + 8];
+    struct state_file note;
     struct err err;
-    assert_int_equal(note_write(*state, "demo", 0, &written, &err), MCOMP_OK);
-    snprintf(temporary, sizeof temporary, "%s.tmp", note_path(path, *state, "demo", 0));
+    assert_int_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
+    snprintf(temporary, sizeof temporary, "%s.tmp", state_file_path(path, *state, "demo", 0));
     assert_int_equal(mkdir(temporary, 0700), 0); /* makes writing the temporary file fail */
-    assert_int_not_equal(note_write(*state, "demo", 0, &(struct note){.segment_id = 1}, &err), MCOMP_OK);
-    assert_int_equal(note_read(*state, "demo", 0, &note, &err), NOTE_WHOLE);
+    assert_int_not_equal(state_file_write(*state, "demo", 0, &(struct state_file){.segment_id = 1}, &err), MCOMP_OK);
+    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_VALID);
     assert_memory_equal(&note, &written, sizeof note);
 }
 

@@ -43,7 +43,7 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
     result.follows = reign == records->reign;
     result.applied = result.follows ? result.applied : 0;
     result.differ = differ;
-    result.n_differ = segment_take_differing(peer->copy, differ, STRIPES_MAX);
+    result.n_differ = segment_pop_mismatches(peer->copy, differ, STRIPES_MAX);
     response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS;
     response.records = &result;
     stream_send(&peer->stream, outgoing_message(&response.base));

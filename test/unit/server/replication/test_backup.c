@@ -41,7 +41,7 @@ static void set_up(struct env *env)
         fail_msg("%s", err.text);
     env->backup = (struct backup){.config = &env->config, .side = COUNCIL_SECOND, .loop = ev_loop_new(EVFLAG_AUTO)};
     backup_open(&env->backup);
-    if (backup_begin(&env->backup, &row, false, &err) != MCOMP_OK)
+    if (backup_follow(&env->backup, &row, false, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
 }
 

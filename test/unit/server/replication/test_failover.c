@@ -56,7 +56,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     return MCOMP_OK;
 }
 
-void council_member_start_again(struct council_member *self, bool has_copy)
+void council_member_restart(struct council_member *self, bool has_copy)
 {
     (void)has_copy;
     pthread_mutex_lock(&self->lock);
@@ -73,14 +73,14 @@ bool council_member_row(struct council_member *self, struct council_row *row, ch
     return row->entry > 0;
 }
 
-void council_member_wish(struct council_member *self, enum council_kind wish, uint64_t seen)
+void council_member_propose(struct council_member *self, enum council_kind wish, uint64_t seen)
 {
     (void)self;
     (void)wish;
     (void)seen;
 }
 
-void council_member_take(struct council_member *self, struct channel *channel, const uint8_t *bytes, size_t count)
+void council_member_accept(struct council_member *self, struct channel *channel, const uint8_t *bytes, size_t count)
 {
     (void)self;
     (void)bytes;
@@ -223,7 +223,7 @@ static void create_marked_segment(const struct config *config)
     struct err err;
     if (segment_open(&segment, &options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
-    segment_mark(segment);
+    segment_mark_replicated(segment);
     segment_close(segment);
 }
 

@@ -161,7 +161,7 @@ static void start_paired(struct env *env)
 
 static struct feed_ticket request_confirmation(struct env *env, bool spins)
 {
-    return feed_ask(env->feed, feed_position(env->feed), spins);
+    return feed_request(env->feed, feed_position(env->feed), spins);
 }
 
 static bool is_confirmed(struct env *env)
@@ -215,7 +215,7 @@ static void resync_waits_for_council_row(void **state)
     primary_set_row(env->primary, &env->row);
     expect_proposal(env, COUNCIL_BACKUP);
     assert_int_equal(atomic_load(&env->peer.connections), 1);
-    assert_false(feed_is_over(env->feed));
+    assert_false(feed_is_deposed(env->feed));
 }
 
 static void peer_becomes_backup_once_in_sync(void **state)
@@ -242,15 +242,15 @@ static void caller_can_poll_for_confirmation(void **state)
         write_word(env, i);
         struct feed_ticket ticket = request_confirmation(env, true);
         while (!feed_has_confirmed(env->feed, &ticket))
-            primary_look(env->primary);
+            primary_poll_acks(env->primary);
     }
     /* The caller may stop polling at any time; the replication thread then takes over. */
     for (uint64_t i = 0; i < 300; i++) {
         write_word(env, i);
         struct feed_ticket ticket = request_confirmation(env, true);
         for (uint64_t polls = 0; polls < i % 3; polls++)
-            primary_look(env->primary);
-        primary_look_no_more(env->primary);
+            primary_poll_acks(env->primary);
+        primary_stop_polling(env->primary);
         WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
     }
     /* The connection is lost during polling. */
@@ -261,11 +261,11 @@ static void caller_can_poll_for_confirmation(void **state)
     atomic_store(&env->peer.disconnect, true);
     peer_resume(&env->peer);
     while (atomic_load(&env->peer.connections) < 2 || !feed_has_confirmed(env->feed, &ticket))
-        primary_look(env->primary);
+        primary_poll_acks(env->primary);
     write_word(env, 2);
     ticket = request_confirmation(env, true);
     while (!feed_has_confirmed(env->feed, &ticket))
-        primary_look(env->primary);
+        primary_poll_acks(env->primary);
     assert_copies_equal(env);
 }
 
@@ -376,7 +376,7 @@ static void replaced_primary_never_sends_pending_replies(void **state)
     primary_set_row(env->primary, &other);
     pthread_join(thread, &confirmed);
     assert_null(confirmed);
-    assert_true(feed_is_over(env->feed));
+    assert_true(feed_is_deposed(env->feed));
     peer_resume(&env->peer); /* the backup's confirmation arrives too late */
     primary_set_row(env->primary, &again);
     WAIT_FOR(atomic_load(&env->peer.ended) == 1);
@@ -393,7 +393,7 @@ static void stalled_resync_does_not_block_writers(void **state)
     sem_post(&env->peer.resume); /* respond to the handshake, then block */
     peer_start(&env->peer);
     open_primary(env, &env->row);
-    WAIT_FOR(primary_mode(env->primary) == PARTNER_FILLING);
+    WAIT_FOR(primary_mode(env->primary) == PARTNER_RESYNCING);
     for (uint32_t i = 0; i < 600; i++)
         DONE(segment_write(env->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
     assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);

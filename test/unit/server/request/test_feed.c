@@ -143,7 +143,7 @@ static void consume_all(struct env *env, struct receiver *receiver)
     atomic_store(&receiver->taken, feed_position(env->feed));
     atomic_store(&receiver->has, atomic_load(&receiver->taken));
     if (atomic_load(&receiver->answered) != UINT64_MAX)
-        atomic_store(&receiver->answered, feed_questions(env->feed));
+        atomic_store(&receiver->answered, feed_request_count(env->feed));
     feed_advance(env->feed, receiver);
 }
 
@@ -158,7 +158,7 @@ static void await_partner(struct env *env)
 
 static void stop_awaiting_partner(struct env *env)
 {
-    feed_await_no_more(&env->partner);
+    feed_stop_awaiting(&env->partner);
 }
 
 static void acknowledge_all(struct env *env)
@@ -173,7 +173,7 @@ static void race_request_with_await(struct env *env, uint32_t first, uint32_t se
     uint64_t position = feed_position(env->feed);
     env->wakeups = 0;
     inject_actions(env, first, await_partner, second, acknowledge_all);
-    struct feed_ticket ticket = feed_ask(env->feed, position, false);
+    struct feed_ticket ticket = feed_request(env->feed, position, false);
     other.passed = POINTS_MAX;
     bool sent_without_waiting = ticket.question == 0;
     run_remaining_actions(env);
@@ -182,14 +182,14 @@ static void race_request_with_await(struct env *env, uint32_t first, uint32_t se
     if (env->wakeups > 0)
         acknowledge_all(env);
     assert_true(feed_has_confirmed(env->feed, &ticket)); /* otherwise the reply would wait forever */
-    feed_await_no_more(&env->partner);
+    feed_stop_awaiting(&env->partner);
 }
 
 static void newly_awaited_receiver_misses_no_request(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->journal, true);
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     for (uint32_t with_journal = 0; with_journal < 2; with_journal++) {
         if (with_journal)
             (void)feed_await(env->feed, &env->journal);
@@ -208,7 +208,7 @@ static void write_and_reply(struct env *env)
 {
     write_to(env, 128);
     uint64_t position = feed_position(env->feed);
-    struct feed_ticket ticket = feed_ask(env->feed, position, false);
+    struct feed_ticket ticket = feed_request(env->feed, position, false);
     if (feed_has_confirmed(env->feed, &ticket))
         sent_up_to = position;
 }
@@ -216,7 +216,7 @@ static void write_and_reply(struct env *env)
 static void await_position_covers_replies_already_sent(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     for (uint32_t at = 0; at < POINTS_MAX; at++) {
         sent_up_to = 0;
         inject_actions(env, at, write_and_reply, UINT32_MAX, NULL);
@@ -224,7 +224,7 @@ static void await_position_covers_replies_already_sent(void **state)
         assert_true(position >= sent_up_to);
         assert_true(at > 0 || sent_up_to > 0);
         inject_actions(env, 0, NULL, 0, NULL);
-        feed_await_no_more(&env->partner);
+        feed_stop_awaiting(&env->partner);
         consume_all(env, &env->partner);
     }
 }
@@ -232,12 +232,12 @@ static void await_position_covers_replies_already_sent(void **state)
 static void reply_does_not_wait_for_dropped_receiver(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     for (uint32_t at = 0; at < POINTS_MAX; at++) {
         await_partner(env);
         write_to(env, 64);
         inject_actions(env, at, stop_awaiting_partner, UINT32_MAX, NULL);
-        struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
+        struct feed_ticket ticket = feed_request(env->feed, feed_position(env->feed), false);
         other.passed = POINTS_MAX;
         run_remaining_actions(env);
         assert_true(feed_has_confirmed(env->feed, &ticket));
@@ -249,14 +249,14 @@ static void reply_does_not_wait_for_dropped_receiver(void **state)
 static void reply_waits_for_each_awaited_receiver(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->journal, true);
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     write_to(env, 0);
-    struct feed_ticket none = feed_ask(env->feed, feed_position(env->feed), false);
+    struct feed_ticket none = feed_request(env->feed, feed_position(env->feed), false);
     assert_true(feed_has_confirmed(env->feed, &none));
     (void)feed_await(env->feed, &env->journal);
     (void)feed_await(env->feed, &env->partner);
-    struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    struct feed_ticket ticket = feed_request(env->feed, feed_position(env->feed), false);
     assert_int_equal(env->wakeups, 1);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     atomic_store(&env->partner.has, ticket.position); /* has the records, but has not acknowledged the request */
@@ -267,7 +267,7 @@ static void reply_waits_for_each_awaited_receiver(void **state)
     assert_true(feed_has_confirmed(env->feed, &ticket));
     assert_true(feed_has_confirmed(env->feed, &none));
     write_to(env, 0);
-    ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    ticket = feed_request(env->feed, feed_position(env->feed), false);
     consume_all(env, &env->partner);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     consume_all(env, &env->journal);
@@ -277,20 +277,20 @@ static void reply_waits_for_each_awaited_receiver(void **state)
 static void replies_may_run_ahead_of_async_receiver(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->journal, true);
     (void)feed_await(env->feed, &env->journal);
-    atomic_store(&env->journal.lax_until_ns, UINT64_MAX);
+    atomic_store(&env->journal.async_until_ns, UINT64_MAX);
     write_to(env, 64);
-    struct feed_ticket ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    struct feed_ticket ticket = feed_request(env->feed, feed_position(env->feed), false);
     assert_true(feed_has_confirmed(env->feed, &ticket));
-    ticket = feed_ask_all(env->feed, feed_position(env->feed), false); /* another node will act on this reply */
+    ticket = feed_request_all(env->feed, feed_position(env->feed), false); /* another node will act on this reply */
     assert_false(feed_has_confirmed(env->feed, &ticket));
-    atomic_store(&env->journal.lax_until_ns, 1); /* already expired */
-    ticket = feed_ask(env->feed, feed_position(env->feed), false);
+    atomic_store(&env->journal.async_until_ns, 1); /* already expired */
+    ticket = feed_request(env->feed, feed_position(env->feed), false);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     consume_all(env, &env->journal);
     assert_true(feed_has_confirmed(env->feed, &ticket));
-    atomic_store(&env->journal.lax_until_ns, UINT64_MAX);
+    atomic_store(&env->journal.async_until_ns, UINT64_MAX);
     assert_true(feed_wait(env->feed));
     write_to(env, 64);
     feed_begin_stop(env->feed); /* otherwise feed_wait() would block forever */
@@ -300,16 +300,16 @@ static void replies_may_run_ahead_of_async_receiver(void **state)
 static void nothing_is_confirmed_after_primary_is_replaced(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     await_partner(env);
-    struct feed_ticket before = feed_ask(env->feed, feed_position(env->feed), false);
-    feed_set_over(env->feed);
+    struct feed_ticket before = feed_request(env->feed, feed_position(env->feed), false);
+    feed_set_deposed(env->feed);
     consume_all(env, &env->partner);
-    assert_true(feed_is_over(env->feed));
+    assert_true(feed_is_deposed(env->feed));
     assert_false(feed_has_confirmed(env->feed, &before));
-    feed_await_no_more(&env->partner);
+    feed_stop_awaiting(&env->partner);
     assert_false(feed_has_confirmed(env->feed, &before));
-    struct feed_ticket after = feed_ask(env->feed, feed_position(env->feed), false);
+    struct feed_ticket after = feed_request(env->feed, feed_position(env->feed), false);
     assert_false(feed_has_confirmed(env->feed, &after));
     assert_false(feed_wait(env->feed));
 }
@@ -317,7 +317,7 @@ static void nothing_is_confirmed_after_primary_is_replaced(void **state)
 static void shutdown_releases_waiters(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     assert_true(feed_wait(NULL));
     assert_true(feed_wait(env->feed));
     await_partner(env);
@@ -338,8 +338,8 @@ static uint64_t pending_bytes(struct env *env, const struct receiver *receiver)
 static void ring_retains_records_for_slowest_receiver(void **state)
 {
     struct env *env = *state;
-    (void)feed_begin(env->feed, &env->journal, true);
-    uint64_t first = feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    uint64_t first = feed_subscribe(env->feed, &env->partner, true);
     assert_int_equal(first, feed_position(env->feed));
     for (uint64_t i = 0; i < 100; i++)
         write_to(env, 16 * i);
@@ -347,10 +347,10 @@ static void ring_retains_records_for_slowest_receiver(void **state)
     assert_true(bytes > 0 && bytes == feed_position(env->feed) - first);
     consume_all(env, &env->journal);
     assert_int_equal(pending_bytes(env, &env->partner), bytes);
-    feed_end(env->feed, &env->partner);
+    feed_unsubscribe(env->feed, &env->partner);
     write_to(env, 0); /* recorded only for the journal */
     assert_true(pending_bytes(env, &env->journal) > 0 && pending_bytes(env, &env->journal) < bytes);
-    feed_end(env->feed, &env->journal);
+    feed_unsubscribe(env->feed, &env->journal);
     uint64_t end = feed_position(env->feed);
     write_to(env, 0);
     assert_int_equal(feed_position(env->feed), end); /* nothing is recorded */
@@ -361,8 +361,8 @@ static void abandoned_receiver_does_not_block_writers(void **state)
 {
     struct env *env = *state;
     static uint8_t bytes[FIXTURE_REDO_BYTES];
-    (void)feed_begin(env->feed, &env->journal, true);
-    (void)feed_begin(env->feed, &env->partner, true);
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->partner, true);
     write_to(env, 0);
     feed_abandon(env->feed, &env->partner);
     for (uint32_t i = 0; i < 600; i++) {
@@ -387,19 +387,19 @@ static void journal_gets_changes_that_resync_would_skip(void **state)
 {
     struct env *env = *state;
     struct segment *segment = env->fixture->segment;
-    (void)feed_begin(env->feed, &env->partner, false);
+    (void)feed_subscribe(env->feed, &env->partner, false);
     segment_fill_begin(segment);
     assert_int_equal(recorded_by_write(env), 0);
-    (void)feed_begin(env->feed, &env->journal, false);
+    (void)feed_subscribe(env->feed, &env->journal, false);
     assert_true(recorded_by_write(env) > 0);
-    feed_end(env->feed, &env->journal);
+    feed_unsubscribe(env->feed, &env->journal);
     assert_int_equal(recorded_by_write(env), 0);
     segment_fill_end(segment);
     assert_true(recorded_by_write(env) > 0);
-    feed_end(env->feed, &env->partner);
+    feed_unsubscribe(env->feed, &env->partner);
     /* The reverse order: a resync starts while the journal is already receiving. */
-    (void)feed_begin(env->feed, &env->journal, true);
-    (void)feed_begin(env->feed, &env->partner, false);
+    (void)feed_subscribe(env->feed, &env->journal, true);
+    (void)feed_subscribe(env->feed, &env->partner, false);
     segment_fill_begin(segment);
     assert_true(recorded_by_write(env) > 0);
 }

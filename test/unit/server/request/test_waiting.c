@@ -20,7 +20,7 @@ struct env {
     struct node node;
     struct workers *workers;
     struct waiting waiting;
-    struct share share;
+    struct waiting_share share;
 };
 
 static struct env *env; /* state of the running test */
@@ -29,7 +29,7 @@ static pthread_cond_t woken;
 
 /** A request, and whether a worker has run it. Tests declare these static, because some still wait at teardown. */
 struct test_request {
-    struct kept kept; /* must be first: run() casts the task to this struct */
+    struct retained_request kept; /* must be first: run() casts the task to this struct */
     bool is_woken;
 };
 
@@ -90,7 +90,7 @@ static int teardown(void **state)
     return fixture_teardown(state);
 }
 
-static void enqueue(struct test_request *request, struct wait_for wait, struct share *share)
+static void enqueue(struct test_request *request, struct wait_for wait, struct waiting_share *share)
 {
     request->kept.task.run = run;
     request->kept.waiter.wait = wait;
@@ -263,7 +263,7 @@ static int setup_small(void **state)
 }
 
 /** Queues `count` requests of 100 bytes that wait for line 0, which the caller has locked. */
-static void enqueue_for_line(struct test_request *request, uint32_t count, struct share *share)
+static void enqueue_for_line(struct test_request *request, uint32_t count, struct waiting_share *share)
 {
     for (uint32_t i = 0; i < count; i++) {
         request[i].kept.bytes = 100;
@@ -275,7 +275,7 @@ static void user_cannot_evict_other_users(void **state)
 {
     struct segment *segment = env->fixture->segment;
     static struct test_request greedy[9], modest[2], large = {.kept.bytes = 5000};
-    static struct share second, third;
+    static struct waiting_share second, third;
     struct lane_id id = txn_open(segment, 1);
     (void)state;
     txn_prepare_write(segment, &id, 0, 1, "", LANE_REASON_NONE);
@@ -312,7 +312,7 @@ static void evicted_page_waiter_times_out_early(void **state)
 static void lock_requests_are_never_evicted(void **state)
 {
     static struct test_request locks[7], page;
-    static struct share other;
+    static struct waiting_share other;
     (void)state;
     for (uint32_t i = 0; i < 7; i++) {
         locks[i].kept.bytes = 100;
@@ -392,7 +392,7 @@ static void closing_connection_cancels_its_page_waits(void **state)
     enqueue(&page, for_page(PAGE), &env->share);
     enqueue(&line, for_line(0, true), &env->share);
     enqueue(&other, for_page(PAGE), &env->share);
-    waiting_end(&env->waiting, closed, &env->share);
+    waiting_disconnect(&env->waiting, closed, &env->share);
     expect_woken(&page);
     assert_int_equal(page.kept.refusal, MCOMP_UNAVAILABLE);
     assert_int_equal(count_lines(), 1);
@@ -446,7 +446,7 @@ static void complete_request(struct test_request *request, bool is_current)
 {
     request->kept.waiter.wait.seen = segment_page_writes(env->fixture->segment, request->kept.waiter.wait.place) - !is_current;
     request->kept.waiter.wait.due_ns = 0;
-    waiting_end_turn(&env->waiting, &request->kept);
+    waiting_job_done(&env->waiting, &request->kept);
 }
 
 static void one_job_wakes_one_waiter(void **state)
@@ -457,7 +457,7 @@ static void one_job_wakes_one_waiter(void **state)
     enqueue(&second, for_job(PAGE, 0), &env->share);
     enqueue(&elsewhere, for_job(PAGE + PAGE_BYTES, 0), &env->share);
     enqueue(&third, for_job(PAGE, 0), &env->share);
-    assert_true(waiting_has_row(&env->waiting, PAGE) && !waiting_has_row(&env->waiting, PAGE + 2 * PAGE_BYTES));
+    assert_true(waiting_has_job_waiters(&env->waiting, PAGE) && !waiting_has_job_waiters(&env->waiting, PAGE + 2 * PAGE_BYTES));
     write_word(PAGE, 1);
     expect_woken(&first);
     write_word(PAGE, 2); /* the first request is still being served */
@@ -476,7 +476,7 @@ static void one_job_wakes_one_waiter(void **state)
     complete_request(&second, false); /* a job arrived after the request read the queue */
     expect_woken(&third);
     complete_request(&third, true);
-    assert_false(waiting_has_row(&env->waiting, PAGE));
+    assert_false(waiting_has_job_waiters(&env->waiting, PAGE));
 }
 
 static void job_added_before_queuing_is_not_missed(void **state)
@@ -500,7 +500,7 @@ static void due_job_wakes_one_waiter(void **state)
     expect_woken(&first);
     assert_int_equal(atomic_load(&env->waiting.count[WAIT_JOB]), 1);
     first.kept.waiter.wait.due_ns = clock_mono_ns() + 1000000;
-    waiting_end_turn(&env->waiting, &first.kept);
+    waiting_job_done(&env->waiting, &first.kept);
     expect_woken(&second);
     complete_request(&second, true);
 }

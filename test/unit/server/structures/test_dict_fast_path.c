@@ -54,7 +54,7 @@ struct filler {
 /** A batch of parsed requests, as a connection passes it to the fast path. */
 struct batch {
     struct request request[BATCH];
-    struct wire_key key[BATCH];
+    struct wire_key_request key[BATCH];
     char name[BATCH][32];
     uint8_t id[16]; /* The encoded request id field. */
 };
@@ -65,8 +65,8 @@ static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t n
     memcpy(batch->id, "\x08\x07", 2);
     for (uint32_t i = 0; i < BATCH; i++) {
         batch->request[i] = (struct request){.body = batch->id, .is_valid = true, .has_key = true};
-        struct wire_key *key = &batch->key[i];
-        *key = (struct wire_key){.kind = kind, .id_bytes = 2, .part = {.length = REGION_BYTES}, .key = (const uint8_t *)batch->name[i]};
+        struct wire_key_request *key = &batch->key[i];
+        *key = (struct wire_key_request){.kind = kind, .id_bytes = 2, .part = {.length = REGION_BYTES}, .key = (const uint8_t *)batch->name[i]};
         key->key_bytes = (uint32_t)snprintf(batch->name[i], sizeof batch->name[i], "%u %u", number, first + i);
         if (kind == WIRE_STEP_GET)
             continue;
@@ -78,12 +78,12 @@ static void make_batch(struct batch *batch, enum wire_step_kind kind, uint32_t n
     }
 }
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
 {
 }
 
 /** Executes a put that the fast path has declined. The key must be absent, and the transaction new. */
-static void put_by_general_path(const struct executor *with, const struct wire_key *key)
+static void put_by_general_path(const struct executor *with, const struct wire_key_request *key)
 {
     uint8_t answer[8] = {0};
     struct step step = {.at = at, .encode = encode_nothing};
@@ -192,7 +192,7 @@ struct structure_time __wrap_structure_time_of(const struct dict_clock *clock)
     mover = NULL;
     for (uint32_t i = 0; with && i < MOVING_KEYS; i++) {
         char name[16];
-        const struct wire_key key = {.key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
+        const struct wire_key_request key = {.key = (const uint8_t *)name, .key_bytes = (uint32_t)snprintf(name, sizeof name, "%u", i), .lane = other};
         other.sequence++;
         put_by_general_path(with, &key);
     }

@@ -21,7 +21,7 @@ struct filler {
     struct dictionary at;
 };
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
 {
 }
 

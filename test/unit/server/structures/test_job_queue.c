@@ -32,7 +32,7 @@ struct found {
     uint64_t number, token;
 };
 
-static void encode(const struct step *step, const struct dict_answer *result UNUSED, const struct job *job)
+static void encode(const struct step *step, const struct dict_step_result *result UNUSED, const struct job *job)
 {
     struct found *found = (struct found *)(uintptr_t)step;
     found->number = job->number;

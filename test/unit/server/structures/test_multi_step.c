@@ -24,7 +24,7 @@ struct mover {
     const struct dictionary *at; /* The two dictionaries. */
 };
 
-static void encode_nothing(const struct step *step, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
 {
     step->answer[0] = 0; /* The result's length. */
 }

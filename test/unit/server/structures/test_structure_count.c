@@ -10,7 +10,7 @@
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define JOBS 1500u /* More than one block holds. */
 
-static void encode_nothing(const struct step *step UNUSED, const struct dict_answer *result UNUSED, const struct job *job UNUSED)
+static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
 {
 }
 
@@ -55,7 +55,7 @@ static size_t count_all(const struct node *node, struct structure_counts *list, 
 static void counts_incrementally(void **state)
 {
     static struct structure_counts list[STRUCTURES_MAX];
-    static const uint8_t zeros[DICT_HEAD_BYTES];
+    static const uint8_t zeros[DICT_HEADER_BYTES];
     struct fixture *fixture = *state;
     struct node node = {.base = SEGMENT_BYTES};
     struct dict dict;

@@ -76,7 +76,7 @@ static uint32_t open_session(struct fixture *fixture, uint32_t client)
 /** Returns true if the session is abandoned `idle_ns` after the last contact with its client. */
 static bool abandoned_after(const struct fixture *fixture, uint32_t session, uint64_t idle_ns)
 {
-    return txn_sessions_is_forsaken(fixture->sessions, session, txn_sessions_contact_ns(fixture->sessions, session) + idle_ns);
+    return txn_sessions_is_abandoned(fixture->sessions, session, txn_sessions_last_active_ns(fixture->sessions, session) + idle_ns);
 }
 
 static void idle_client_keeps_session_for_a_minute(void **state)
@@ -92,13 +92,13 @@ static void disconnected_client_keeps_session_for_5_seconds(void **state)
 {
     struct fixture *fixture = *state;
     uint32_t session = open_session(fixture, 1);
-    uint64_t lost_ns = txn_sessions_contact_ns(fixture->sessions, session) + 3 * SECOND_NS;
-    txn_sessions_lose(fixture->sessions, CONN, lost_ns);
+    uint64_t lost_ns = txn_sessions_last_active_ns(fixture->sessions, session) + 3 * SECOND_NS;
+    txn_sessions_disconnect(fixture->sessions, CONN, lost_ns);
     assert_true(txn_sessions_is_lost(fixture->sessions, session));
-    assert_false(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 4 * SECOND_NS));
-    assert_true(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
+    assert_false(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 4 * SECOND_NS));
+    assert_true(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
     txn_sessions_touch(fixture->sessions, session, CONN + 1, false); /* a request from another node, not from the client */
-    assert_true(txn_sessions_is_forsaken(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
+    assert_true(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
     txn_sessions_touch(fixture->sessions, session, CONN + 1, true);
     assert_false(abandoned_after(fixture, session, 59 * SECOND_NS));
 }
@@ -126,7 +126,7 @@ static void idle_sessions_expire_sooner_when_full(void **state)
     assert_int_equal(open_session(fixture, limit), UINT32_MAX);
     assert_false(abandoned_after(fixture, 0, 4 * SECOND_NS));
     assert_true(abandoned_after(fixture, 0, 6 * SECOND_NS));
-    assert_false(txn_sessions_is_forsaken(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS)); /* no client has asked for a session recently */
+    assert_false(txn_sessions_is_abandoned(fixture->sessions, 0, clock_mono_ns() + 30 * SECOND_NS)); /* no client has asked for a session recently */
 }
 
 static void largest_tenant_loses_sessions_first(void **state)
@@ -148,7 +148,7 @@ static void disconnected_sessions_are_not_evicted(void **state)
     uint32_t limit = segment_session_limit(fixture->segment);
     for (uint32_t i = 0; i < limit; i++)
         assert_true(open_for(fixture, 1, i) < limit);
-    txn_sessions_lose(fixture->sessions, CONN, clock_mono_ns());
+    txn_sessions_disconnect(fixture->sessions, CONN, clock_mono_ns());
     assert_int_equal(open_for(fixture, 2, limit), UINT32_MAX);
 }
 
@@ -157,13 +157,13 @@ static enum txn_says execute_message(struct fixture *fixture, uint32_t session, 
 {
     struct lane_view view;
     struct segment_items items = {0};
-    struct txn_said said;
+    struct txn_sessions_result said;
     segment_session_lock(fixture->segment, session);
     segment_lane_view(fixture->segment, session, 0, &view);
     const struct lane_id id = {.session = session, .generation = view.generation, .sequence = sequence};
     const struct lane_participant participants[] = {{.node = 0, .id = id}, {.node = 1, .id = id}};
     const struct txn_work work = {.message = message, .id = id, .items = &items, .participants = participants, .participant_count = 2, .conn = CONN};
-    assert_int_equal(txn_sessions_act(fixture->sessions, 0, true, &work, &said), SEGMENT_DONE);
+    assert_int_equal(txn_sessions_apply(fixture->sessions, 0, true, &work, &said), SEGMENT_DONE);
     segment_session_unlock(fixture->segment, session);
     return said.answer.says;
 }

@@ -77,7 +77,7 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
     const struct exchange_response response = {.status = MCOMP_OK, .result = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK, .data = data,
                                                .bytes = mcomp__snapshot__v1__mark_result__pack(&result, data)};
     const struct peer_call call = fake.last; /* sending may change it */
-    marker_on_answer(&marker, node, &call, &response, now_ns);
+    marker_on_response(&marker, node, &call, &response, now_ns);
 }
 
 #define HOLDS fake.sent[MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_HOLD]
@@ -87,9 +87,9 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
 static void timestamp_is_recorded_when_all_nodes_are_held(void **state)
 {
     (void)state;
-    marker_on_time(&marker, false, S);
+    marker_on_timer(&marker, false, S);
     assert_int_equal(HOLDS, 0); /* this daemon is not the leader, or a snapshot is starting */
-    marker_on_time(&marker, true, S);
+    marker_on_timer(&marker, true, S);
     assert_int_equal(HOLDS, NODES);
     answer(0, true, 0, S + 1);
     answer(0, true, 0, S + 2); /* twice */
@@ -117,12 +117,12 @@ static void backs_off_after_wasted_holds(void **state)
     uint64_t now_ns = S, pause_ns = 0;
     (void)state;
     for (uint32_t i = 0; i < 20; i++) {
-        marker_on_time(&marker, true, now_ns);
+        marker_on_timer(&marker, true, now_ns);
         if (i > 0)
             answer_all(now_ns);
         assert_int_equal(HOLDS, (i + 1) * NODES);
         answer(0, true, 0, now_ns);
-        marker_on_time(&marker, true, marker_next_ns(&marker, now_ns));
+        marker_on_timer(&marker, true, marker_next_ns(&marker, now_ns));
         assert_false(marker_is_busy(&marker));
         pause_ns = marker_next_ns(&marker, now_ns) - now_ns;
         now_ns += pause_ns;
@@ -136,15 +136,15 @@ static void marks_resume_as_soon_as_a_stalled_node_responds(void **state)
     uint64_t now_ns = S;
     (void)state;
     for (uint32_t i = 0; i < 100; i++) {
-        marker_on_time(&marker, true, now_ns);
+        marker_on_timer(&marker, true, now_ns);
         answer(0, true, 0, now_ns);
         now_ns = marker_next_ns(&marker, now_ns);
-        marker_on_time(&marker, true, now_ns);
+        marker_on_timer(&marker, true, now_ns);
         assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
         now_ns += S;
     }
     assert_int_equal(HOLDS, NODES); /* only the first attempt held writers */
-    marker_on_time(&marker, true, now_ns);
+    marker_on_timer(&marker, true, now_ns);
     answer_all(now_ns);
     answer_all(now_ns);
     assert_int_equal(NOTES, NODES);
@@ -157,7 +157,7 @@ static void mark_is_later_than_all_existing_marks(void **state)
     uint64_t last_ns = fake.last_time_ns[1] = clock_utc_ns() + 3600 * S;
     for (uint64_t i = 1; i <= 2; i++) {
         uint64_t before_ns = clock_utc_ns();
-        marker_on_time(&marker, true, i * S);
+        marker_on_timer(&marker, true, i * S);
         answer_all(i * S);
         assert_true(fake.last.time_ns > last_ns);
         assert_in_range(fake.last.time_ns - fake.last.shift_ns, before_ns, clock_utc_ns());
@@ -171,7 +171,7 @@ static void refusal_costs_nothing(void **state)
 {
     (void)state;
     for (uint64_t now_ns = S; now_ns <= 10 * S; now_ns += S) {
-        marker_on_time(&marker, true, now_ns);
+        marker_on_timer(&marker, true, now_ns);
         answer(1, false, 0, now_ns); /* the node is recovering from a power failure; the next mark must not be delayed */
         assert_int_equal(marker_next_ns(&marker, now_ns), now_ns + S);
     }
@@ -182,7 +182,7 @@ static void no_hold_while_a_node_is_missing(void **state)
 {
     (void)state;
     fake.connected[1] = false;
-    marker_on_time(&marker, true, S);
+    marker_on_timer(&marker, true, S);
     assert_int_equal(HOLDS, 0);
     assert_int_equal(fake.pings, 1);
 }

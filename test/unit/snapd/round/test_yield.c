@@ -17,18 +17,18 @@ static struct yield looked(uint64_t server_ns, uint64_t idle)
 {
     struct yield yield = {0};
     yield_begin(&yield, 0);
-    struct yield_use use = {.now_ns = 1000 * MS, .server_ns = 500 * MS, .idle = 70, .all = 1000};
-    yield_note(&yield, &use);
+    struct cpu_sample use = {.now_ns = 1000 * MS, .server_ns = 500 * MS, .idle = 70, .all = 1000};
+    yield_add_sample(&yield, &use);
     assert_false(yield.busy); /* a single sample gives no rate */
-    use = (struct yield_use){.now_ns = 1100 * MS, .server_ns = 500 * MS + server_ns, .idle = 70 + idle, .all = 1020};
-    yield_note(&yield, &use);
+    use = (struct cpu_sample){.now_ns = 1100 * MS, .server_ns = 500 * MS + server_ns, .idle = 70 + idle, .all = 1020};
+    yield_add_sample(&yield, &use);
     return yield;
 }
 
 static uint64_t rest(struct yield *yield, uint64_t elapsed_ns)
 {
     const struct yield_progress progress = {.elapsed_ns = elapsed_ns, .position = SIZE / 2, .size = SIZE, .preserved = SIZE / 2, .limit = SIZE};
-    return yield_rest_ns(yield, &progress);
+    return yield_pause_ns(yield, &progress);
 }
 
 static void backs_off_while_server_needs_cpu(void **state)
@@ -44,8 +44,8 @@ static void another_server_is_not_compared(void **state)
 {
     (void)state;
     struct yield yield = looked(60 * MS, 0);
-    struct yield_use use = {.now_ns = 1200 * MS, .server_ns = 40 * MS, .idle = 70, .all = 1040};
-    yield_note(&yield, &use);
+    struct cpu_sample use = {.now_ns = 1200 * MS, .server_ns = 40 * MS, .idle = 70, .all = 1040};
+    yield_add_sample(&yield, &use);
     assert_false(yield.busy);
 }
 
@@ -56,7 +56,7 @@ static uint64_t capture_ns(struct yield *yield, uint64_t work_ns)
     for (uint64_t done_ns = 0; done_ns < work_ns; done_ns += MS) {
         elapsed_ns += MS;
         uint64_t rest_ns = rest(yield, elapsed_ns);
-        assert_true(rest_ns == 0 || (rest_ns >= YIELD_REST_NS_MIN && rest_ns <= YIELD_REST_NS_MAX));
+        assert_true(rest_ns == 0 || (rest_ns >= YIELD_PAUSE_NS_MIN && rest_ns <= YIELD_PAUSE_NS_MAX));
         elapsed_ns += rest_ns;
     }
     return elapsed_ns;
@@ -68,12 +68,12 @@ static void back_off_is_bounded(void **state)
     struct yield yield = looked(60 * MS, 0);
     for (int i = 0; i < 2; i++) {
         yield_begin(&yield, 0);
-        assert_in_range(capture_ns(&yield, 1000 * MS), 3000 * MS - YIELD_REST_NS_MIN, 3000 * MS);
+        assert_in_range(capture_ns(&yield, 1000 * MS), 3000 * MS - YIELD_PAUSE_NS_MIN, 3000 * MS);
     }
     yield_begin(&yield, 0);
-    assert_in_range(capture_ns(&yield, 60000 * MS), 65000 * MS - YIELD_REST_NS_MIN, 65000 * MS);
+    assert_in_range(capture_ns(&yield, 60000 * MS), 65000 * MS - YIELD_PAUSE_NS_MIN, 65000 * MS);
     yield_begin(&yield, 2000 * MS);
-    assert_in_range(capture_ns(&yield, 1000 * MS), 1500 * MS - YIELD_REST_NS_MIN, 1500 * MS);
+    assert_in_range(capture_ns(&yield, 1000 * MS), 1500 * MS - YIELD_PAUSE_NS_MIN, 1500 * MS);
 }
 
 static void no_back_off_near_preserve_limit(void **state)
@@ -81,13 +81,13 @@ static void no_back_off_near_preserve_limit(void **state)
     (void)state;
     struct yield yield = looked(60 * MS, 0);
     struct yield_progress progress = {.elapsed_ns = 100 * MS, .position = SIZE / 4, .size = SIZE, .preserved = SIZE / 8 + 4096, .limit = SIZE / 2};
-    assert_int_equal(yield_rest_ns(&yield, &progress), 0);
+    assert_int_equal(yield_pause_ns(&yield, &progress), 0);
     progress.preserved = SIZE / 8;
-    assert_true(yield_rest_ns(&yield, &progress) > 0);
+    assert_true(yield_pause_ns(&yield, &progress) > 0);
     yield_begin(&yield, 0);
     progress.preserved = SIZE;
     progress.limit = SIZE; /* space for all pages */
-    assert_true(yield_rest_ns(&yield, &progress) > 0);
+    assert_true(yield_pause_ns(&yield, &progress) > 0);
 }
 
 /** Returns true if a capture speeds up in time when `writes` random pages are written per captured page. `limit` is a fraction of SIZE. */
@@ -102,7 +102,7 @@ static bool hurries(double writes, double limit)
         const struct yield_progress progress = {.position = captured * 4096, .size = SIZE, .preserved = preserved * 4096, .limit = (uint64_t)(SIZE * limit)};
         if (progress.preserved > progress.limit)
             return false; /* too late */
-        if (yield_has_to_hurry(&progress))
+        if (yield_is_urgent(&progress))
             return true;
     }
     return false;

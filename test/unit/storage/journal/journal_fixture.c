@@ -14,7 +14,7 @@
 int fixture_setup(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct journal_facts facts = {.id = FIXTURE_ID, .bytes_id = 7, .redo_bytes = 4096, .segment = "the segment"};
+    const struct journal_info facts = {.id = FIXTURE_ID, .bytes_id = 7, .redo_bytes = 4096, .segment = "the segment"};
     struct err err;
     *state = fixture;
     /* Power loss is simulated, so the file need not be on a real disk. */

@@ -69,13 +69,13 @@ static void replay_stops_before_unwritten_sectors(void **state)
     for (unsigned i = 0; i < synced; i++)
         fixture_append(fixture, 0, i + 1, bytes[i]);
     fixture_sync(fixture);
-    size_t begin = journal_next(fixture->journal)->offset, file_bytes;
+    size_t begin = journal_next_location(fixture->journal)->offset, file_bytes;
     uint8_t *synced_now = fixture_read_file(fixture, &file_bytes);
     memcpy(fixture->disk, synced_now, begin);
     free(synced_now);
     for (unsigned i = synced; i < all; i++)
         fixture_append(fixture, 0, i + 1, bytes[i]);
-    size_t end = journal_next(fixture->journal)->offset;
+    size_t end = journal_next_location(fixture->journal)->offset;
     uint8_t *now = fixture_read_file(fixture, &file_bytes);
     fixture_close(fixture);
     for (size_t at = begin; at < end; at += SECTOR)
@@ -97,7 +97,7 @@ static void corruption_is_not_mistaken_for_the_end(void **state)
         fixture_append(fixture, 0, i + 1, 6000);
         fixture_sync(fixture);
     }
-    size_t last = journal_synced(fixture->journal), file_bytes;
+    size_t last = journal_synced_offset(fixture->journal), file_bytes;
     uint8_t *now = fixture_read_file(fixture, &file_bytes);
     fixture_close(fixture);
     fixture_mark_durable(fixture);
@@ -122,14 +122,14 @@ static void corruption_is_not_mistaken_for_the_end(void **state)
 static void torn_header_falls_back_to_other_page(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts info = *journal_facts(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
     for (uint64_t round = 1; round < 9; round++) {
         size_t bytes, torn = round % 2 * JOURNAL_PAGE, other = JOURNAL_PAGE - torn;
         bool other_is_new = round & 2;
         uint8_t *before = fixture_read_file(fixture, &bytes);
         info.redo_bytes = 4096 + round;
-        assert_ok(journal_note(fixture->journal, &info, &err), err);
+        assert_ok(journal_write_info(fixture->journal, &info, &err), err);
         uint8_t *after = fixture_read_file(fixture, &bytes);
         fixture_close(fixture);
         memset(after + torn + 16, 0, SECTOR - 16);
@@ -139,8 +139,8 @@ static void torn_header_falls_back_to_other_page(void **state)
         free(before);
         free(after);
         fixture_open(fixture);
-        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 4096 + round - !other_is_new);
-        assert_ok(journal_note(fixture->journal, &info, &err), err);
+        assert_int_equal(journal_get_info(fixture->journal)->redo_bytes, 4096 + round - !other_is_new);
+        assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     }
 }
 
@@ -161,7 +161,7 @@ struct model {
     struct block block[BLOCKS_MAX]; /* blocks since the current base */
     unsigned count, synced;         /* number of blocks appended, and synced */
     unsigned guaranteed;              /* like `synced`, but excludes blocks after a FILL that has no FULL yet */
-    struct journal_place begin;     /* start of the base in progress; offset 0 if there is none */
+    struct journal_location begin;     /* start of the base in progress; offset 0 if there is none */
     unsigned begin_at;              /* index of that base's first block */
     unsigned cuts, kills, bases;
 };
@@ -179,7 +179,7 @@ static void append(struct model *model, uint32_t flags)
     struct block *block = &model->block[model->count];
     struct err err;
     uint64_t size = fixture_random(&model->random) % 100;
-    *block = (struct block){.seed = fixture_random(&model->random) >> 8, .position = journal_next(model->fixture->journal)->position, .flags = flags};
+    *block = (struct block){.seed = fixture_random(&model->random) >> 8, .position = journal_next_location(model->fixture->journal)->position, .flags = flags};
     block->bytes = fixture_random(&model->random) % (size < 60 ? 500 : size < 98 ? 9000 : 200000) / 8 * 8;
     enum mcomp_status code = journal_append(model->fixture->journal, flags, fixture_records(block->seed, block->bytes), block->bytes, &err);
     assert_true(code == MCOMP_OK || (code == MCOMP_RESOURCE_EXHAUSTED && err.sys_errno == 0));
@@ -210,19 +210,19 @@ static void switch_to_new_base(struct model *model)
 static void start_base(struct model *model)
 {
     sync_journal(model);
-    model->begin = *journal_next(model->fixture->journal);
+    model->begin = *journal_next_location(model->fixture->journal);
     model->begin_at = model->count;
 }
 
 /* Completes the base. If `durable` is false, power fails while the header is being written. */
 static void finish_base(struct model *model, bool durable)
 {
-    struct journal_facts info = *journal_facts(model->fixture->journal);
+    struct journal_info info = *journal_get_info(model->fixture->journal);
     struct err err;
     sync_journal(model);
     info.base = model->begin;
-    info.base_end = journal_next(model->fixture->journal)->position;
-    assert_ok(journal_note(model->fixture->journal, &info, &err), err);
+    info.base_end = journal_next_location(model->fixture->journal)->position;
+    assert_ok(journal_write_info(model->fixture->journal, &info, &err), err);
     if (!durable) { /* the header pages are synced one at a time, so only one is in doubt */
         size_t bytes;
         uint8_t *content = fixture_read_file(model->fixture, &bytes);
@@ -243,7 +243,7 @@ static void simulate_kill(struct model *model)
 {
     struct fixture *fixture = model->fixture;
     struct err err;
-    uint64_t last = journal_synced(fixture->journal);
+    uint64_t last = journal_synced_offset(fixture->journal);
     fixture_close(fixture);
     fixture_open(fixture);
     assert_ok(journal_resume(fixture->journal, last, &err), err);
@@ -262,7 +262,7 @@ static void cut_power(struct model *model)
     fixture_close(fixture);
     fixture_cut_power(fixture, &model->random);
     fixture_open(fixture);
-    if (model->begin.offset && journal_facts(fixture->journal)->base.offset == model->begin.offset)
+    if (model->begin.offset && journal_get_info(fixture->journal)->base.offset == model->begin.offset)
         switch_to_new_base(model);
     for (bool end = false;; at++) {
         assert_ok(journal_read(fixture->journal, &block, &end, &err), err);
@@ -283,7 +283,8 @@ static void cut_power(struct model *model)
 static void run_random_step(struct model *model)
 {
     uint64_t what = fixture_random(&model->random) % 100;
-    bool full = model->count + 10 > BLOCKS_MAX || journal_room(model->fixture->journal) < journal_bytes(model->fixture->journal) / 2, open = is_in_gap(model);
+    bool full = model->count + 10 > BLOCKS_MAX || journal_free_bytes(model->fixture->journal) < journal_bytes(model->fixture->journal) / 2,
+         open = is_in_gap(model);
     if (what < 3) {
         cut_power(model);
     } else if (what < 6) {

@@ -23,7 +23,7 @@ static void append(struct fixture *fixture, struct history *history, uint32_t fl
 {
     assert_true(history->count < BLOCKS_MAX);
     fixture_append(fixture, flags, history->count, bytes);
-    history->position[++history->count] = journal_next(fixture->journal)->position;
+    history->position[++history->count] = journal_next_location(fixture->journal)->position;
 }
 
 static void append_random(struct fixture *fixture, struct history *history, uint32_t flags, uint64_t *seed)
@@ -37,21 +37,21 @@ static void update_header(struct fixture *fixture)
 {
     struct err err;
     fixture_sync(fixture);
-    assert_ok(journal_note(fixture->journal, journal_facts(fixture->journal), &err), err);
+    assert_ok(journal_write_info(fixture->journal, journal_get_info(fixture->journal), &err), err);
 }
 
 static void add_base(struct fixture *fixture, struct history *history, uint64_t *seed)
 {
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct err err;
     fixture_sync(fixture);
-    facts.base = *journal_next(fixture->journal);
+    facts.base = *journal_next_location(fixture->journal);
     for (unsigned i = 0; i < 3; i++)
         append_random(fixture, history, 0, seed);
     fixture_sync(fixture);
-    facts.base_end = journal_next(fixture->journal)->position;
-    journal_facts_start(&facts, &(struct journal_start){.base = facts.base, .end = facts.base_end, .since_ns = 1});
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    facts.base_end = journal_next_location(fixture->journal)->position;
+    journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = facts.base_end, .since_ns = 1});
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
 }
 
 /** Writes bases, changes and gaps, and closes the journal as a server does. With enough bases, the ring wraps. */
@@ -81,7 +81,7 @@ static enum mcomp_status replay(const struct fixture *fixture, const char *name,
     enum mcomp_status code = journal_open(&journal, fixture->directory, name, &err);
     if (code != MCOMP_OK)
         return code;
-    *position = journal_facts(journal)->base.position;
+    *position = journal_get_info(journal)->base.position;
     while (i < history->count && history->position[i] != *position)
         i++;
     for (; (code = journal_read(journal, &block, &end, &err)) == MCOMP_OK && !end; i++) {
@@ -198,14 +198,14 @@ static void damage_in_the_newest_base_is_salvaged_from_an_older_one(void **state
 static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct history history = {0};
     struct err err;
     uint64_t position;
     size_t bytes;
     facts.redo_bytes = 6u << 20;
     assert_ok(journal_resize(fixture->journal, 24 * JOURNAL_BYTES_MIN, &err), err);
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     for (unsigned i = 0; i < 3; i++) /* one sync covers all three, so none proves that another is durable */
         append(fixture, &history, 0, 6u << 20);
     fixture_sync(fixture);

@@ -86,7 +86,7 @@ int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes)
 static void interrupted_calls_are_retried(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_facts facts = {.id = 9};
+    const struct journal_info facts = {.id = 9};
     struct err err;
     fault.seed = 5;
     fixture_close(fixture);
@@ -110,8 +110,8 @@ static void records_are_written_again_after_an_error(void **state)
     fixture_append(fixture, 0, seed++, 10000);
     fixture_sync(fixture);
     for (int calls = 0; calls < 5; calls++) {
-        struct journal_place synced = *journal_next(fixture->journal);
-        uint64_t last = journal_synced(fixture->journal);
+        struct journal_location synced = *journal_next_location(fixture->journal);
+        uint64_t last = journal_synced_offset(fixture->journal);
         enum mcomp_status code = MCOMP_OK;
         fault.calls_left = calls;
         fault.reason = calls % 2 ? EIO : ENOSPC;
@@ -122,8 +122,8 @@ static void records_are_written_again_after_an_error(void **state)
         assert_int_equal(code, calls % 2 ? MCOMP_INTERNAL : MCOMP_RESOURCE_EXHAUSTED);
         assert_int_equal(err.sys_errno, fault.reason);
         assert_non_null(strstr(err.text, fixture->path));
-        assert_memory_equal(journal_next(fixture->journal), &synced, sizeof synced);
-        assert_int_equal(journal_synced(fixture->journal), last);
+        assert_memory_equal(journal_next_location(fixture->journal), &synced, sizeof synced);
+        assert_int_equal(journal_synced_offset(fixture->journal), last);
         for (unsigned i = 0; i < 4; i++)
             fixture_append(fixture, 0, seed++, 3000);
         fixture_sync(fixture);
@@ -139,19 +139,19 @@ static void records_are_written_again_after_an_error(void **state)
 static void header_is_intact_after_write_error(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct err err;
     for (int calls = 0; calls < 2; calls++) {
         fault.calls_left = calls;
         fault.reason = EIO;
         facts.redo_bytes = 77;
-        assert_int_equal(journal_note(fixture->journal, &facts, &err), MCOMP_INTERNAL);
-        assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 4096);
+        assert_int_equal(journal_write_info(fixture->journal, &facts, &err), MCOMP_INTERNAL);
+        assert_int_equal(journal_get_info(fixture->journal)->redo_bytes, 4096);
     }
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     fixture_close(fixture);
     fixture_open(fixture);
-    assert_int_equal(journal_facts(fixture->journal)->redo_bytes, 77);
+    assert_int_equal(journal_get_info(fixture->journal)->redo_bytes, 77);
 }
 
 static void read_error_is_not_mistaken_for_the_end(void **state)
@@ -177,7 +177,7 @@ static void read_error_is_not_mistaken_for_the_end(void **state)
 static void disk_full_error_reports_required_size(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_facts facts = {.id = 9};
+    const struct journal_info facts = {.id = 9};
     struct journal *journal;
     struct err err;
     char name[300];
@@ -195,7 +195,7 @@ static void disk_full_error_reports_required_size(void **state)
 static void free_space_is_checked_before_allocating(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_facts facts = {.id = 9};
+    const struct journal_info facts = {.id = 9};
     struct journal *journal;
     struct err err;
     fault.allocate_errno = EIO;

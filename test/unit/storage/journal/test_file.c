@@ -17,13 +17,13 @@ static void appended_blocks_are_read_back(void **state)
     for (unsigned i = 0; i < 7; i++)
         fixture_append(fixture, 0, i, bytes[i]);
     fixture_sync(fixture);
-    assert_int_equal(journal_next(fixture->journal)->position, 8 + 3968 + 3976 + 300000 + 64 + 16);
+    assert_int_equal(journal_next_location(fixture->journal)->position, 8 + 3968 + 3976 + 300000 + 64 + 16);
     fixture_close(fixture);
     assert_true(stat(fixture->path, &st) == 0 && (st.st_mode & 0777) == 0600 && (uint64_t)st.st_size == JOURNAL_BYTES_MIN);
     for (unsigned pass = 0; pass < 2; pass++) { /* new blocks are appended after those that were read */
         fixture_open(fixture);
-        assert_int_equal(journal_facts(fixture->journal)->bytes_id, 7);
-        assert_string_equal((const char *)journal_facts(fixture->journal)->segment, "the segment");
+        assert_int_equal(journal_get_info(fixture->journal)->bytes_id, 7);
+        assert_string_equal((const char *)journal_get_info(fixture->journal)->segment, "the segment");
         for (unsigned i = 0; i < 7; i++)
             fixture_expect(fixture, i, bytes[i]);
         if (pass == 1)
@@ -49,15 +49,15 @@ static void wraparound_preserves_the_base(void **state)
     struct err err;
     uint64_t seed = 0, first = 0;
     for (unsigned lap = 0; lap < 20; lap++) {
-        struct journal_facts facts = *journal_facts(fixture->journal);
+        struct journal_info facts = *journal_get_info(fixture->journal);
         fixture_sync(fixture);
-        facts.base = *journal_next(fixture->journal);
+        facts.base = *journal_next_location(fixture->journal);
         facts.base_end = facts.base.position + 50000;
         first = seed;
         fixture_append(fixture, 0, seed++, 50000);
         fixture_sync(fixture);
-        assert_ok(journal_note(fixture->journal, &facts, &err), err);
-        while (journal_room(fixture->journal) > 150000) /* leave space for the next base */
+        assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+        while (journal_free_bytes(fixture->journal) > 150000) /* leave space for the next base */
             fixture_append(fixture, 0, seed++, 30000 + 8 * lap);
         fixture_sync(fixture);
         fixture_close(fixture);
@@ -86,15 +86,15 @@ static void replay_stops_before_incomplete_gap_fill(void **state)
     fixture_append(fixture, JOURNAL_FILL, 4, 200); /* killed again */
     fixture_append(fixture, 0, 5, 5000);
     fixture_sync(fixture);
-    struct journal_place next = *journal_next(fixture->journal);
-    uint64_t last = journal_synced(fixture->journal);
+    struct journal_location next = *journal_next_location(fixture->journal);
+    uint64_t last = journal_synced_offset(fixture->journal);
     struct err err;
     fixture_close(fixture);
     fixture_open(fixture);
     fixture_expect(fixture, 1, 104);
     fixture_expect_end(fixture);
     assert_ok(journal_resume(fixture->journal, last, &err), err);
-    assert_int_equal(journal_next(fixture->journal)->position, next.position);
+    assert_int_equal(journal_next_location(fixture->journal)->position, next.position);
     fixture_append(fixture, JOURNAL_FULL, 6, 8);
     fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 7, 8);
     fixture_append(fixture, JOURNAL_FILL, 8, 8);
@@ -109,17 +109,17 @@ static void replay_stops_before_incomplete_gap_fill(void **state)
 static void incomplete_base_is_data_loss(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct journal_block block;
     struct err err;
     bool end;
     fixture_append(fixture, 0, 1, 104);
     fixture_sync(fixture);
-    facts.base = *journal_next(fixture->journal);
+    facts.base = *journal_next_location(fixture->journal);
     facts.base_end = facts.base.position + 208;
     fixture_append(fixture, 0, 2, 104);
     fixture_sync(fixture);
-    assert_ok(journal_note(fixture->journal, &facts, &err), err); /* a real server does this only once the base is complete */
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err); /* a real server does this only once the base is complete */
     fixture_close(fixture);
     fixture_open(fixture);
     fixture_expect(fixture, 2, 104);
@@ -129,7 +129,7 @@ static void incomplete_base_is_data_loss(void **state)
 static void journal_can_be_resized(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct err err;
     uint64_t seed = 0;
     while (journal_append(fixture->journal, 0, fixture_records(seed, 50000), 50000, &err) == MCOMP_OK)
@@ -145,18 +145,18 @@ static void journal_can_be_resized(void **state)
     for (unsigned i = 0; i < seed; i++)
         fixture_expect(fixture, i, 50000);
     fixture_expect_end(fixture);
-    facts.base = *journal_next(fixture->journal);
+    facts.base = *journal_next_location(fixture->journal);
     facts.base_end = facts.base.position;
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     uint64_t first = seed;
     do
         fixture_append(fixture, 0, seed++, 50000);
-    while (journal_next(fixture->journal)->offset > facts.base.offset);
+    while (journal_next_location(fixture->journal)->offset > facts.base.offset);
     fixture_sync(fixture);
-    facts.base = *journal_next(fixture->journal);
+    facts.base = *journal_next_location(fixture->journal);
     facts.base_end = facts.base.position;
     assert_true(seed > first + 5);
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err);
     assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST);
     fixture_append(fixture, 0, 5, 50000);
@@ -240,7 +240,7 @@ static void missing_last_block_is_detected(void **state)
     struct err err;
     fixture_append(fixture, 0, 1, 104);
     fixture_sync(fixture);
-    uint64_t last = journal_synced(fixture->journal);
+    uint64_t last = journal_synced_offset(fixture->journal);
     assert_int_equal(journal_resume(fixture->journal, last + JOURNAL_PAGE, &err), MCOMP_DATA_LOSS);
     assert_int_equal(journal_resume(fixture->journal, last + 1, &err), MCOMP_DATA_LOSS);
     assert_int_equal(journal_resume(fixture->journal, UINT64_MAX / JOURNAL_PAGE * JOURNAL_PAGE, &err), MCOMP_DATA_LOSS);

@@ -22,15 +22,15 @@ static uint64_t now(void)
 /** Writes a base that consists of one block. Returns the time at which it was complete. */
 static uint64_t write_base(struct fixture *fixture, uint64_t seed)
 {
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     struct err err;
-    facts.base = *journal_next(fixture->journal);
+    facts.base = *journal_next_location(fixture->journal);
     facts.base_end = facts.base.position + BASE;
     fixture_append(fixture, 0, seed, BASE);
     fixture_sync(fixture);
-    const struct journal_start start = {.base = facts.base, .end = facts.base_end, .since_ns = now(), .served_ns = now()};
-    journal_facts_start(&facts, &start);
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    const struct journal_checkpoint start = {.base = facts.base, .end = facts.base_end, .since_ns = now(), .served_ns = now()};
+    journal_info_add_base(&facts, &start);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     return start.served_ns;
 }
 
@@ -221,7 +221,7 @@ static void reading_to_mark_returns_earlier_records(void **state)
     struct journal *past;
     struct err err;
     write_base(fixture, 100);
-    uint64_t begin = journal_next(fixture->journal)->position, t = now();
+    uint64_t begin = journal_next_location(fixture->journal)->position, t = now();
     append_marked(fixture, 1, (struct journal_mark){t + 10, t + 10, begin}); /* before the block's first record */
     append_marked(fixture, 2, (struct journal_mark){t + 20, t + 20, begin + 1200}); /* in the middle of the block */
     append_marked(fixture, 3, (struct journal_mark){t + 30, t + 50, begin + 2400}); /* nothing changed from 30 to 50 */
@@ -242,7 +242,7 @@ static void reading_to_mark_returns_earlier_records(void **state)
 static void newest_marks_are_listed_for_recovery(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_marked marks[JOURNAL_MARKED];
+    struct journal_mark_entry marks[JOURNAL_LISTED_MARKS];
     struct journal_block block;
     struct journal *past;
     struct err err;
@@ -250,11 +250,11 @@ static void newest_marks_are_listed_for_recovery(void **state)
     uint32_t count;
     assert_int_equal(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), MCOMP_NOT_FOUND);
     write_base(fixture, 100);
-    uint64_t begin = journal_next(fixture->journal)->position;
-    for (uint32_t i = 1; i <= 2 * JOURNAL_MARKED; i++) /* each mark points to the start of its block */
+    uint64_t begin = journal_next_location(fixture->journal)->position;
+    for (uint32_t i = 1; i <= 2 * JOURNAL_LISTED_MARKS; i++) /* each mark points to the start of its block */
         append_marked(fixture, i, (struct journal_mark){i * 10, i * 10, begin + (i - 1) * 800});
     write_base(fixture, 101);
-    uint64_t end = journal_next(fixture->journal)->position;
+    uint64_t end = journal_next_location(fixture->journal)->position;
     append_marked(fixture, 5, (struct journal_mark){900, 900, end});
     journal_add_mark(fixture->journal, &(struct journal_mark){900, 950, end}); /* extends the same mark */
     fixture_append(fixture, 0, 6, 800);
@@ -262,21 +262,21 @@ static void newest_marks_are_listed_for_recovery(void **state)
     fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 8, 800); /* does not count as a change */
     fixture_sync(fixture);
     assert_ok(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
-    assert_int_equal(count, JOURNAL_MARKED);
+    assert_int_equal(count, JOURNAL_LISTED_MARKS);
     assert_true(age_ns > 0);
     assert_int_equal(marks[0].mark.first_ns, 900);
     assert_int_equal(marks[0].mark.last_ns, 950);
     assert_int_equal(marks[0].later_ns, 0); /* the mark's block is the last one with changes */
     for (uint32_t i = 1; i < count; i++) {
-        assert_int_equal(marks[i].mark.last_ns, (2 * JOURNAL_MARKED + 1 - i) * 10);
+        assert_int_equal(marks[i].mark.last_ns, (2 * JOURNAL_LISTED_MARKS + 1 - i) * 10);
         assert_true(marks[i].later_ns > 0);
     }
     for (uint32_t i = 0, blocks = 0; i < count; i++, blocks = 0) {
-        assert_ok(journal_open_marked(&past, fixture->directory, FIXTURE_NAME, &marks[i].mark, &err), err);
+        assert_ok(journal_open_at_mark(&past, fixture->directory, FIXTURE_NAME, &marks[i].mark, &err), err);
         expect_block(past, i == 0 ? 101 : 100, BASE);
         for (bool end_comes = false; !end_comes; blocks++)
             assert_ok(journal_read(past, &block, &end_comes, &err), err);
-        assert_int_equal(blocks - 1, i == 0 ? 0 : 2 * JOURNAL_MARKED - i);
+        assert_int_equal(blocks - 1, i == 0 ? 0 : 2 * JOURNAL_LISTED_MARKS - i);
         journal_close(past);
     }
 }
@@ -289,16 +289,16 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
     struct err err;
     write_base(fixture, 100);
     for (unsigned lap = 0; lap < 2; lap++) {
-        while (journal_next(fixture->journal)->offset < end / 2)
+        while (journal_next_location(fixture->journal)->offset < end / 2)
             fixture_append(fixture, 0, 1, 8000);
         uint64_t middle_ns = write_base(fixture, 101);
-        while (journal_next(fixture->journal)->offset < end - (lap ? 4 : 2) * BASE)
+        while (journal_next_location(fixture->journal)->offset < end - (lap ? 4 : 2) * BASE)
             fixture_append(fixture, 0, 2, 8000);
         if (lap == 0)
             write_base(fixture, 102);
         fixture_append(fixture, 0, 3, 5 * BASE);
         fixture_sync(fixture);
-        assert_true(journal_next(fixture->journal)->offset < end / 2);
+        assert_true(journal_next_location(fixture->journal)->offset < end / 2);
         assert_ok(journal_get_past(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         assert_int_equal(seen_ns, middle_ns);
     }
@@ -307,12 +307,12 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
 static void blocks_written_during_restore_do_not_count_as_lost(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_marked marks[JOURNAL_MARKED];
+    struct journal_mark_entry marks[JOURNAL_LISTED_MARKS];
     struct err err;
     uint64_t age_ns;
     uint32_t count;
     write_base(fixture, 100);
-    append_marked(fixture, 1, (struct journal_mark){10, 10, journal_next(fixture->journal)->position});
+    append_marked(fixture, 1, (struct journal_mark){10, 10, journal_next_location(fixture->journal)->position});
     journal_set_paused(fixture->journal, true);
     fixture_append(fixture, 0, 2, 800);
     fixture_append(fixture, 0, 3, 800);
@@ -333,9 +333,9 @@ static void disabled_journal_rejects_later_times(void **state)
     uint64_t since_ns = write_base(fixture, 100);
     fixture_append(fixture, 0, 1, 800);
     fixture_sync(fixture);
-    struct journal_facts facts = *journal_facts(fixture->journal);
+    struct journal_info facts = *journal_get_info(fixture->journal);
     facts.ended = true;
-    assert_ok(journal_note(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     struct journal *past = open_past(fixture, since_ns);
     expect_block(past, 100, BASE);
     expect_end(past);

@@ -60,8 +60,8 @@ bool follower_consume(struct follower *follower, size_t max_bytes)
         abort();
     }
     uint32_t stripe;
-    while (segment_take_differing(follower->copy, &stripe, 1) == 1) {
-        segment_fill_differs(follower->fixture->segment, stripe);
+    while (segment_pop_mismatches(follower->copy, &stripe, 1) == 1) {
+        segment_fill_mark_mismatch(follower->fixture->segment, stripe);
         atomic_store(&follower->differs[stripe], true);
     }
     atomic_store(&follower->applied, follower->applied + bytes);
@@ -142,7 +142,7 @@ static void assert_lane(const struct follower *follower, uint64_t number)
     lane_body_get(original, lane, word, &body);
     lane_body_get(copied, lane_copied, word, &body_copied);
     assert_true(lane_body_bytes(&body) == lane_body_bytes(&body_copied) && body.lock_count == body_copied.lock_count);
-    if (body.page != ANNEX_NONE && overflow_at(&original->overflow, body.page)->forgotten)
+    if (body.page != OVERFLOW_NONE && overflow_at(&original->overflow, body.page)->forgotten)
         return;
     assert_memory_equal(body.participants, body_copied.participants, body.participant_count * sizeof *body.participants);
     assert_memory_equal(body.locks, body_copied.locks, body.lock_count * sizeof *body.locks);

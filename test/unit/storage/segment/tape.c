@@ -35,7 +35,7 @@ int tape_setup(void **state)
         return -1;
     tape->fixture->options.journal = true;
     open_changes(tape);
-    segment_journal_begin(tape->fixture->segment, TAPE_ID);
+    segment_journal_attach(tape->fixture->segment, TAPE_ID);
     start_recording(tape);
     tape_compact(tape);
     return 0;
@@ -155,7 +155,7 @@ static void assert_past(const struct tape *tape)
     struct segment_past past;
     struct err err;
     segment_get_shape(segment, shape);
-    assert_int_equal(segment_past_begin(&past, shape, &err), MCOMP_OK);
+    assert_int_equal(segment_past_init(&past, shape, &err), MCOMP_OK);
     assert_int_equal(past.size, segment->size);
     past.get_part = get_part;
     past.arg = calloc(past.size, 1);
@@ -164,7 +164,7 @@ static void assert_past(const struct tape *tape)
         fail_msg("%s", err.text);
     assert_memory_equal(past.arg, segment->bytes, past.size);
     bool is_at_mark = atomic_load(&segment->header->restore_file) == SEGMENT_RESTORE_JOURNAL;
-    assert_int_equal(segment_past_is_whole(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
+    assert_int_equal(segment_past_is_consistent(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
     free(past.arg);
 }
 

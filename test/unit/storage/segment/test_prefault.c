@@ -158,7 +158,7 @@ static void sigterm_aborts_allocation(void **state)
     sigset_t before;
     signals_block(&before);
     assert_int_equal(kill(getpid(), SIGTERM), 0);
-    assert_true(signals_ask_to_end());
+    assert_true(signals_stop_pending());
     fixture_open_fails(fixture, MCOMP_ABORTED, "asked to end", NULL);
     assert_int_equal(stat(fixture_path(fixture, 1, path), &st), -1);
     const struct timespec now = {0};

@@ -121,7 +121,7 @@ static void restart_restore_and_removal_are_detected(void **state)
 
 static enum reader_outcome refresh_range(const struct reader *reader, uint64_t offset, char *buf, uint64_t *seen)
 {
-    return reader_renew(reader, offset, 5, buf, seen);
+    return reader_refresh_range(reader, offset, 5, buf, seen);
 }
 
 static void multi_range_read_retries_until_stable(void **state)
@@ -189,7 +189,7 @@ static void reader_allocates_no_pages_after_removal(void **state)
     assert_true(left < FIXTURE_BYTES);
     assert_false(reader_read(&reader, 0, 8, buf));
     assert_int_equal(reader_read_long(&reader, 0, sizeof buf, buf), READER_CHANGED);
-    assert_false(reader_follow(&reader));
+    assert_false(reader_revalidate(&reader));
     assert_int_equal(allocated_bytes(fd), left);
     close(fd);
     reader_close(&reader);
@@ -202,7 +202,7 @@ static void reader_does_not_follow_to_the_next_server(void **state)
     struct reader reader;
     assert_true(reader_map(&reader, fixture));
     segment_restore_begin(fixture->segment, &(struct segment_restore){.id = 1});
-    assert_false(reader_follow(&reader)); /* reads would resume after the restore */
+    assert_false(reader_revalidate(&reader)); /* reads would resume after the restore */
     fixture_close(fixture);
     fixture_open(fixture);
     segment_restore_complete(fixture->segment);
@@ -255,7 +255,7 @@ static void restore(void)
     begin_restore();
     segment_restore_complete(trap.fixture->segment);
     segment_restored(trap.fixture->segment);
-    assert_true(reader_follow(trap.reader)); /* as another client thread would */
+    assert_true(reader_revalidate(trap.reader)); /* as another client thread would */
 }
 
 /* Simulates a restore that is between two stores to the stripe. */
@@ -329,7 +329,7 @@ static void events_during_read_are_detected(void **state)
     for (int short_path = 0; short_path < 2; short_path++) {
         assert_true(reader_map(&reader, fixture));
         begin_restore();
-        assert_false(reader_follow(&reader)); /* the reader already has the value that will be valid after the restore */
+        assert_false(reader_revalidate(&reader)); /* the reader already has the value that will be valid after the restore */
         assert_false(read_with_event(NULL, short_path));
         assert_false(read_with_event(store_half, short_path));
         fixture_close(fixture);

@@ -25,7 +25,7 @@ static void list_files(uint32_t first, uint32_t last)
         entries[count] = (struct snapshot_entry){.sound = true};
         snprintf(entries[count++].name, SNAPSHOT_NAME_BYTES, "file-%04u", number);
     }
-    copies_see(&copies, entries, count, now);
+    copies_set_files(&copies, entries, count, now);
 }
 
 /** Asserts that file `number` is copied to `node` next, and completes that copy with `outcome`. */
@@ -37,7 +37,7 @@ static void expect_copy(uint32_t number, uint32_t node, enum copies_outcome outc
     snprintf(name, sizeof name, "file-%04u", number);
     assert_string_equal(copies.file[file].name, name);
     assert_int_equal(to, node);
-    copies_on_end(&copies, file, to, outcome, now);
+    copies_on_result(&copies, file, to, outcome, now);
 }
 
 static void expect_none(void)
@@ -94,20 +94,21 @@ static void failed_node_is_skipped_and_retried(void **state)
     expect_copy(1, 2, COPIES_FAILED);
     expect_none();
     assert_int_equal(copies_missing(&copies), 1);
-    assert_int_equal(copies_next_ns(&copies, now), now + COPIES_REST_FIRST_NS);
-    now += COPIES_REST_FIRST_NS;
+    assert_int_equal(copies_next_ns(&copies, now), now + COPIES_BACKOFF_MIN_NS);
+    now += COPIES_BACKOFF_MIN_NS;
     expect_copy(1, 1, COPIES_FAILED);
     expect_copy(1, 2, COPIES_KEPT);
     list_files(2, 1);
     expect_copy(2, 2, COPIES_KEPT);
     expect_none();
-    now += 2 * COPIES_REST_FIRST_NS;
+    now += 2 * COPIES_BACKOFF_MIN_NS;
     list_files(3, 1);
     expect_copy(3, 1, COPIES_KEPT);
-    for (uint64_t backoff = COPIES_REST_FIRST_NS, longest = 0; longest < 3; backoff = 2 * backoff < COPIES_REST_LAST_NS ? 2 * backoff : COPIES_REST_LAST_NS) {
-        copies_on_end(&copies, 0, 1, COPIES_FAILED, now);
+    for (uint64_t backoff = COPIES_BACKOFF_MIN_NS, longest = 0; longest < 3;
+         backoff = 2 * backoff < COPIES_BACKOFF_MAX_NS ? 2 * backoff : COPIES_BACKOFF_MAX_NS) {
+        copies_on_result(&copies, 0, 1, COPIES_FAILED, now);
         assert_int_equal(copies.node[1].until_ns, now + backoff);
-        longest += backoff == COPIES_REST_LAST_NS;
+        longest += backoff == COPIES_BACKOFF_MAX_NS;
     }
 }
 

@@ -90,11 +90,11 @@ static void latest_primary_has_higher_generation(void **state)
 {
     struct follower *follower = *state;
     struct segment *copies[] = {follower->fixture->segment, follower->copy};
-    segment_renew(copies[0]);
+    segment_bump_generation(copies[0]);
     resync_while_idle(follower, false);
     assert_true(atomic_load(&copies[0]->header->copy.generation) > atomic_load(&copies[1]->header->copy.generation));
     for (unsigned i = 1; i < 5; i++) { /* the two take over from each other in turn; the old primary keeps its generation */
-        segment_renew(copies[i % 2]);
+        segment_bump_generation(copies[i % 2]);
         assert_true(atomic_load(&copies[i % 2]->header->copy.generation) > atomic_load(&copies[(i + 1) % 2]->header->copy.generation));
     }
 }
@@ -120,7 +120,7 @@ static void *consume_only_when_full(void *arg)
     struct follower *follower = arg;
     struct segment *segment = follower->fixture->segment;
     while (!atomic_load(&follower->drain) || segment_changes_end(segment) != follower->applied)
-        if ((!atomic_load(&follower->drain) && !segment_changes_hold_up(segment)) || !follower_consume(follower, 1))
+        if ((!atomic_load(&follower->drain) && !segment_changes_has_waiters(segment)) || !follower_consume(follower, 1))
             sched_yield();
     return NULL;
 }
@@ -137,7 +137,7 @@ static void resync_completes_while_ring_is_full(void **state)
         loaders[i] = (struct loader){follower->fixture->segment, i, &stop};
         assert_int_equal(pthread_create(&threads[i], NULL, write_continuously, &loaders[i]), 0);
     }
-    while (!segment_changes_hold_up(follower->fixture->segment))
+    while (!segment_changes_has_waiters(follower->fixture->segment))
         sched_yield();
     follower_resync(follower);
     atomic_store(&stop, true);
@@ -256,15 +256,15 @@ static void stopping_recording_unblocks_writers(void **state)
     pthread_t thread;
     while (segment_write(segment, 0, 0, FIXTURE_REDO_BYTES, actor_data, false) == SEGMENT_DONE)
         continue;
-    assert_false(segment_changes_hold_up(segment));
+    assert_false(segment_changes_has_waiters(segment));
     assert_int_equal(pthread_create(&thread, NULL, actor_main, actor), 0);
-    while (!segment_changes_hold_up(segment))
+    while (!segment_changes_has_waiters(segment))
         sched_yield();
     segment_changes_stop(segment);
     pthread_join(thread, NULL);
     if (actor->prepared)
         actor_decide(actor);
-    assert_false(segment_changes_hold_up(segment));
+    assert_false(segment_changes_has_waiters(segment));
     uint64_t end = segment_changes_end(segment);
     DONE(segment_write(segment, 0, 0, FIXTURE_REDO_BYTES, actor_data, false));
     assert_int_equal(segment_changes_end(segment), end);
@@ -416,7 +416,7 @@ static void borrowed_ring_is_zeroed_on_close(void **state)
     struct fixture *fixture = *state;
     struct changes_ring ring = {0};
     struct err err;
-    uint64_t room = changes_room_min(FIXTURE_REDO_BYTES);
+    uint64_t room = changes_min_capacity(FIXTURE_REDO_BYTES);
     assert_int_equal(changes_ring_open(&ring, room, &err), MCOMP_OK);
     for (uint32_t round = 0; round < 4; round++) {
         assert_int_equal(segment_changes_open(fixture->segment, room, &ring, &err), MCOMP_OK);
@@ -457,7 +457,7 @@ static void bad_records_are_refused(void **state)
         {UINT64_MAX >> 2, 8},
         {offsetof(struct layout_header, max_round), UINT64_MAX},
         {(uint64_t)(copy->bytes - copy->object.base) | CHANGE_ZEROS, 8},
-        {UINT64_MAX >> 2 | CHANGE_IN_ANNEX, 8},
+        {UINT64_MAX >> 2 | CHANGE_OVERFLOW, 8},
     };
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         atomic_store(&record->bytes, 32);

@@ -210,7 +210,7 @@ static void journaled_segment_requires_journal_to_open(void **state)
     capture_close(fixture_capture_open(fixture));
     fixture->options.journal = true;
     (void)tape_open(tape);
-    segment_journal_end(fixture->segment);
+    segment_journal_detach(fixture->segment);
     fixture_close(fixture);
     fixture->options.journal = false;
     fixture_open(fixture);
@@ -263,8 +263,8 @@ static void segment_rolls_back_to_mark(void **state)
     segment_replay_begin(fixture->segment, tape->first);
     assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, marked - tape->first, &err), MCOMP_OK);
     assert_int_equal(segment_replay_skip(fixture->segment, tape->records + (marked - tape->first), tape->end - marked, &err), MCOMP_OK);
-    segment_replay_wait(fixture->segment, 12345);
-    segment_replay_lacks(fixture->segment);
+    segment_replay_await_grid(fixture->segment, 12345);
+    segment_replay_note_loss(fixture->segment);
     segment_replay_end(fixture->segment, &(struct segment_journal){.id = TAPE_ID});
     fixture_close(fixture);
     fixture->options.follow = fixture->options.replay = false;

@@ -202,7 +202,7 @@ static void long_record_of_an_earlier_server_is_recorded(void **state)
     fixture_close(fixture);
     fixture->options.redo_bytes = PAGE_BYTES;
     fixture_open(fixture);
-    assert_int_equal(segment_changes_open(fixture->segment, changes_room_min(PAGE_BYTES), NULL, &err), MCOMP_OK);
+    assert_int_equal(segment_changes_open(fixture->segment, changes_min_capacity(PAGE_BYTES), NULL, &err), MCOMP_OK);
     (void)segment_changes_start(fixture->segment, true);
     uint64_t before = segment_changes_end(fixture->segment);
     txn_decide(fixture->segment, 0, &id, true);

@@ -14,7 +14,7 @@ static void expect_bytes(struct segment *segment, char low, char high)
 }
 
 /* Increments one byte in each of two spans and returns the old values. Refuses if the first byte is 'z', and does nothing if it is '?'. */
-static enum step_says add_one(struct segment_step *step, const uint8_t *bytes)
+static enum step_result add_one(struct segment_step *step, const uint8_t *bytes)
 {
     static uint8_t next[2];
     uint8_t *answer = step->arg;
@@ -68,7 +68,7 @@ static void step_is_recorded_with_its_stores(void **state)
 #define LOCKED_BYTES 100u /* bytes that stay locked, from the start of each span */
 
 /** Like add_one(), but increments one byte, for a prepared step. The first span's lines stay read-locked, and the second's write-locked. */
-static enum step_says add_one_prepared(struct segment_step *step, const uint8_t *bytes)
+static enum step_result add_one_prepared(struct segment_step *step, const uint8_t *bytes)
 {
     uint8_t *answer = step->arg;
     static uint8_t next;
@@ -114,9 +114,9 @@ static void prepared_step_holds_locks_until_decided(void **state)
     for (int round = 0; round < 2; round++) { /* the second round runs after a restart */
         struct segment *segment = fixture->segment;
         assert_int_equal(segment_read(segment, seen, 1, &found, true), SEGMENT_LOCKED);
-        assert_true(segment_met_lock(segment, &line, &write) && line == 2 * STRIPE_BYTES / 64 && !write);
+        assert_true(segment_last_conflict(segment, &line, &write) && line == 2 * STRIPE_BYTES / 64 && !write);
         assert_int_equal(segment_write(segment, 0, LOCKED_BYTES - 1, 1, "x", true), SEGMENT_LOCKED);
-        assert_true(segment_met_lock(segment, &line, &write) && line == 1 && write);
+        assert_true(segment_last_conflict(segment, &line, &write) && line == 1 && write);
         assert_int_equal(byte_at(segment, 0), 0);
         DONE(segment_write(segment, 0, 2 * STRIPE_BYTES + 128, 1, "x", true)); /* this line was inspected but not kept locked */
         DONE(prepare(segment, &other, answer, &view));
@@ -126,7 +126,7 @@ static void prepared_step_holds_locks_until_decided(void **state)
         fixture_open(fixture);
     }
     txn_decide(fixture->segment, 0, &id, true);
-    assert_false(segment_met_lock(fixture->segment, &line, &write));
+    assert_false(segment_last_conflict(fixture->segment, &line, &write));
     assert_int_equal(byte_at(fixture->segment, seen), 'b');
     segment_session_lock(fixture->segment, id.session);
     assert_memory_equal(segment_lane_answer(fixture->segment, id.session, id.lane, &bytes), "b", 1);

@@ -75,13 +75,13 @@ static void execute_in_vain(struct segment *segment)
 
 static void execute_shortly(struct segment *segment)
 {
-    struct segment_short change;
+    struct fast_step change;
     char data[50];
     memset(data, 'w', sizeof data);
     const struct step_store stores[] = {{PLACE, sizeof data, data}, {3000, 13, "thirteenbytes"}};
-    MC_ASSERT(segment_short_begin(&change, segment, 1, 0));
-    segment_short_store(&change, &id, stores, 2, expected_answer);
-    segment_short_end(&change);
+    MC_ASSERT(fast_step_begin(&change, segment, 1, 0));
+    fast_step_commit(&change, &id, stores, 2, expected_answer);
+    fast_step_end(&change);
 }
 
 static void prepare(struct segment *segment)
@@ -198,7 +198,7 @@ static int check_end(struct fixture *fixture, const struct story *story, int cha
         assert_int_equal(txn_prepared(segment), 0);
     }
     if (view.sequence == id.sequence && (view.state == LANE_PREPARED || view.state == LANE_COMMITTED)) {
-        uint64_t bytes, wanted = is_short(story) ? SHORT_ANSWER_BYTES : ANSWER_BYTES;
+        uint64_t bytes, wanted = is_short(story) ? FAST_REPLY_BYTES : ANSWER_BYTES;
         segment_session_lock(segment, id.session);
         assert_memory_equal(segment_lane_answer(segment, id.session, id.lane, &bytes), expected_answer, wanted);
         segment_session_unlock(segment, id.session);
