@@ -24,7 +24,7 @@ spec:
           # The ports are open before there is a segment, and nobody answers while a large one is made. No hurry: the node's other process serves meanwhile.
           livenessProbe: { failureThreshold: 180 }
         - name: second
-          image: mcomp:0.3.0
+          image: mcomp:0.4.0
           command: [sh, -c, "PREVIOUS=`expr \\( $MCOMP_NODE + 2 \\) % 3`; exec mcompd --node $PREVIOUS --second --listen 0.0.0.0:7110"]
           env: &node
             - name: MCOMP_NODE
@@ -56,7 +56,7 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp, subPath: state }
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
         - name: second-snapd
-          image: mcomp:0.3.0
+          image: mcomp:0.4.0
           command: [sh, -c, "PREVIOUS=`expr \\( $MCOMP_NODE + 2 \\) % 3`; exec mcomp-snapd --node $PREVIOUS --second --listen 0.0.0.0:7210"]
           env: *node
           ports: [{ name: second-snap, containerPort: 7210 }]

@@ -15,7 +15,7 @@ import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
 import {SessionPool} from "./sessions.js";
 
 const PROTOCOL_VERSION = 1;
-const LIBRARY = "mcomp-node/0.3.0"; // as servers are told
+const LIBRARY = "mcomp-node/0.4.0"; // as servers are told
 const HELLO_ID = 1;
 const MESSAGE_MIN = 4096n;
 const BACKOFF_FIRST = 10;  // ms: a restarted server is there again soon
