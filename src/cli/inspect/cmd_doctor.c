@@ -591,7 +591,7 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
 
 static void take_structure(void *arg, enum structure_grade grade, const char *check, const char *text)
 {
-    static const enum grade grades[] = {[STRUCTURE_OK] = GRADE_OK, [STRUCTURE_HINT] = GRADE_HINT, [STRUCTURE_BAD] = GRADE_BAD};
+    static const enum grade grades[] = {[STRUCTURE_GRADE_OK] = GRADE_OK, [STRUCTURE_GRADE_HINT] = GRADE_HINT, [STRUCTURE_GRADE_BAD] = GRADE_BAD};
     find(arg, grades[grade], check, "%s", text);
 }
 

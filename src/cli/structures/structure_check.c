@@ -31,7 +31,7 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    checker->problems[category] += grade != STRUCTURE_OK;
+    checker->problems[category] += grade != STRUCTURE_GRADE_OK;
     checker->report(checker->arg, grade, checks[category], text);
 }
 
@@ -47,11 +47,11 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool is_spread = structure->parts > 1 || region_parse_part_name(entry->info.name, NULL);
     if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
-        report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
+        report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
                "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
                "create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
     else if (status == MCOMP_OK && max_bytes < next_bytes)
-        report(checker, percent >= FULL_PERCENT ? STRUCTURE_BAD : STRUCTURE_HINT, structure->kind,
+        report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
                "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
                "create, load)", entry->info.name, percent, structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys");
     return status;
@@ -65,12 +65,14 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
     const char *name = region->name + sizeof REGION_JOBS_PREFIX - 1;
     enum mcomp_status status = dict_open_part(checker->grid, &part, &opening, checker->timeout_ms, error);
     if (status == MCOMP_DATA_LOSS)
-        report(checker, STRUCTURE_BAD, STRUCTURE_QUEUE, "%s: %s", region->name, error->text);
+        report(checker, STRUCTURE_GRADE_BAD, STRUCTURE_QUEUE, "%s: %s", region->name, error->text);
     if (status != MCOMP_OK)
         return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
     if (opening.jobs.failed)
-        report(checker, STRUCTURE_HINT, STRUCTURE_QUEUE, "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
-               "begin anew", region->name, opening.jobs.failed, name, name);
+        report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_QUEUE,
+               "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
+               "begin anew",
+               region->name, opening.jobs.failed, name, name);
     return MCOMP_OK;
 }
 
@@ -84,7 +86,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.is_other)
-        report(checker, STRUCTURE_HINT, structure_kind_from_name(region),
+        report(checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
                "%s holds something else than its name says. If a program keeps its own data there, there is "
                "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
                region->name, region->name);
@@ -93,14 +95,17 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;
     else if (!region_find(directory, base_name))
-        report(checker, STRUCTURE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name, region->name);
+        report(checker, STRUCTURE_GRADE_HINT, category, "%s is left from a dictionary that was dropped: run 'mcomp region drop %s'", region->name,
+               region->name);
     if (region->address / segment != (region->address + region->bytes - 1) / segment) {
-        report(checker, STRUCTURE_BAD, category, "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
-               "--node, load)", region->name);
+        report(checker, STRUCTURE_GRADE_BAD, category,
+               "%s extends to the next node, so all calls fail: move it to one node (mcomp save, region drop, region create "
+               "--node, load)",
+               region->name);
         return MCOMP_OK;
     }
     if (structure.is_damaged) {
-        report(checker, STRUCTURE_BAD, category, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
+        report(checker, STRUCTURE_GRADE_BAD, category, "%s is damaged at 0x%" PRIx64 ", since a program wrote over it: " RESTORE_TEXT,
                region->name, structure.damaged_at, region->name);
         return MCOMP_OK;
     }
@@ -117,7 +122,7 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_f
     enum mcomp_status status = region_load_directory(&call, &directory);
     uint32_t denied[STRUCTURE_KINDS] = {0};
     if (status == MCOMP_PERMISSION_DENIED)
-        report(&checker, STRUCTURE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
+        report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
     if (status != MCOMP_OK)
         return;
     for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
@@ -128,14 +133,14 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_f
     }
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
         if (denied[kind])
-            report(&checker, STRUCTURE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
+            report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     region_directory_free(&directory);
     if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         return;
     if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
-        report(&checker, STRUCTURE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
+        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
     if (checker.count[STRUCTURE_QUEUE] && !checker.problems[STRUCTURE_QUEUE])
-        report(&checker, STRUCTURE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
+        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
     if (checker.count[STRUCTURE_LOG] && !checker.problems[STRUCTURE_LOG])
-        report(&checker, STRUCTURE_OK, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
+        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
 }

@@ -9,7 +9,7 @@
 #include "base/err.h"
 #include "mcomp.h"
 
-enum structure_grade { STRUCTURE_OK, STRUCTURE_HINT, STRUCTURE_BAD };
+enum structure_grade { STRUCTURE_GRADE_OK, STRUCTURE_GRADE_HINT, STRUCTURE_GRADE_BAD };
 
 /** Receives one finding. `check` is "dictionaries", "queues" or "logs". */
 typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);

@@ -8,11 +8,11 @@
 #include "server/structures/long_value/long_value_refs.h"
 #include "server/structures/structure_clock.h"
 
-#define RECORD_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
+#define REDO_OVERHEAD_BYTES (4u << 10) /* Space that a record needs in addition to the value. */
 
 uint64_t long_value_max_bytes(const struct node *node)
 {
-    uint64_t limit = node->max_message - RECORD_OVERHEAD_BYTES;
+    uint64_t limit = node->max_message - REDO_OVERHEAD_BYTES;
     return limit < DICT_LONG_BYTES_MAX ? limit : DICT_LONG_BYTES_MAX;
 }
 
