@@ -174,32 +174,39 @@ class Starvation(unittest.TestCase):
                        ("--op", "txn", "--connections", "130"),
                        ("--op", "txn2", "--connections", "50")]
 
-    def start_load(self, users: UserGrid) -> None:
-        """Starts benchmarks, at a slightly lower priority than the server, and opens connections with requests that block for ever."""
+    def start_load(self, users: UserGrid) -> list[subprocess.Popen]:
+        """Starts benchmarks, which it returns, and opens connections with requests that block for ever."""
+        benchmarks = []
         environment = {**os.environ, **users.certificates["greedy"]}
         for arguments in self.LOADS:
-            command = ["nice", "-n", "5", program("mcomp"), "-c", users.grid.config, "--timeout", PATIENCE, "bench", "--span", "4MiB",
+            command = [program("mcomp"), "-c", users.grid.config, "--timeout", PATIENCE, "bench", "--span", "4MiB",
                        "--seconds", str(int(SECONDS) + PATIENCE_S), *arguments]
             process = subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             users.callback(process.wait)
             users.callback(process.kill)
+            benchmarks.append(process)
         for number in range(WATCHED // (RANGES * len(SEEN)) + 2):
             client = users.connect("greedy")
             for _ in range(RANGES):
                 client.send("watch", address=4 * MIB, length=len(SEEN) * PAGE, seen=SEEN, wait_ms=60000)
             for ticket in range(1, 1000):
                 client.send("take", address=4 * MIB, owner=number.to_bytes(16, "little"), ticket=ticket, wait_ms=3600000)
+        return benchmarks
 
     def test_others_are_served(self) -> None:
         with UserGrid("greedy", "poor", nodes=2, segment_size="16MiB", server="max_connections = 1000") as users:
             poor = users.connect("poor")
-            self.start_load(users)
+            benchmarks = self.start_load(users)
             status = users.connect("admin")
 
             def is_fully_loaded() -> bool:
                 now = status.call("status")["node_status"]
                 return bool(now["connections"] > CROWD and now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
             wait_until(is_fully_loaded, what="all that the greedy user wants")
+            for benchmark in benchmarks:  # only now, because on a busy machine they would never connect at a low priority
+                with contextlib.suppress(OSError):
+                    for thread in os.listdir(f"/proc/{benchmark.pid}/task"):
+                        os.setpriority(os.PRIO_PROCESS, int(thread), os.getpriority(os.PRIO_PROCESS, 0) + 5)
             location, seen, times = 8 * MIB, [0], collections.defaultdict(list)
 
             def timed_call(op: str, connection: Connection = poor, **fields: Any) -> dict[str, Any]:
