@@ -226,7 +226,7 @@ class AllNodesLost(MemoryLossTestCase):
             os.unlink(newest)
             os.unlink(file)
             grid.start()
-            wait_until(lambda: "replaced since by the restore" in refusal(grid, 1))
+            wait_until(lambda: "a restore has abandoned the earlier snapshots" in refusal(grid, 1))
 
     def test_new_snapshots_are_used_after_all_older_files_are_deleted(self) -> None:
         with Grid(nodes=1, segment_size=K, snapd=True) as grid:
