@@ -53,6 +53,8 @@ class Exchange(unittest.TestCase):
                     for random in ("segment_id", "unix_socket", "unix_key", "client_port", "region_epoch"):
                         self.assertNotEqual(answer["hello"].pop(random), 0)
                         self.assertNotEqual(wanted["hello"].pop(random), 0)
+                    for hello in (answer["hello"], wanted["hello"]):
+                        self.assertRegex(hello.pop("server"), r"^mcompd/\d+\.\d+\.\d+$")
                     self.assertEqual(answer, wanted)
                 else:
                     self.assertEqual(got.hex(" "), expected.hex(" "))
