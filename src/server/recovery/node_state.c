@@ -89,9 +89,10 @@ enum mcomp_status node_state_replace_journal(struct persistent_state *state, uin
     return write_file(state, err);
 }
 
-enum mcomp_status node_state_check_intact(const struct persistent_state *state, struct err *err)
+enum mcomp_status node_state_check_intact(struct persistent_state *state, struct err *err)
 {
     char path[STATE_PATH_BYTES];
+    LOCK_GUARD(&state->lock);
     if (!state->is_damaged)
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS,

@@ -51,7 +51,7 @@ MUST_CHECK enum mcomp_status node_state_replace_journal(struct persistent_state 
 
 /** Fails with DATA_LOSS if the state file is damaged. Call it before choosing a snapshot when there is no other process to query, because only the state
  *  file records which snapshots were abandoned or already restored. */
-MUST_CHECK enum mcomp_status node_state_check_intact(const struct persistent_state *state, struct err *err);
+MUST_CHECK enum mcomp_status node_state_check_intact(struct persistent_state *state, struct err *err);
 
 /** Like segment_reserve_lock_numbers(), but the numbers also exceed all that were issued from lost memory, regardless of the clock. Writes the file for a
  *  server's first lock, and then once per few million. Thread-safe. */
