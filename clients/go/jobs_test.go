@@ -423,7 +423,7 @@ func TestJobsSurviveKills(t *testing.T) {
 	ctx, work := patient(t), g.Jobs("work", &JobOptions{Attempts: 10000}) // on a slow machine, a 1 s lease often expires
 	ended := map[string]int{}
 	start := func() (kill func()) {
-		worker := exec.Command(os.Args[0], "-test.run=TestJobsOfKilled$")
+		worker := exec.Command(os.Args[0], "-test.run=TestJobsSurviveKills$")
 		worker.Env = append(os.Environ(), "MCOMP_TEST_HOLDER="+s.Config)
 		worker.Stderr = os.Stderr
 		output, _ := worker.StdoutPipe()

@@ -233,7 +233,7 @@ func TestLockHolderStoppedOrKilled(t *testing.T) {
 	if err := g.Write(patient(t), word-8, make([]byte, 16)); err != nil {
 		t.Fatal(err)
 	}
-	holder := exec.Command(os.Args[0], "-test.run=TestLockOfStoppedAndKilled$")
+	holder := exec.Command(os.Args[0], "-test.run=TestLockHolderStoppedOrKilled$")
 	holder.Env = append(os.Environ(), "MCOMP_TEST_HOLDER="+shared.Config)
 	output, _ := holder.StdoutPipe()
 	if err := holder.Start(); err != nil {

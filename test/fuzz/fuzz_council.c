@@ -111,7 +111,7 @@ static void hear_all(const uint8_t *bytes, size_t count)
     MC_ASSERT(engine_open(&engine, &err) == MCOMP_OK);
     engine.store.id = 1;
     engine_start(&engine);
-    while (engine.runs && count >= HEAD_BYTES) {
+    while (engine.running && count >= HEAD_BYTES) {
         size_t length = bytes[1] | (size_t)bytes[2] << 8;
         uint32_t node = 1 + bytes[0] % (NODES - 1);
         struct message_in in;
