@@ -29,14 +29,16 @@ free_shared_memory() {
     echo $(($(df -Pk /dev/shm | awk 'NR == 2 { print $4 }') / 1024))
 }
 
-# need_shared_memory MIB: segments are POSIX shared memory, so /dev/shm must be there and hold them. In a chroot it may be a plain folder,
-# which serves as well, with the speed of its disk.
+# need_shared_memory MIB: segments are POSIX shared memory, so /dev/shm must be there and hold them. In a chroot it may be a plain directory,
+# which works at the speed of its disk. Some tests check how tmpfs behaves, so root mounts one on such a directory if it is empty.
 need_shared_memory() {
     local need_mib=$1 free_mib
     if [ ! -d /dev/shm ]; then
         is_root || die "/dev/shm is missing. As root: mkdir -m 1777 /dev/shm && mount -t tmpfs tmpfs /dev/shm"
         mkdir -m 1777 /dev/shm || die "cannot make /dev/shm"
-        mount -t tmpfs -o mode=1777,nosuid,nodev tmpfs /dev/shm 2>/dev/null && say "mounted a tmpfs on /dev/shm, which was missing"
+    fi
+    if is_root && [ "$(stat -f -c %T /dev/shm)" != tmpfs ] && [ -z "$(ls -A /dev/shm)" ]; then
+        mount -t tmpfs -o mode=1777,nosuid,nodev tmpfs /dev/shm 2>/dev/null && say "mounted a tmpfs on /dev/shm, which had none"
     fi
     [ -w /dev/shm ] || die "/dev/shm cannot be written to. As root: chmod 1777 /dev/shm"
     free_mib=$(free_shared_memory)
