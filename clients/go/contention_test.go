@@ -77,7 +77,7 @@ func TestContendedTransactions(t *testing.T) {
 	}
 	var others []*exec.Cmd
 	for i := 0; i < 2; i++ {
-		other := exec.Command(os.Args[0], "-test.run=TestHotWords$")
+		other := exec.Command(os.Args[0], "-test.run=TestContendedTransactions$")
 		other.Env = append(os.Environ(), "MCOMP_TEST_HOT="+s.Config)
 		other.Stdout = os.Stderr
 		if err := other.Start(); err != nil {
