@@ -38,7 +38,7 @@ struct resync {
     bool busy;               /* The thread is running a resync, or has not noticed its cancellation yet. */
     uint64_t applied;        /* The copy has all records before this position. */
     uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
-    _Atomic bool compares;   /* The partner may still report differing stripes. */
+    _Atomic bool compares;   /* True while the other copy may still report stripes that differ from ours. */
     uint32_t *written;       /* segment_fill_writes() of each stripe at the start. Stored after `differs`; private to the thread. */
     uint64_t differs[];      /* One bit per stripe. Private to the thread once `compares` is cleared. */
 };

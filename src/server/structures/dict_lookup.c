@@ -151,7 +151,7 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
 _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <= DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
-/** Collects the unreferenced long values that have pieces in either block. */
+/** Collects the unreferenced long values that have pieces in the full block or in the destination block. */
 static enum segment_outcome find_garbage(struct compaction_state *state)
 {
     const struct dict_lookup *lookup = state->lookup;

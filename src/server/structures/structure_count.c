@@ -110,7 +110,7 @@ static void count_structure(struct structure_counter *counter, const struct exec
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
         tally->complete.address = with->node->base + at.offset;
         tally->complete.is_damaged = tally->is_known = true;
-    } else if (outcome == SEGMENT_UNDONE) { /* It was deleted. If it has only grown, its next use registers it again. */
+    } else if (outcome == SEGMENT_UNDONE) { /* The dictionary was deleted or has grown. A grown one is registered again on its next use. */
         structure_table_remove(table, index, at.id);
         tally->id = 0;
     }

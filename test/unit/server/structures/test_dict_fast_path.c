@@ -175,7 +175,7 @@ static void no_put_is_lost(void **state)
         }
         check_all(&with);
     }
-    print_message("%u puts went the short way, %u did not\n", fast_puts, slow_puts);
+    print_message("%u puts took the fast path, %u did not\n", fast_puts, slow_puts);
     assert_true(slow_puts > 0 && (fast_puts > slow_puts || UNDER_TSAN)); /* Some puts found their block full. */
     close_node(&node);
 }

@@ -109,7 +109,7 @@ static void abort_unseen(struct segment *segment)
 #define BEGUN {.state = LANE_ABORTED}
 static const struct story stories[] = {
     {"execute", nothing, execute, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
-    {"execute the short way", nothing, execute_shortly, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
+    {"execute on the fast path", nothing, execute_shortly, {FORMER, BEGUN, {.state = LANE_COMMITTED, .stored = true}}, 20},
     {"execute without writes", nothing, execute_reads, {FORMER, BEGUN, {.state = LANE_COMMITTED}}, 6},
     {"execute with a failing compare", nothing, execute_in_vain, {FORMER, BEGUN, {.state = LANE_ABORTED, .reason = LANE_COMPARE}}, 4},
     {"prepare", nothing, prepare, {FORMER, BEGUN, {.state = LANE_PREPARED}}, 20},
