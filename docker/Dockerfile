@@ -3,7 +3,7 @@
 #
 #     docker build --tag mcomp --file docker/Dockerfile .
 #
-# docs/docker.md tells how to run it.
+# docs/run/containers.md tells how to run it.
 ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS build
@@ -34,7 +34,7 @@ ARG CREATED=unknown
 LABEL org.opencontainers.image.title="mcomp" \
       org.opencontainers.image.description="A protobuf-RPC memory grid: memory server, snapshot process, command line" \
       org.opencontainers.image.licenses="Apache-2.0" \
-      org.opencontainers.image.documentation="docs/docker.md" \
+      org.opencontainers.image.documentation="docs/run/containers.md" \
       org.opencontainers.image.base.name="docker.io/library/debian:bookworm-slim" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \

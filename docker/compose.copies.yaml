@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Besides compose.yaml: two copies of each byte. docs/copies.md
+# Besides compose.yaml: two copies of each byte. docs/run/two-copies.md
 #
 #     docker compose --file docker/compose.yaml --file docker/compose.copies.yaml up --detach
 #

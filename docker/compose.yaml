@@ -9,7 +9,7 @@
 # restarted, and replaced by those of another image, in any order or at once: the bytes stay.
 #
 # When all containers were stopped, as by `down`, the memory is gone. state-N tells the server so, and snapshots-N has what the grid comes back with, by itself.
-# docs/docker.md tells the rest. Valid for docker-compose 1.28 and later and for compose v2.
+# docs/run/containers.md tells the rest. Valid for docker-compose 1.28 and later and for compose v2.
 
 x-common: &common
   image: ${MCOMP_IMAGE:-mcomp}
@@ -48,7 +48,7 @@ x-holder: &holder
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
-# Must hold the segment and the pages that are preserved for a snapshot: docs/operations.md, "Shared memory: how much".
+# Must hold the segment and the pages that are preserved for a snapshot: docs/run/operations.md, "Shared memory: how much".
 x-memory: &memory
   driver: local
   driver_opts:

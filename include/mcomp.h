@@ -106,7 +106,7 @@ struct mcomp_options {
 
 /** Read the configuration and make a handle; connections are made when first needed. config_path NULL: $MCOMP_URL, $MCOMP_CONFIG, ./mcomp.cfg,
  *  /etc/mcomp/mcomp.cfg. options NULL: all defaults. Blocks on file I/O only. Instead of a path, config_path may be a connection string, as $MCOMP_URL is:
- *  "mcomp://10.0.0.1:7100/GRID?timeout=5s", see docs/configuration.md. Then this does what mcomp_connect() does.
+ *  "mcomp://10.0.0.1:7100/GRID?timeout=5s", see docs/reference/configuration.md. Then this does what mcomp_connect() does.
  *  If the file has a section security, the certificate of $MCOMP_CERT and $MCOMP_KEY is read, too, else ~/.config/mcomp/GRID.crt and GRID.key; a renewed one
  *  counts from the next connection on.
  *  Owns:   on OK, the caller gives *grid back with mcomp_close().
@@ -286,8 +286,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_multi(struct mcomp_queu
  *
  * The steps of `mcomp snapshot restore`, for programs that do the same. They replace all bytes of the grid, and from the first step to the last its
  * nodes refuse everybody else: begin on each node; data until every byte was named, in any order, as many at once as one likes; when all
- * have succeeded, end with MCOMP_RESTORE_COMPLETE on each node; when all of those have succeeded, with MCOMP_RESTORE_SERVE. docs/protocol.md tells what
- * holds when a step fails. Each step may be repeated, and the library does so when a connection is lost. */
+ * have succeeded, end with MCOMP_RESTORE_COMPLETE on each node; when all of those have succeeded, with MCOMP_RESTORE_SERVE. docs/reference/protocol.md tells
+ * what holds when a step fails. Each step may be repeated, and the library does so when a connection is lost. */
 
 /** Which restore it is, the same on all nodes. */
 struct mcomp_restore {

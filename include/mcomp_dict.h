@@ -16,7 +16,7 @@
  *  and JSON must be valid, or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3 stored without this check are returned
  *  unchanged.
  *
- *  Calls automatically grow a full dictionary, and reopen one whose region was dropped or moved. See docs/dictionaries.md. */
+ *  Calls automatically grow a full dictionary, and reopen one whose region was dropped or moved. See docs/use/dictionaries.md. */
 #ifndef MCOMP_DICT_H
 #define MCOMP_DICT_H
 

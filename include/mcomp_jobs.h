@@ -20,7 +20,7 @@
  *  Each call executes only once, but after some errors a change may have been applied; see mcomp_dict.h. If mcomp_jobs_take() fails in that
  *  way, it may have taken a job, which becomes available again when its lease expires. Values are as in mcomp_dict.h, up to 1 MiB.
  *
- *  Calls automatically grow a full queue, and reopen one whose region was dropped or moved. See docs/jobs.md. */
+ *  Calls automatically grow a full queue, and reopen one whose region was dropped or moved. See docs/use/jobs.md. */
 #ifndef MCOMP_JOBS_H
 #define MCOMP_JOBS_H
 

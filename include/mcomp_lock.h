@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Distributed locks that are released automatically when their holder dies. See docs/locks.md for the guarantees.
+/** Distributed locks that are released automatically when their holder dies. See docs/use/locks.md for the guarantees.
  *
  *  A lock is 8 bytes of the grid, aligned to 8; all zeros means unlocked. It is held either exclusively or shared.
  *

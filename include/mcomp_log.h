@@ -15,7 +15,7 @@
  *
  *  Each call executes only once, but after some errors an entry may have been appended; see mcomp_dict.h. Values are as in mcomp_dict.h, up
  *  to 60000 bytes. A full log overwrites its oldest entries. Calls automatically reopen a log whose region has grown, moved or was dropped.
- *  See docs/logs.md. */
+ *  See docs/use/logs.md. */
 #ifndef MCOMP_LOG_H
 #define MCOMP_LOG_H
 

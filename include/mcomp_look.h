@@ -206,8 +206,8 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal(struct mcomp *gr
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms,
                                                                         struct mcomp_error *error);
 
-/** 1: reads take the bytes of this node from the memory of this machine, without asking its server (docs/guarantees.md). 0: they ask; also as long as this
- *  handle has not reached the node. Sends nothing. */
+/** 1: reads take the bytes of this node from the memory of this machine, without asking its server (docs/reference/guarantees.md). 0: they ask; also as long as
+ *  this handle has not reached the node. Sends nothing. */
 MCOMP_API int mcomp_node_is_local(struct mcomp *grid, uint32_t node);
 
 /** 1: what this handle asks the node goes through a Unix socket, since the node is on this machine. 0: over TCP; also as long as this handle has not reached

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Regions: named address ranges of the grid.
  *
- *  A directory at the end of the grid maps names to ranges; see docs/regions.md. A grid works without one, and the first
+ *  A directory at the end of the grid maps names to ranges; see docs/use/regions.md. A grid works without one, and the first
  *  mcomp_region_create() creates it. Each update of the directory is a single transaction, so it stays consistent even if a client dies.
  *
  *      struct mcomp_region *jobs;

@@ -64,8 +64,8 @@ type verdict struct {
 	why     *Error                     // what went wrong last
 }
 
-// A ballot is one attempt to commit a transaction, driven as docs/transactions.md tells of clients. It keeps no log: what is decided stands in the records of
-// the nodes.
+// A ballot is one attempt to commit a transaction, driven as docs/internals/transactions.md tells of clients. It keeps no log: what is decided stands in the
+// records of the nodes.
 type ballot struct {
 	verdict
 	life      context.Context // of the grid

@@ -186,7 +186,7 @@ func localError(err error) *Error {
 	return &Error{Status: Unknown, Node: -1, Text: err.Error(), Err: err}
 }
 
-// A snapshotWriter writes a file in the format of docs/snapshot-format.md. Chunks must be added in address order.
+// A snapshotWriter writes a file in the format of docs/reference/snapshot-format.md. Chunks must be added in address order.
 type snapshotWriter struct {
 	path, unfinished string
 	header           *SnapshotHeader

@@ -17,8 +17,8 @@ const (
 	renewRetryDelay = 100 * time.Millisecond
 )
 
-// A lockOwner holds a client's locks on one node; see section Locks of docs/protocol.md. It has a dedicated connection, so that other traffic cannot delay
-// lease renewals. After reconnecting, it reclaims all held locks before it sends anything else.
+// A lockOwner holds a client's locks on one node; see section Locks of docs/reference/protocol.md. It has a dedicated connection, so that other traffic cannot
+// delay lease renewals. After reconnecting, it reclaims all held locks before it sends anything else.
 type lockOwner struct {
 	node *node
 	id   [16]byte

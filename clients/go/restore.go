@@ -56,7 +56,7 @@ func (r *restoreRun) wrapError(ctx context.Context, g *Grid, fail *Error) error 
 	return whole
 }
 
-// A restoreRun is the state of a restore in progress. docs/protocol.md describes the invariants between its phases.
+// A restoreRun is the state of a restore in progress. docs/reference/protocol.md describes the invariants between its phases.
 type restoreRun struct {
 	snapshot *Snapshot
 	id       uint64

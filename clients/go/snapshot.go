@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Of snapshot files, as docs/snapshot-format.md has them.
+// Of snapshot files, as docs/reference/snapshot-format.md has them.
 const (
 	snapshotMagic   = "MCSNAP1\n"
 	trailerMagic    = "MCSEND1\n"

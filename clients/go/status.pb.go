@@ -130,7 +130,7 @@ func (pbCopyRole) EnumDescriptor() ([]byte, []int) {
 }
 
 // Replacing all bytes of a running grid by those of a snapshot file. The client, on each node: RestoreBegin; RestoreData until each byte of the
-// node was named; RestoreEnd with PHASE_COMPLETE; and when all nodes have answered that, RestoreEnd with PHASE_SERVE. docs/protocol.md has the
+// node was named; RestoreEnd with PHASE_COMPLETE; and when all nodes have answered that, RestoreEnd with PHASE_SERVE. docs/reference/protocol.md has the
 // whole, and what holds when either side dies in the middle.
 type pbRestoreState int32
 

@@ -4,7 +4,8 @@
 #     kubectl create namespace grid && kubectl --namespace grid apply --filename docker/k8s/mcomp.yaml
 #
 # A node is a pod: a memory server and a snapshot process that share the pod's memory. The bytes stay when a container ends, however it ends, and are
-# gone with the pod. So pods are replaced when somebody deletes them, and at no other time. docs/docker.md tells how to upgrade, and what to change here.
+# gone with the pod. So pods are replaced when somebody deletes them, and at no other time. docs/run/containers.md tells how to upgrade, and what to change
+# here.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -150,11 +151,11 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
             - { name: fetched, mountPath: /var/tmp }
       volumes:
-        # Must hold the segment and the pages that are preserved for a snapshot: docs/operations.md, "Shared memory: how much".
+        # Must hold the segment and the pages that are preserved for a snapshot: docs/run/operations.md, "Shared memory: how much".
         - { name: memory, emptyDir: { medium: Memory, sizeLimit: 128Mi } }
         # Files that `mcomp snapshot restore newest` and its like get from other nodes.
         - { name: fetched, emptyDir: {} }
-        # With the certificates, if there are any: docs/security.md, "Kubernetes".
+        # With the certificates, if there are any: docs/run/security.md, "Kubernetes".
         - name: config
           projected:
             defaultMode: 0440
@@ -179,7 +180,7 @@ spec:
         resources: { requests: { storage: 2Gi } }
 ---
 # There is one copy of each byte, so no pod may be evicted. This holds up `kubectl drain`, upgrades of machines and autoscalers until somebody deletes the
-# pod by hand: docs/docker.md, "To drain a machine". Where the bytes may be lost, as those of a cache, write 1.
+# pod by hand: docs/run/containers.md, "To drain a machine". Where the bytes may be lost, as those of a cache, write 1.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

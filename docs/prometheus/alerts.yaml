@@ -108,7 +108,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The first certificate of {{ $labels.grid }} expires in {{ $value | humanizeDuration }}"
-          description: "Then nobody can connect to its node any more. mcomp cert renew makes new ones; docs/security.md has the rest."
+          description: "Then nobody can connect to its node any more. mcomp cert renew makes new ones; docs/run/security.md has the rest."
   - name: mcomp-snapshots
     rules:
       - alert: McompSnapshotOld

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Helpers for the Unix socket on which a server accepts local clients (docs/protocol.md, "Unix sockets"). */
+/** Helpers for the Unix socket on which a server accepts local clients (docs/reference/protocol.md, "Unix sockets"). */
 #ifndef BASE_UNIX_SOCKET_H
 #define BASE_UNIX_SOCKET_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits a configuration file into words, strings and the punctuation = { }; see docs/configuration.md. Invalid text is reported and
+/* Splits a configuration file into words, strings and the punctuation = { }; see docs/reference/configuration.md. Invalid text is reported and
  * skipped, and lexing continues. */
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The keys of mcomp.cfg. Files written once stay valid: keys are added, never renamed. docs/configuration.md has the same list. */
+/* The keys of mcomp.cfg. Files written once stay valid: keys are added, never renamed. docs/reference/configuration.md has the same list. */
 #include <string.h>
 
 #include "base/text.h"

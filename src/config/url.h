@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Parser for connection strings: mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. See docs/configuration.md; test/compat/vectors/url.json has test cases. */
+/** Parser for connection strings: mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. See docs/reference/configuration.md; test/compat/vectors/url.json has test
+ *  cases. */
 #ifndef CONFIG_URL_H
 #define CONFIG_URL_H
 

@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the pages say of the code, as far as a program can tell:
 
-* each message in the tables under "Troubleshooting" of docs/operations.md is one that the code can print, `…` standing for what varies;
+* each message in the tables under "Troubleshooting" of docs/run/operations.md is one that the code can print, `…` standing for what varies;
 * each NAME_IN_CAPITALS is defined somewhere in the code;
 * the value that stands behind such a name in a table of limits, `| … | value | `NAME` … |`, is its value;
-* each status of mcomp.proto stands in docs/protocol.md;
-* the program in docs/guide.md is docs/examples/hello.c.
+* each status of mcomp.proto stands in docs/reference/protocol.md;
+* the program in docs/start/guide.md is docs/examples/hello.c.
 
 Prints one line for each that does not hold, and then exits with 1.
 
@@ -91,22 +91,22 @@ def check_names(page, text, known):
 def check_statuses(text):
     for name in re.findall(r"^\s+(STATUS_[A-Z_]+) = ", read("proto/mcomp.proto"), re.M):
         if f"`{name}`" not in text:
-            yield f"docs/protocol.md: {name} is missing"
+            yield f"docs/reference/protocol.md: {name} is missing"
 
 
 def check_program(text):
     program = read("docs/examples/hello.c")
     if f"```c\n{program}```" not in text:
-        yield "docs/guide.md: no block of C is the same as docs/examples/hello.c"
+        yield "docs/start/guide.md: no block of C is the same as docs/examples/hello.c"
 
 
 def faults():
     known = definitions()
     for page in pages():
         yield from check_names(page, read(page), known)
-    yield from check_messages("docs/operations.md", read("docs/operations.md"))
-    yield from check_statuses(read("docs/protocol.md"))
-    yield from check_program(read("docs/guide.md"))
+    yield from check_messages("docs/run/operations.md", read("docs/run/operations.md"))
+    yield from check_statuses(read("docs/reference/protocol.md"))
+    yield from check_program(read("docs/start/guide.md"))
 
 
 def main():

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The program that docs/clients.md shows works as it stands there, as do its commands, and the cases that it names exist."""
+"""The program that docs/reference/writing-a-client.md shows works as it stands there, as do its commands, and the cases that it names exist."""
 import fnmatch
 import importlib.util
 import json
@@ -17,7 +17,7 @@ from lib.grid import Grid
 from lib.waiting import PATIENCE_S
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-with open(os.path.join(TOP, "docs", "clients.md"), encoding="utf-8") as _file:
+with open(os.path.join(TOP, "docs", "reference", "writing-a-client.md"), encoding="utf-8") as _file:
     PAGE = _file.read()
 PORTS = (7100, 7101, 7102)  # of mcomp.cfg, which the page speaks of
 NAMED = ("frames", "split", "config", "exchanges", "transactions", "snapshot")

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The exchange in docs/protocol.md is what a node really says: the client's bytes go to a server, and what comes back is compared."""
+"""The exchange in docs/reference/protocol.md is what a node really says: the client's bytes go to a server, and what comes back is compared."""
 import os
 import re
 import unittest
@@ -9,7 +9,7 @@ from lib import case, wire
 from lib.grid import Grid
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PAGE = os.path.join(HERE, "..", "..", "docs", "protocol.md")
+PAGE = os.path.join(HERE, "..", "..", "docs", "reference", "protocol.md")
 SHOWN = b"docs-exchange"
 NAME = b"docs-%08d" % (os.getpid() % 10**8)  # as long, and no other test's
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The programs that docs/guide.md and docs/locks.md show or name work."""
+"""The programs that docs/start/guide.md and docs/use/locks.md show or name work."""
 import os
 import subprocess
 import unittest

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The program that README.md shows works, and the sessions that it and docs/guide.md show go as shown: the same commands in a shell on a terminal, with a
+"""The program that README.md shows works, and the sessions that it and docs/start/guide.md show go as shown: the same commands in a shell on a terminal, with a
 grid's name and ports of its own. What differs from run to run, numbers in tables and messages, is left out of the comparison."""
 import importlib.util
 import json
@@ -77,7 +77,7 @@ class Readme(unittest.TestCase):
             return file.read()
 
     def test_the_file_for_two_copies_on_one_machine(self):
-        command = session("docs/copies.md", "Trying it on one machine")[0][0]
+        command = session("docs/run/two-copies.md", "Trying it on one machine")[0][0]
         subprocess.run(command.replace(" mcomp.cfg ", f" {os.path.join(TOP, 'mcomp.cfg')} "), shell=True, cwd=self.folder, check=True)
         done = subprocess.run([program("mcomp"), "-c", self.path("copies.cfg"), "config", "check"], capture_output=True, text=True, check=True)
         self.assertRegex(done.stdout, r"node +second_address")
@@ -112,7 +112,7 @@ class Readme(unittest.TestCase):
                 self.assertIn(b"0 waiting, 0 delayed, 0 taken", grid.mcomp("jobs", "status", "mails").stdout)
 
     def test_the_guide(self):
-        self.check_session("docs/guide.md", "From the shell", 15)
+        self.check_session("docs/start/guide.md", "From the shell", 15)
 
     def check_session(self, page, heading, steps_min):
         steps = session(page, heading)

@@ -21,7 +21,7 @@ echo "${0##*/} $*" >>"$CALLS"
 
 def commands():
     """Return (page, command) for all code blocks in the docs. A command extends to the next prompt."""
-    for path in sorted(glob.glob(os.path.join(DOCS, "*.md"))):
+    for path in sorted(glob.glob(os.path.join(DOCS, "*", "*.md"))):
         with open(path, encoding="utf-8") as file:
             for block in re.findall(r"^ *```console\n(.*?)^ *```", file.read(), re.S | re.M):
                 for command in re.split(r"^ *[$#] ", block, flags=re.M)[1:]:

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the programs of docs/tasks.md in all languages together, while killing some of them."""
+"""Runs the programs of docs/start/examples.md in all languages together, while killing some of them."""
 import contextlib
 import functools
 import http.client

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2 on this machine: each node has a home process and a second process. See docs/replication.md."""
+"""A grid with copies = 2 on this machine: each node has a home process and a second process. See docs/internals/replication.md."""
 import contextlib
 import os
 import signal
@@ -25,7 +25,7 @@ SCHEMA["RecordsResult"] = {1: ("applied", "uint"), 2: ("follows", "bool"), 3: ("
 
 
 def segment_data(path: str) -> bytes:
-    """Returns the data and counter sections of a segment file (docs/segment.md#layout)."""
+    """Returns the data and counter sections of a segment file (docs/internals/segment.md#layout)."""
     with open(path, "rb") as file:
         header = file.read(512)
         found = b""

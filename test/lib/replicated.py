@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A grid with copies = 2 and a council, so that nodes fail over between their two processes. All run on this machine. See docs/replication.md."""
+"""A grid with copies = 2 and a council, so that nodes fail over between their two processes. All run on this machine. See docs/internals/replication.md."""
 import glob
 import os
 import signal

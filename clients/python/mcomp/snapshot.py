@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshot files (.mcsnap), as docs/snapshot-format.md describes them. Needs the packages crc32c, and for compressed files zstandard."""
+"""Snapshot files (.mcsnap), as docs/reference/snapshot-format.md describes them. Needs the packages crc32c, and for compressed files zstandard."""
 from __future__ import annotations
 
 import bisect

@@ -21,7 +21,7 @@ from mcomp import aio
 from mcomp._structures.dicts import DictOps
 from mcomp._structures.values import encode
 
-PAGE = support.ROOT / "docs" / "dictionaries.md"
+PAGE = support.ROOT / "docs" / "use" / "dictionaries.md"
 MIB = 1 << 20
 
 

@@ -27,7 +27,7 @@ from lib.waiting import PATIENCE_S, wait_until
 import mcomp
 from mcomp import aio
 
-PAGE = support.ROOT / "docs" / "jobs.md"
+PAGE = support.ROOT / "docs" / "use" / "jobs.md"
 MIB = 1 << 20
 
 WORKER = """

@@ -17,7 +17,7 @@ from lib.waiting import PATIENCE_S, wait_until
 import mcomp
 from mcomp import aio
 
-PAGE = support.ROOT / "docs" / "logs.md"
+PAGE = support.ROOT / "docs" / "use" / "logs.md"
 MIB = 1 << 20
 
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See docs/copies.md. */
+/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See docs/run/two-copies.md. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads a segment on this machine through a read-only mapping, without its server. The rules are in docs/segment.md ("Readers in other
+/** Reads a segment on this machine through a read-only mapping, without its server. The rules are in docs/internals/segment.md ("Readers in other
  *  processes"). A successful read returns what the server would have returned at some point during the call; otherwise the caller must send
  *  a request.
  *

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Decision logic of the council's leader: detects unresponsive processes, decides which proposals to grant, and picks the next entry to
  *  append. It does no I/O. The caller supplies the time, which affects only when something is tried, never whether it is safe
- *  (docs/council.md).
+ *  (docs/internals/council.md).
  *
  *  Each reply to a process carries a token (the protocol's `word`), which the process echoes in its next poll. Tokens let the leader order
  *  polls however late they arrive, and tell which processes have polled since a given event. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The council's replicated state machine: a table that records which process serves each node of a grid with two copies. It is built by
- *  applying log entries in the agreed order. No I/O and no clock. See docs/council.md for the rules. */
+ *  applying log entries in the agreed order. No I/O and no clock. See docs/internals/council.md for the rules. */
 #ifndef CORE_COUNCIL_TABLE_H
 #define CORE_COUNCIL_TABLE_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Leased locks: tracks holders and waiters, and releases the locks of owners whose lease expires. docs/protocol.md has the rules for
+/** Leased locks: tracks holders and waiters, and releases the locks of owners whose lease expires. docs/reference/protocol.md has the rules for
  *  clients.
  *
  *  The lock itself is a 64-bit word in the node's memory, so it outlives the server, is included in snapshots, and can be compared by

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Words that the segment and the protocol of minitransactions share: who a transaction is at a node, and what its record says.
- *  (Aguilera et al., Sinfonia, SOSP 2007, section 4; records and rules after docs/transactions.md.) */
+ *  (Aguilera et al., Sinfonia, SOSP 2007, section 4; records and rules after docs/internals/transactions.md.) */
 #ifndef CORE_TXN_LANE_H
 #define CORE_TXN_LANE_H
 

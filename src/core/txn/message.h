@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** What clients and nodes say to each other of a transaction, by meaning; docs/transactions.md.
+/** What clients and nodes say to each other of a transaction, by meaning; docs/internals/transactions.md.
  *
  *  Everything in src/core/txn is pure: no I/O, no clock, no threads, no memory but the caller's. Times are nanoseconds of any clock that does not go
  *  back; events may be late. Safety depends on no time: time-outs only decide when something is tried. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The components of a council member: poll.c queries the council, service.c answers queries, and voter.c votes. See docs/replication.md.
+/** The components of a council member: poll.c queries the council, service.c answers queries, and voter.c votes. See docs/internals/replication.md.
  *
  *  Everything runs on the member's event loop, except the `changed` callback of council_voter_open(). */
 #ifndef SERVER_COUNCIL_INTERNAL_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** This process's link to the council. It polls the leader for its node's row and forwards its proposals. On a voter, it also holds the
- *  table and the leader state. It has its own thread and event loop, and serves neither memory nor clients. See docs/replication.md. */
+ *  table and the leader state. It has its own thread and event loop, and serves neither memory nor clients. See docs/internals/replication.md. */
 #ifndef SERVER_COUNCIL_MEMBER_H
 #define SERVER_COUNCIL_MEMBER_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The standby role of a process in a grid with copies = 2. It redirects clients to the node's other process and, once its memory is open,
- *  applies the primary's records to it. See docs/replication.md. */
+ *  applies the primary's records to it. See docs/internals/replication.md. */
 #ifndef SERVER_REPLICATION_BACKUP_H
 #define SERVER_REPLICATION_BACKUP_H
 

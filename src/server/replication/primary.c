@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* State machine (docs/replication.md has the rules):
+/* State machine (docs/internals/replication.md has the rules):
  *
  *              handshake            copy complete            caught up
  *    ALONE ──────────────▶ FILLING ──────────────▶ HOLDING ──────────────▶ HOLDING, BACKUP proposed ── row with a backup ──▶ PAIRED

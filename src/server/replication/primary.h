@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The primary's side of replication: resyncs the partner (the node's other process), streams changes to it, and tracks what it has
- *  confirmed. See docs/replication.md.
+ *  confirmed. See docs/internals/replication.md.
  *
  *  The partner is a receiver of the feed (feed.h). While the table names a backup, no reply is sent until the backup has all records up to
  *  that reply and has acknowledged a later message. Without a backup, replies do not wait, and changes are recorded only during a resync.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The connection on which a primary sends records and confirmation requests to its partner, and receives acknowledgements. See
- *  docs/replication.md.
+ *  docs/internals/replication.md.
  *
  *  Use it on the loop's thread, or on another thread while the loop is locked out. It connects on request and never reconnects by itself.
  *  Records are sent straight from the segment's ring, so they may be freed only after they are acknowledged or the connection is closed. */

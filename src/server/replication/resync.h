@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Resyncs the partner's copy while clients keep working. A thread records the checksums of all stripes, then the stripes that differ, then
- *  the sessions. See docs/replication.md. */
+ *  the sessions. See docs/internals/replication.md. */
 #ifndef SERVER_REPLICATION_RESYNC_H
 #define SERVER_REPLICATION_RESYNC_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The feed of change records to their receivers: the node's backup process or its journal. See docs/replication.md.
+/** The feed of change records to their receivers: the node's backup process or its journal. See docs/internals/replication.md.
  *
  *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_request() and
  *  waits until it is confirmed, which is immediate if no receiver is awaited. Changes are recorded as long as any receiver is subscribed.

@@ -118,7 +118,7 @@ enum execute_result run_status(const struct executor *with, const struct wire_re
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
 }
 
-/* ---- EndCopies: one step of the return to a single copy (docs/copies.md) ---- */
+/* ---- EndCopies: one step of the return to a single copy (docs/run/two-copies.md) ---- */
 
 /** Starts a failback from the second process if the home process is in sync. Describes the progress in `text`. */
 static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])

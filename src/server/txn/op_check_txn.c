@@ -57,8 +57,8 @@ static enum mcomp_status check_directory_creation(const struct node *node, const
             segment_read(node->segment, address - node->base, sizeof header, header, false) == SEGMENT_DONE &&
             region_header_decode(header, node->size, &ignored, err) == MCOMP_NOT_FOUND)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "a disk takes the last bytes of the grid, or an array of a program, so there is no room for names "
-                           "of regions and locks: make it smaller, or a region (docs/regions.md). If it is not needed any more, run 'mcomp region create' with "
-                           "--over-disk");
+                           "of regions and locks: make it smaller, or a region (docs/use/regions.md). If it is not needed any more, run 'mcomp region create' "
+                           "with --over-disk");
     }
     return MCOMP_OK;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The format of the segment in shared memory, as docs/segment.md draws it. Integers are little-endian and of fixed width; places are
+/** The format of the segment in shared memory, as docs/internals/segment.md draws it. Integers are little-endian and of fixed width; places are
  *  offsets from the start of the object, never pointers. The whole object survives the server process. */
 #ifndef STORAGE_SEGMENT_LAYOUT_H
 #define STORAGE_SEGMENT_LAYOUT_H
@@ -113,7 +113,8 @@ struct layout_mailbox {
     uint8_t unused_b[24];
 };
 
-/** What processes look at that read the bytes themselves through a mapping without the right to write. docs/segment.md has the rules that they follow. */
+/** What processes look at that read the bytes themselves through a mapping without the right to write. docs/internals/segment.md has the rules that they
+ *  follow. */
 struct layout_reading {
     _Atomic uint64_t allowed; /* odd: they may; even: the server has to be asked. Grows with each change, and at least at each start of a server */
     _Atomic uint64_t needs;   /* bits: what they must know of to read at all, else they ask the server. None has a meaning yet */
@@ -347,7 +348,7 @@ void layout_downgrade(struct layout_header *header);
 
 /** Processes that read the bytes themselves have to ask the server from now on: before anything is stored that they must not see. */
 void layout_stop_reading(struct layout_header *header);
-/** They may read. The bytes may be served, and all stripes are as docs/segment.md promises. */
+/** They may read. The bytes may be served, and all stripes are as docs/internals/segment.md promises. */
 void layout_allow_reading(struct layout_header *header);
 
 /** Was the object left by a process that died while it made it? object_bytes: its size; header: its first bytes, zeros behind the end. */

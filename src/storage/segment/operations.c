@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The atomic operations. docs/segment.md has the whole argument; in short:
+/** The atomic operations. docs/internals/segment.md has the whole argument; in short:
  *
  *  Writers hold the write permits of all stripes they touch, taken in ascending order, for as long as they store. Large reads hold read
  *  permits of all theirs. Small reads take none: they copy, and use the copy if no writer was in the stripes meanwhile, which the stripes'

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Snapshot files: writer and reader. docs/snapshot-format.md is the format. Knows nothing of rounds and processes.
+/** Snapshot files: writer and reader. docs/reference/snapshot-format.md is the format. Knows nothing of rounds and processes.
  *
  *  Blocking file I/O; each object belongs to one thread at a time. */
 #ifndef STORAGE_SNAPSHOT_FILE_H

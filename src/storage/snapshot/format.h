@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The bytes of a snapshot file, as docs/snapshot-format.md has them. Private to the writer and the reader. */
+/** The bytes of a snapshot file, as docs/reference/snapshot-format.md has them. Private to the writer and the reader. */
 #ifndef STORAGE_SNAPSHOT_FORMAT_H
 #define STORAGE_SNAPSHOT_FORMAT_H
 

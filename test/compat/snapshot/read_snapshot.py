@@ -3,7 +3,7 @@
 """usage: read_snapshot.py [--check] FILE                     SHA-256 of the whole array
        read_snapshot.py [--check] FILE ADDRESS LENGTH      bytes of a range, to standard output
 
-Reads a snapshot. Written from docs/snapshot-format.md and the protobuf library's own code for proto/snapshot.proto, which stands in
+Reads a snapshot. Written from docs/reference/snapshot-format.md and the protobuf library's own code for proto/snapshot.proto, which stands in
 $SNAPSHOT_PB2 (a folder, made by `protoc --python_out`), and the program zstd for chunks that are compressed.
 --check: all checksums, too; slow in Python.
 """

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The page of Python that was written from docs/snapshot-format.md reads our files, and finds the same bytes."""
+"""The page of Python that was written from docs/reference/snapshot-format.md reads our files, and finds the same bytes."""
 import hashlib
 import importlib.util
 import os
@@ -80,7 +80,7 @@ class ReadSnapshot(unittest.TestCase):
         self.read(GOLDEN, len(array), 1, fails=True)
 
     def test_example_in_the_page_is_what_stands_in_the_golden_file(self):
-        with open(os.path.join(HERE, "..", "..", "..", "docs", "snapshot-format.md"), encoding="utf-8") as file:
+        with open(os.path.join(HERE, "..", "..", "..", "docs", "reference", "snapshot-format.md"), encoding="utf-8") as file:
             offset, block = re.search(r"at byte (\d+) of .*?```\n(.*?)```", file.read(), re.S).groups()
         example = bytes.fromhex(" ".join(re.match(r"(?:[0-9a-f]{2} )+", line).group() for line in block.splitlines()))
         self.assertEqual(len(example), 1 + example[0])

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshot files as docs/snapshot-format.md describes them, sound ones and such that lie. No code of mcomp's."""
+"""Snapshot files as docs/reference/snapshot-format.md describes them, sound ones and such that lie. No code of mcomp's."""
 import struct
 
 import stock

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Whether a client keeps the rules of transactions, on all nodes of a play together: docs/transactions.md, "The client"."""
+"""Whether a client keeps the rules of transactions, on all nodes of a play together: docs/internals/transactions.md, "The client"."""
 import threading
 
 KINDS = ("execute", "prepare", "decide", "resolve")

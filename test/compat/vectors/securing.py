@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""TLS for the vector player: simulates the nodes of a secured grid as docs/protocol.md describes them."""
+"""TLS for the vector player: simulates the nodes of a secured grid as docs/reference/protocol.md describes them."""
 from __future__ import annotations
 
 import socket

@@ -2,7 +2,7 @@
 /** sim_copies: simulates nodes with two processes each, in one thread and in virtual time.
  *
  *  The council's table and the leader's decisions are the real code from src/council. The log is assumed to be correct. Everything else is a model:
- *  primaries and backups (docs/replication.md), clients that write and read, delayed, lost or duplicated messages, and failures. */
+ *  primaries and backups (docs/internals/replication.md), clients that write and read, delayed, lost or duplicated messages, and failures. */
 #ifndef SIMULATION_PAIRS_H
 #define SIMULATION_PAIRS_H
 

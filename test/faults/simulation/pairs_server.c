@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A minimal model of one of a node's two processes, following the rules for primaries and backups in docs/replication.md. */
+/** A minimal model of one of a node's two processes, following the rules for primaries and backups in docs/internals/replication.md. */
 #include <string.h>
 
 #include "faults/simulation/pairs.h"

@@ -15,7 +15,7 @@
 
 #include "mcomp_lock.h"
 
-#define WAITING_MAX 16384u /* limit per client and node; see docs/locks.md */
+#define WAITING_MAX 16384u /* limit per client and node; see docs/use/locks.md */
 
 static struct mcomp *grid;
 static struct mcomp_lock *lock;

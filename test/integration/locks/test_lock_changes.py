@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Held locks and waiting requests during every event that affects a node or its memory. See docs/locks.md."""
+"""Held locks and waiting requests during every event that affects a node or its memory. See docs/use/locks.md."""
 from __future__ import annotations
 
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Take, Release, KeepOwner and Holders at the protocol level. See "Locks" in docs/protocol.md."""
+"""Take, Release, KeepOwner and Holders at the protocol level. See "Locks" in docs/reference/protocol.md."""
 from __future__ import annotations
 
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshots of a grid with two copies are consistent, whichever process serves each node. See docs/replication.md."""
+"""Snapshots of a grid with two copies are consistent, whichever process serves each node. See docs/internals/replication.md."""
 import json
 import os
 import random

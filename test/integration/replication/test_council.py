@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The council's choice of each node's primary, tested with members that have no memory or clients. See docs/replication.md."""
+"""The council's choice of each node's primary, tested with members that have no memory or clients. See docs/internals/replication.md."""
 import collections.abc
 import contextlib
 import os

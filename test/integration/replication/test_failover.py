@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Clients see a failover as a pause, and nothing else. See docs/replication.md."""
+"""Clients see a failover as a pause, and nothing else. See docs/internals/replication.md."""
 import signal
 import unittest
 

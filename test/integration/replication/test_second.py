@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Failover between a node's two processes. When one dies, freezes or stops, the other continues with every acknowledged byte. See docs/replication.md."""
+"""Failover between a node's two processes. When one dies, freezes or stops, the other continues with every acknowledged byte. See
+docs/internals/replication.md."""
 import contextlib
 import glob
 import os

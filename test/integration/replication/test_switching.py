@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""`mcomp copies`: switching a grid with data to two copies and back, and reporting the progress of a resync. See docs/copies.md."""
+"""`mcomp copies`: switching a grid with data to two copies and back, and reporting the progress of a resync. See docs/run/two-copies.md."""
 import contextlib
 import json
 import os

@@ -210,7 +210,7 @@ class Plugin(Checks):
         told = subprocess.run(["nbdkit", PLUGIN, "--help"], capture_output=True, text=True, check=True).stdout.split("\nplugin: ")[1]
         with open(os.path.join(TOP, "docs", "man", "nbdkit-mcomp-plugin.1"), encoding="utf-8") as file:
             manual = file.read()
-        with open(os.path.join(TOP, "docs", "disk.md"), encoding="utf-8") as file:
+        with open(os.path.join(TOP, "docs", "use", "disk.md"), encoding="utf-8") as file:
             page = file.read()
         settings = re.findall(r"^(\w+)=", told, re.M)
         self.assertEqual(settings, ["config", "region", "offset", "size", "timeout"])

@@ -1825,7 +1825,7 @@ type HelloResult struct {
 	MaxInFlight     uint32 `protobuf:"varint,7,opt,name=max_in_flight,json=maxInFlight,proto3" json:"max_in_flight,omitempty"`     // requests of one connection that the node works on; more wait in the stream
 	SegmentId       uint64 `protobuf:"varint,8,opt,name=segment_id,json=segmentId,proto3" json:"segment_id,omitempty"`             // random; changes when the segment's memory was made anew, not when the server restarts
 	Server          string `protobuf:"bytes,9,opt,name=server,proto3" json:"server,omitempty"`                                     // name and version of the server software
-	LocalReads      uint64 `protobuf:"varint,10,opt,name=local_reads,json=localReads,proto3" json:"local_reads,omitempty"`         // the client may read the segment itself where it finds it (docs/segment.md), while its word `allowed` has this value; 0 = no
+	LocalReads      uint64 `protobuf:"varint,10,opt,name=local_reads,json=localReads,proto3" json:"local_reads,omitempty"`         // the client may read the segment itself where it finds it (docs/internals/segment.md), while its word `allowed` has this value; 0 = no
 	UnixSocket      uint64 `protobuf:"varint,11,opt,name=unix_socket,json=unixSocket,proto3" json:"unix_socket,omitempty"`         // the node also listens at the abstract Unix socket "mcomp." and this number as 16 hexadecimal digits; 0 = it does not
 	UnixKey         uint64 `protobuf:"varint,12,opt,name=unix_key,json=unixKey,proto3" json:"unix_key,omitempty"`                  // what Hello has to say there
 	ClientPort      uint32 `protobuf:"varint,13,opt,name=client_port,json=clientPort,proto3" json:"client_port,omitempty"`         // with unix_socket: where the node sees this TCP connection come from; another port than the client's own: through a proxy
@@ -1978,7 +1978,7 @@ func (x *HelloResult) GetRegionEpoch() uint64 {
 	return 0
 }
 
-// Bytes of this node are about to belong to another region, or to none: docs/regions.md has the steps. When it is answered, requests with an older region_epoch
+// Bytes of this node are about to belong to another region, or to none: docs/use/regions.md has the steps. When it is answered, requests with an older region_epoch
 // have either been executed or will be refused.
 type NewRegionEpoch struct {
 	state         protoimpl.MessageState
@@ -3096,7 +3096,7 @@ func (x *WrongNode) GetSecondAddress() string {
 	return ""
 }
 
-// What the node knows of lost memory, and what it is to do about it, behind its answer and with its own newest snapshot. docs/protocol.md has the whole.
+// What the node knows of lost memory, and what it is to do about it, behind its answer and with its own newest snapshot. docs/reference/protocol.md has the whole.
 type Recover struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache

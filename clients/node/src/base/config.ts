@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// mcomp.cfg, as far as a client needs it. docs/configuration.md describes the file.
+// mcomp.cfg, as far as a client needs it. docs/reference/configuration.md describes the file.
 import {existsSync} from "node:fs";
 import {readFile} from "node:fs/promises";
 import {isIPv4, isIPv6} from "node:net";

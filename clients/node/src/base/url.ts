@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Parser for connection strings, such as mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. See docs/configuration.md.
+// Parser for connection strings, such as mcomp://HOST:PORT,HOST:PORT/GRID?timeout=10s. See docs/reference/configuration.md.
 import {formatEndpoint, toEndpoint} from "./config.js";
 import {McompError} from "./errors.js";
 import {editDistance} from "./suggest.js";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sessions and lanes: a client's room for transactions at a node. A session has 16 lanes, each of which holds one transaction at a time; more sessions are
-// opened as more transactions are under way. docs/transactions.md has the rules.
+// opened as more transactions are under way. docs/internals/transactions.md has the rules.
 import {randomBytes} from "node:crypto";
 import type {Connection} from "./connection.js";
 import {backoff, callAt, now} from "../base/context.js";

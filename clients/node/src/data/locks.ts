@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Leased locks, which are released automatically when their holder dies. See docs/protocol.md for the messages. Each Grid object is one lock owner. It has a
-// dedicated connection to each node where it holds or awaits locks, which keeps its lock requests in order.
+// Leased locks, which are released automatically when their holder dies. See docs/reference/protocol.md for the messages. Each Grid object is one lock owner.
+// It has a dedicated connection to each node where it holds or awaits locks, which keeps its lock requests in order.
 import {randomBytes} from "node:crypto";
 import {hostname, uptime} from "node:os";
 import {callAt, type Context, now} from "../base/context.js";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Client for the nodes' snapshot processes. See docs/protocol.md for the messages.
+// Client for the nodes' snapshot processes. See docs/reference/protocol.md for the messages.
 import {create, fromBinary, type MessageInitShape, toBinary} from "@bufbuild/protobuf";
 import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import {connect, type Socket} from "node:net";

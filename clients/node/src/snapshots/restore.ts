@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Restores a snapshot file into a running grid. docs/protocol.md gives the guarantees between the steps. The file is read only as fast as the nodes accept
-// data, so memory use is bounded.
+// Restores a snapshot file into a running grid. docs/reference/protocol.md gives the guarantees between the steps. The file is read only as fast as the nodes
+// accept data, so memory use is bounded.
 import {randomBytes} from "node:crypto";
 import type {GridConfig} from "../base/config.js";
 import {crc32c} from "../base/crc32c.js";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshot files, from their description: docs/snapshot-format.md.
+// Snapshot files, from their description: docs/reference/snapshot-format.md.
 import {fromBinary} from "@bufbuild/protobuf";
 import {Decompress} from "fzstd";
 import {type FileHandle, open} from "node:fs/promises";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes a snapshot file from chunks downloaded from the nodes. See docs/snapshot-format.md.
+// Writes a snapshot file from chunks downloaded from the nodes. See docs/reference/snapshot-format.md.
 import {create, type MessageInitShape, toBinary} from "@bufbuild/protobuf";
 import {BinaryWriter} from "@bufbuild/protobuf/wire";
 import {type FileHandle, open, rename, rm} from "node:fs/promises";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See docs/dictionaries.md.
+// Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See docs/use/dictionaries.md.
 import {create} from "@bufbuild/protobuf";
 import {fail} from "../base/errors.js";
 import type {Integer} from "../base/split.js";

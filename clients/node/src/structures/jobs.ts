@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Job queues. Nodes execute each step atomically. See docs/jobs.md.
+// Job queues. Nodes execute each step atomically. See docs/use/jobs.md.
 import {create} from "@bufbuild/protobuf";
 import {type Context, now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";

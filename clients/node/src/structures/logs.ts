@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Event logs. See docs/logs.md.
+// Event logs. See docs/use/logs.md.
 import {create} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
 import {fail, hasStatus} from "../base/errors.js";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A multi-node dictionary consists of parts, each stored in its own region. See "Dictionaries on several nodes" in docs/protocol.md.
+// A multi-node dictionary consists of parts, each stored in its own region. See "Dictionaries on several nodes" in docs/reference/protocol.md.
 import {crc32} from "../base/crc32.js";
 import type {RegionInfo} from "../regions/directory.js";
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A transaction as its client drives it: docs/transactions.md, "The client". The client keeps no log: what is decided stands in the records of the
+// A transaction as its client drives it: docs/internals/transactions.md, "The client". The client keeps no log: what is decided stands in the records of the
 // participants. Pure: no I/O, no timers; times are milliseconds of any clock that goes forward.
 import {TransactionResult_Outcome as Says, TransactionResult_Reason as Reason} from "../gen/mcomp_pb.js";
 
@@ -8,7 +8,7 @@ const REPEAT_LAST = 2000; // … up to this
 /** ms: who has not voted by then is asked for its vote no more, but what became of the transaction. */
 export const VOTE_TIME = 600;
 
-/** Names of docs/transactions.md. */
+/** Names of docs/internals/transactions.md. */
 export type TxnMessage = "PREPARE" | "EXECUTE" | "RESOLVE" | "COMMIT" | "ABORT";
 
 /** What a node says of a transaction. */

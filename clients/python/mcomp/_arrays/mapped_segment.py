@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Maps the segment of a node on this machine read-only. docs/segment.md describes its format and the rules for direct readers."""
+"""Maps the segment of a node on this machine read-only. docs/internals/segment.md describes its format and the rules for direct readers."""
 from __future__ import annotations
 
 import fcntl

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Acquires and renews the locks of a grid object. It is one lock owner as defined in docs/protocol.md, and has its own connections.
+"""Acquires and renews the locks of a grid object. It is one lock owner as defined in docs/reference/protocol.md, and has its own connections.
 
 Threads share one engine: a thread that waits for a lock drives it on behalf of all. When none does, a background thread polls it, so that leases are renewed
 even if the application is busy or its event loop is blocked.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/regions.md for the rules and why they
+"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/use/regions.md for the rules and why they
 suffice."""
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The connection to a node's snapshot daemon; docs/protocol.md describes the messages. It always uses asyncio, so blocking callers get a private event loop."""
+"""The connection to a node's snapshot daemon; docs/reference/protocol.md describes the messages. It always uses asyncio, so blocking callers get a private
+event loop."""
 from __future__ import annotations
 
 import asyncio

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Restores a snapshot file into a running grid; docs/protocol.md gives the invariants between the steps. The file is read only as fast as the nodes accept
-it, so memory use is bounded."""
+"""Restores a snapshot file into a running grid; docs/reference/protocol.md gives the invariants between the steps. The file is read only as fast as the nodes
+accept it, so memory use is bounded."""
 from __future__ import annotations
 
 import random

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes a snapshot file from the chunks that nodes send. See docs/snapshot-format.md."""
+"""Writes a snapshot file from the chunks that nodes send. See docs/reference/snapshot-format.md."""
 from __future__ import annotations
 
 import errno

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dictionaries, caches and rate limiters. A node executes each operation on an entry atomically; see docs/dictionaries.md.
+"""Dictionaries, caches and rate limiters. A node executes each operation on an entry atomically; see docs/use/dictionaries.md.
 
 Operations are generators of calls, so that the blocking and the asyncio interface share them.
 """

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Job queues; see docs/jobs.md. A node executes each step. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
+"""Job queues; see docs/use/jobs.md. A node executes each step. Operations are generators of calls, so that the blocking and the asyncio interface share
+them."""
 from __future__ import annotations
 
 import math

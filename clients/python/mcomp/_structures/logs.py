@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Event logs; see docs/logs.md. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
+"""Event logs; see docs/use/logs.md. Operations are generators of calls, so that the blocking and the asyncio interface share them."""
 from __future__ import annotations
 
 import math

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A transaction as its client drives it, without I/O, clock and threads: docs/transactions.md has the rules, src/core/txn/coordinator.c is the same machine.
+"""A transaction as its client drives it, without I/O, clock and threads: docs/internals/transactions.md has the rules, src/core/txn/coordinator.c is the same
+machine.
 
 Use: send what :meth:`Coordinator.next` says until it says None, after each event and at :meth:`Coordinator.next_time`; look at `outcome` after each event
 and tell the user once it is not RUNS; keep the machine, and the lanes of all its participants, until `finished`.

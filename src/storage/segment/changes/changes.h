@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The change log, which brings a second copy of the segment in sync and keeps it there. See docs/replication.md for terms and the correctness argument.
+/** The change log, which brings a second copy of the segment in sync and keeps it there. See docs/internals/replication.md for terms and the correctness
+ *  argument.
  *
  *  On the recording side, each operation that modifies the segment appends a record while holding its permits and its session lock, so record order is a
  *  valid serial order. The other side applies records in that order. After each record, its segment is in a state that a killed server could have left, so

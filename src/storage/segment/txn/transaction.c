@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Transactions on a segment. In what order things are stored, and why it is safe to be killed between any two of them (docs/segment.md has it at length):
+/* Transactions on a segment. In what order things are stored, and why it is safe to be killed between any two of them (docs/internals/segment.md has it at
+ * length):
  *
  *  execute   permits | compares, reads | word = ABORTED | answer into the record | redo record valid, naming the lane | store | word = COMMITTED | redo invalid
  *  prepare   permits | compares, reads | word = ABORTED | record | word = PREPARED | lock the lines

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Locks on a single node: one test for each rule in docs/protocol.md. */
+/** Locks on a single node: one test for each rule in docs/reference/protocol.md. */
 #include "node.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Randomized lock test, with clients that follow docs/protocol.md, server restarts and memory replacement. Invariants: holders exclude each other, fencing
- *  numbers increase, requests are granted in order, a free lock goes to the next waiter, and data that replaced a lock word is not overwritten. The model
- *  is a list of tickets in arrival order. */
+/** Randomized lock test, with clients that follow docs/reference/protocol.md, server restarts and memory replacement. Invariants: holders exclude each other,
+ *  fencing numbers increase, requests are granted in order, a free lock goes to the next waiter, and data that replaced a lock word is not overwritten. The
+ *  model is a list of tickets in arrival order. */
 #include "node.h"
 
 #include <inttypes.h>
@@ -175,7 +175,7 @@ static void disconnect(struct client *c)
     c->away_ns = node.now_ns;
 }
 
-/** Reconnects as docs/protocol.md requires: reclaims held locks first, then resends waiting requests. */
+/** Reconnects as docs/reference/protocol.md requires: reclaims held locks first, then resends waiting requests. */
 static void reconnect(struct client *c)
 {
     if (c->connected)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Seeded simulation of grids whose nodes lose their memory, crash and restart at any step of a recovery. Each node polls the others one by one, so it
- *  may decide on stale information. Servers follow the rules in docs/protocol.md, "Restoring". In some runs the nodes start unchanged since the newest
- *  snapshot, and are written to occasionally.
+ *  may decide on stale information. Servers follow the rules in docs/reference/protocol.md, "Restoring". In some runs the nodes start unchanged since the
+ *  newest snapshot, and are written to occasionally.
  *
  *  Invariants at each step: all served data has the same version; recovery never modifies served data; zeros are served only if no snapshot exists; and
  *  if a node is restored while others serve, their first write is later than its loss.

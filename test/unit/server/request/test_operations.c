@@ -11,7 +11,7 @@
 #include "server/request/operations.h"
 
 /** User-visible properties of an operation: its name in logs, statistics and metrics, its counter in `mcomp status`, whether it appears in the operation
- *  log, and whether docs/protocol.md allows repeating it. */
+ *  log, and whether docs/reference/protocol.md allows repeating it. */
 static const struct expected {
     const char *field; /* field name in Request */
     const char *name, *counter;
