@@ -48,7 +48,7 @@ x-holder: &holder
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
-# Must hold the segment and the pages that are preserved for a snapshot: docs/run/operations.md, "Shared memory: how much".
+# Must hold the segment and the pages that are preserved for a snapshot: docs/run/install.md, "Memory".
 x-memory: &memory
   driver: local
   driver_opts:

@@ -217,7 +217,7 @@ func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 			response, fail := g.callSnapd(ctx, i, &snapRequest{Op: &snapRequest_List{List: &snapList{}}},
 				func(r *snapResponse) bool { return r.GetList() != nil })
 			if fail == nil && response.GetList().PastSinceNs == 0 {
-				fail = g.nodes[i].failf(NotFound, nil, "its journal shows no earlier moment: docs/run/operations.md says what that needs")
+				fail = g.nodes[i].failf(NotFound, nil, "its journal shows no earlier moment: docs/run/snapshots.md says what that needs")
 			}
 			if fail != nil {
 				return fail.within(ctx).of("snapshots", nil, nil)

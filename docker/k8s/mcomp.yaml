@@ -151,7 +151,7 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
             - { name: fetched, mountPath: /var/tmp }
       volumes:
-        # Must hold the segment and the pages that are preserved for a snapshot: docs/run/operations.md, "Shared memory: how much".
+        # Must hold the segment and the pages that are preserved for a snapshot: docs/run/install.md, "Memory".
         - { name: memory, emptyDir: { medium: Memory, sizeLimit: 128Mi } }
         # Files that `mcomp snapshot restore newest` and its like get from other nodes.
         - { name: fetched, emptyDir: {} }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The snapshot process's entries in the operation log: client connections and file downloads. See docs/run/operations.md. */
+/** The snapshot process's entries in the operation log: client connections and file downloads. See docs/run/monitoring.md. */
 #ifndef SNAPD_OPLOG_H
 #define SNAPD_OPLOG_H
 

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the pages say of the code, as far as a program can tell:
 
-* each message in the tables under "Troubleshooting" of docs/run/operations.md is one that the code can print, `…` standing for what varies;
+* each message in the tables of docs/run/troubleshooting.md is one that the code can print, `…` standing for what varies;
 * each NAME_IN_CAPITALS is defined somewhere in the code;
 * the value that stands behind such a name in a table of limits, `| … | value | `NAME` … |`, is its value;
 * each status of mcomp.proto stands in docs/reference/protocol.md;
@@ -51,7 +51,7 @@ def strings_of(code):
 
 def check_messages(page, text):
     known = "\n".join(string for path in tree(["src", "scripts"], (".c", ".h")) for string in strings_of(read(path)))
-    for row in re.findall(r"^\| `(.+?)` \|", text.split("## Troubleshooting\n")[1], re.M):
+    for row in re.findall(r"^\| `(.+?)` \|", text, re.M):
         for fragment in (part.strip(" :;,") for part in row.split("…")):
             if len(fragment) >= FRAGMENT_BYTES_MIN and fragment not in known:
                 yield f'{page}: no code prints "{fragment}", of the message "{row}"'
@@ -104,7 +104,7 @@ def faults():
     known = definitions()
     for page in pages():
         yield from check_names(page, read(page), known)
-    yield from check_messages("docs/run/operations.md", read("docs/run/operations.md"))
+    yield from check_messages("docs/run/troubleshooting.md", read("docs/run/troubleshooting.md"))
     yield from check_statuses(read("docs/reference/protocol.md"))
     yield from check_program(read("docs/start/guide.md"))
 

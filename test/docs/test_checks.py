@@ -12,7 +12,7 @@ from lib import case
 HERE = os.path.dirname(os.path.abspath(__file__))
 NOTHING = "docs" + "/nothing.md"  # in two parts, since this page does not exist
 HELLO = "int main(void) { return 0; }\n"
-OPERATIONS = """## What goes wrong?
+TROUBLESHOOTING = """## What goes wrong?
 
 The limit is `PIECES_MAX`.
 
@@ -28,9 +28,9 @@ printf("cannot open %" PRIu64 "%-*s"
     " for reading", 1, 2);
 """
 SOUND = {
-    "README.md": "# Top\n\nSee [that](docs/run/operations.md#what-goes-wrong), [here](#top) and `docs/run/operations.md`.\n",
+    "README.md": "# Top\n\nSee [that](docs/run/troubleshooting.md#what-goes-wrong), [here](#top) and `docs/run/troubleshooting.md`.\n",
     "docs/start/guide.md": f"```c\n{HELLO}```\n",
-    "docs/run/operations.md": OPERATIONS,
+    "docs/run/troubleshooting.md": TROUBLESHOOTING,
     "docs/reference/protocol.md": "`STATUS_OK`\n",
     "docs/examples/hello.c": HELLO,
     "proto/mcomp.proto": "enum Status {\n  STATUS_OK = 1;\n}\n",
@@ -70,7 +70,7 @@ class Checks(unittest.TestCase):
         self.assertEqual(self.run_check("check_claims.py"), "")
 
     def test_link_to_nothing(self):
-        self.replace("README.md", "(docs/run/operations.md#what-goes-wrong)", f"({NOTHING})")
+        self.replace("README.md", "(docs/run/troubleshooting.md#what-goes-wrong)", f"({NOTHING})")
         found = self.run_check("check_links.py")
         self.assertIn("README.md:3: link to " + NOTHING, found)
 
@@ -83,7 +83,7 @@ class Checks(unittest.TestCase):
         self.assert_found("check_links.py", "README.md:3", "no such heading")
 
     def test_mention_of_a_path_that_is_not_there(self):
-        self.replace("README.md", "`docs/run/operations.md`", "`scripts/nothing`")
+        self.replace("README.md", "`docs/run/troubleshooting.md`", "`scripts/nothing`")
         self.assert_found("check_links.py", "README.md:3", "mentions scripts/nothing")
 
     def test_page_that_code_mentions(self):
@@ -91,15 +91,15 @@ class Checks(unittest.TestCase):
         self.assert_found("check_links.py", "src/main.c:2", "mentions " + NOTHING)
 
     def test_message_that_nothing_prints(self):
-        self.replace("docs/run/operations.md", "for reading", "for writing")
+        self.replace("docs/run/troubleshooting.md", "for reading", "for writing")
         self.assert_found("check_claims.py", 'no code prints "for writing"')
 
     def test_name_that_is_in_no_code(self):
-        self.replace("docs/run/operations.md", "is `PIECES_MAX`", "is `PIECES_LEAST`")
+        self.replace("docs/run/troubleshooting.md", "is `PIECES_MAX`", "is `PIECES_LEAST`")
         self.assert_found("check_claims.py", "PIECES_LEAST is in no code")
 
     def test_value_that_is_not_the_code_s(self):
-        self.replace("docs/run/operations.md", "64 KiB", "65 KiB")
+        self.replace("docs/run/troubleshooting.md", "64 KiB", "65 KiB")
         self.assert_found("check_claims.py", "PIECES_MAX is (64u << 10), not 65 KiB")
 
     def test_status_that_the_page_forgets(self):

@@ -171,7 +171,7 @@ static void explain_state(const struct grid_state *state)
             printf("node %" PRIu32 " has snapshots that cannot be used: %s\n", i, node->recovery.saved_problem);
     }
     if (state->unreachable)
-        printf("if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/run/operations.md)\n");
+        printf("if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/run/recovery.md)\n");
     if (state->serving)
         printf("%s %s\n", format_nodes(state, NODE_SERVING, list), state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
     if (state->holder == state->count) {

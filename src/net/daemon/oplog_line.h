@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Formats and appends lines of the operation log, a file that servers and snapshot processes share. See docs/run/operations.md. */
+/** Formats and appends lines of the operation log, a file that servers and snapshot processes share. See docs/run/monitoring.md. */
 #ifndef NET_DAEMON_OPLOG_LINE_H
 #define NET_DAEMON_OPLOG_LINE_H
 

@@ -251,7 +251,7 @@ def main():
     parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"each with a snapshot and a fault; every {ROUNDS} of them a fresh grid")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: on machines that are killed, frozen and cut off")
-    parser.add_argument("--journal", action="store_true", help="on machines that lose power (docs/run/recovery.md)")
+    parser.add_argument("--journal", action="store_true", help="on machines that lose power (docs/run/durability.md)")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("MCOMP_TEST_SEED") or time.time_ns() % 1000000))
     options = parser.parse_args()
     build_checker()  # before there is another network

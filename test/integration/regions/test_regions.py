@@ -270,7 +270,7 @@ class Rights(RegionTestCase):
 
 
 class Resizing(RegionTestCase):
-    """The number of nodes or the segment size changes, as described in docs/run/operations.md."""
+    """The number of nodes or the segment size changes, as described in docs/run/upgrade.md."""
 
     def resize(self, nodes: int, segment_size: int) -> None:
         """Stops and resets all nodes, and writes the new mcomp.cfg. Snapshots are kept."""
