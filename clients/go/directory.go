@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Binary format of the region directory, as described in docs/use/regions.md. This file does no I/O.
+// Binary format of the region directory, as described in docs/internals/regions.md. This file does no I/O.
 
 const (
 	dirPage       = 4096

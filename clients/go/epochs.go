@@ -11,7 +11,7 @@ import (
 )
 
 // Epochs keep a stale Region from accessing bytes that now belong to another region. Each request carries the epoch that its node had when the region was last
-// seen in the directory. The section Epochs of docs/use/regions.md gives the rules and explains why they suffice.
+// seen in the directory. The section Epochs of docs/internals/regions.md gives the rules and explains why they suffice.
 
 const noEpoch = 1 // marks an older server that does not check epochs; 0 means unknown
 

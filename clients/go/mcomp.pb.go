@@ -1976,7 +1976,7 @@ func (x *pbHelloResult) GetRegionEpoch() uint64 {
 	return 0
 }
 
-// Bytes of this node are about to belong to another region, or to none: docs/use/regions.md has the steps. When it is answered, requests with an older region_epoch
+// Bytes of this node are about to belong to another region, or to none: docs/internals/regions.md has the steps. When it is answered, requests with an older region_epoch
 // have either been executed or will be refused.
 type pbNewRegionEpoch struct {
 	state         protoimpl.MessageState

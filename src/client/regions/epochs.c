@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Region epochs keep a stale handle from accessing memory that now belongs to another region. See "Epochs" in docs/use/regions.md for the
+/** Region epochs keep a stale handle from accessing memory that now belongs to another region. See "Epochs" in docs/internals/regions.md for the
  *  rules and their proof. */
 #include "client/regions/epochs.h"
 

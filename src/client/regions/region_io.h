@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Reads, writes and transactions on regions. Each request carries the epoch that its node had when the region was looked up. If the memory
- *  may have changed owners since, the node is in a newer epoch and rejects the request. See "Epochs" in docs/use/regions.md. */
+ *  may have changed owners since, the node is in a newer epoch and rejects the request. See "Epochs" in docs/internals/regions.md. */
 #ifndef CLIENT_REGIONS_REGION_IO_H
 #define CLIENT_REGIONS_REGION_IO_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Encoding of the region directory, as specified in docs/use/regions.md. No I/O.
+/** Encoding of the region directory, as specified in docs/internals/regions.md. No I/O.
  *
  *  The header is the last page of the grid. The entries precede it: slot i, counted from 0, starts (i + 1)·256 bytes before the header. */
 #ifndef CORE_REGIONS_FORMAT_H

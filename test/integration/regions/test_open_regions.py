@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A C client keeps a region open, and a watch runs, through restarts, memory loss, restores, failovers and configuration changes. Both keep working while the
-region exists. Once it is dropped, calls report that and change nothing. See "Epochs" in docs/use/regions.md."""
+region exists. Once it is dropped, calls report that and change nothing. See "Epochs" in docs/internals/regions.md."""
 from __future__ import annotations
 
 import json

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Encodes and decodes the region directory, whose format is in docs/use/regions.md. Does no I/O.
+// Encodes and decodes the region directory, whose format is in docs/internals/regions.md. Does no I/O.
 import {fail} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
 import {editDistance} from "../base/suggest.js";

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/use/regions.md for the rules and why they
-suffice."""
+"""Region epochs keep an open region from accessing bytes that now belong to another region. See "Epochs" in docs/internals/regions.md for the rules and why
+they suffice."""
 from __future__ import annotations
 
 import dataclasses

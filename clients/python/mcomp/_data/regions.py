@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Named ranges of the grid. Their directory is stored in the grid's last bytes; see docs/use/regions.md.
+"""Named ranges of the grid. Their directory is stored in the grid's last bytes; see docs/internals/regions.md.
 
 Functions that access the grid are generators of calls, so that both the blocking and the asyncio interface can run them.
 """

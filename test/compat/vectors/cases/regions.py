@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""regions.json: encoded region directories, placement of new regions, names and types. Follows docs/use/regions.md and uses no mcomp code."""
+"""regions.json: encoded region directories, placement of new regions, names and types. Follows docs/internals/regions.md and uses no mcomp code."""
 import struct
 
 ABOUT = "The directory of regions: README.md tells the form."
