@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/signalfd.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -311,16 +312,14 @@ void daemon_block_signals(void)
     signals_block(NULL);
 }
 
-static void stop_cb(struct ev_loop *loop UNUSED, ev_signal *watcher, int events UNUSED)
+static void handle_stop(struct daemon_signals *signals, uint32_t number)
 {
-    struct daemon_signals *signals = watcher->data;
-    log_line(LOG_INFO, "main", "stop", "", "received %s: finishing requests in progress", watcher->signum == SIGINT ? "SIGINT" : "SIGTERM");
+    log_line(LOG_INFO, "main", "stop", "", "received %s: finishing requests in progress", number == SIGINT ? "SIGINT" : "SIGTERM");
     signals->stop(signals->arg);
 }
 
-static void reopen_cb(struct ev_loop *loop UNUSED, ev_signal *watcher, int events UNUSED)
+static void handle_hangup(struct daemon_signals *signals)
 {
-    struct daemon_signals *signals = watcher->data;
     struct err err;
     if (log_reopen(&err) != MCOMP_OK)
         log_err(LOG_ERROR, "main", "reopen", "", &err);
@@ -330,27 +329,31 @@ static void reopen_cb(struct ev_loop *loop UNUSED, ev_signal *watcher, int event
     log_line(LOG_INFO, "main", "reopen", "", "received SIGHUP: reopening the logs");
 }
 
-static void take_signal(struct daemon_signals *signals, struct ev_loop *loop, ev_signal *watcher, void (*cb)(struct ev_loop *, ev_signal *, int),
-                        int number)
+static void signal_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UNUSED)
 {
-    ev_signal_init(watcher, cb, number);
-    watcher->data = signals;
-    ev_signal_start(loop, watcher);
+    struct signalfd_siginfo info;
+    if (read(watcher->fd, &info, sizeof info) != (ssize_t)sizeof info)
+        return;
+    if (info.ssi_signo == SIGHUP)
+        handle_hangup(watcher->data);
+    else
+        handle_stop(watcher->data, info.ssi_signo);
 }
 
-static void look_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int events UNUSED)
-{
-}
-
+/* The signals stay blocked and are read from a descriptor. A handler would be less reliable: ThreadSanitizer defers handlers, and GCC 12's drops a
+ * signal that arrives during a thread's first blocking call. */
 void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop)
 {
-    /* A signal that a run-time library defers (ThreadSanitizer's does) is seen at the next return to it: at the latest after this. */
-    ev_timer_init(&signals->look, look_cb, 1., 1.);
-    ev_timer_start(loop, &signals->look);
-    take_signal(signals, loop, &signals->term, stop_cb, SIGTERM);
-    take_signal(signals, loop, &signals->interrupt, stop_cb, SIGINT);
-    take_signal(signals, loop, &signals->hangup, reopen_cb, SIGHUP);
-    sigset_t none;
-    sigemptyset(&none);
-    pthread_sigmask(SIG_SETMASK, &none, NULL);
+    sigset_t handled;
+    sigemptyset(&handled);
+    sigaddset(&handled, SIGTERM);
+    sigaddset(&handled, SIGINT);
+    sigaddset(&handled, SIGHUP);
+    int fd = signalfd(-1, &handled, SFD_NONBLOCK | SFD_CLOEXEC);
+    if (fd < 0)
+        no_loop("create a descriptor for signals");
+    ev_io_init(&signals->watcher, signal_cb, fd, EV_READ);
+    signals->watcher.data = signals;
+    ev_io_start(loop, &signals->watcher);
+    pthread_sigmask(SIG_SETMASK, &handled, NULL);
 }

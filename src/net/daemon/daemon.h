@@ -72,11 +72,10 @@ struct daemon_signals {
     void (*stop)(void *arg);   /* SIGTERM or SIGINT came, once or again; logged already */
     void (*reopen)(void *arg); /* SIGHUP came; the log is reopened already, and the certificates are read again. May be NULL */
     void *arg;
-    ev_signal term, interrupt, hangup;
-    ev_timer look;
+    ev_io watcher;             /* Reads the signalfd, which stays open until the process exits. */
 };
 
-/** Take signals on this loop, the default one, from now on: ends what daemon_block_signals began, for this thread. */
+/** Handles SIGTERM, SIGINT and SIGHUP on this loop from now on, and unblocks all other signals in the calling thread. Call it once. */
 void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop);
 
 #endif
