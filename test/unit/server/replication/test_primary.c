@@ -384,7 +384,7 @@ static void replaced_primary_never_sends_pending_replies(void **state)
     assert_false(is_confirmed(env));
 }
 
-/* Writes far more than the ring holds. */
+/* Writes until the ring is full. The primary must then give up the resync. */
 static void stalled_resync_does_not_block_writers(void **state)
 {
     struct env *env = *state;
@@ -394,7 +394,7 @@ static void stalled_resync_does_not_block_writers(void **state)
     peer_start(&env->peer);
     open_primary(env, &env->row);
     WAIT_FOR(primary_mode(env->primary) == PARTNER_RESYNCING);
-    for (uint32_t i = 0; i < 600; i++)
+    while (primary_mode(env->primary) == PARTNER_RESYNCING) /* writes are recorded only after the resync thread has reached their stripe */
         DONE(segment_write(env->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
     assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);
     assert_int_equal(atomic_load(&env->wish), COUNCIL_NOTHING);
