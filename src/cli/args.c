@@ -111,6 +111,8 @@ enum mcomp_status args_value(const struct arg_spec *spec, const char *text, void
         return parse_seconds(text, to, err);
     case ARG_CHOICE:
         return parse_choice(spec->value, text, to, err);
+    case ARG_LIST: /* args_operands() stores lists */
+        break;
     }
     return err_set(err, MCOMP_INTERNAL, "option %s has no kind", spec->name);
 }
@@ -286,6 +288,10 @@ enum mcomp_status args_operands(const struct arg_spec *specs, size_t count, void
             if (specs[i].optional)
                 return MCOMP_OK;
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is missing: %s", specs[i].name, specs[i].help);
+        }
+        if (specs[i].kind == ARG_LIST) {
+            *(struct arg_list *)(void *)((char *)target + specs[i].offset) = (struct arg_list){rest->operands + next, rest->count - next};
+            return MCOMP_OK;
         }
         enum mcomp_status status = args_value(&specs[i], rest->operands[next++], target, err);
         if (status != MCOMP_OK)

@@ -23,6 +23,7 @@ enum arg_kind {
     ARG_COUNT,    /* uint64_t; a number in min … max */
     ARG_DURATION, /* uint64_t nanoseconds; units_parse_duration() */
     ARG_SECONDS,  /* uint64_t nanoseconds; a number of seconds without a unit, 3 or 0.5 */
+    ARG_LIST,     /* struct arg_list: all remaining operands, at least one; only for the last operand */
     ARG_CHOICE    /* unsigned: which of the words of `value`, which are separated by '|' */
 };
 
@@ -33,6 +34,11 @@ struct arg_place {
     uint64_t address;   /* with a name: the offset */
     uint64_t room;      /* bytes that follow, once place.h has looked */
     const char *region; /* borrowed: the whole text; NULL: a plain address */
+};
+
+struct arg_list {
+    char *const *items; /* borrowed from struct arg_rest */
+    size_t count;
 };
 
 struct arg_spec {
@@ -64,7 +70,7 @@ struct arg_set {
 
 #define ARG_OPTIONS_MAX 32u
 #define ARG_SETS_MAX 3u
-#define ARG_OPERANDS_MAX 8u
+#define ARG_OPERANDS_MAX 256u /* mcomp init has one for each node */
 
 /** What is left after the options. */
 struct arg_rest {

@@ -331,7 +331,10 @@ static void zsh_command(const struct command *command)
     printf("        '%s') specs=(", command->name);
     zsh_options(&command->options);
     for (size_t i = 0; i < command->operands.count; i++) {
-        printf(" '%zu%s", i + 1, command->operands.specs[i].optional ? ":" : "");
+        if (command->operands.specs[i].kind == ARG_LIST)
+            printf(" '*");
+        else
+            printf(" '%zu%s", i + 1, command->operands.specs[i].optional ? ":" : "");
         zsh_value(&command->operands.specs[i], command->operands.specs[i].name);
         putchar('\'');
     }

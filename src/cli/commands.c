@@ -66,6 +66,7 @@ const struct command *const cli_commands[] = {
     &command_cert_renew,
     &command_cert_list,
     &command_cert_show,
+    &command_init,
     &command_config_check,
     &command_completion,
     NULL,

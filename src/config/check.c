@@ -133,6 +133,11 @@ static bool parse_number(struct check *check, const struct setting *setting, uin
     return false;
 }
 
+const char *config_check_grid_name(const char *name)
+{
+    return users_check_name(name);
+}
+
 static bool set_grid(struct check *check, const struct setting *setting)
 {
     const char *wrong = users_check_name(setting->value);

@@ -203,6 +203,9 @@ struct config_value {
 /** The settings outside of nodes one by one: index 0, 1, … until it returns false. *value borrows from config. */
 bool config_value(const struct config *config, size_t index, struct config_value *value);
 
+/** Returns NULL if the text is a valid name for a grid, else a static text that states the rule it breaks. */
+const char *config_check_grid_name(const char *name);
+
 /** The path to use when none is given: $MCOMP_CONFIG if set and not empty, else the first that exists of ./mcomp.cfg and
  *  /etc/mcomp/mcomp.cfg, "mcomp.cfg" if neither does. Borrowed; never NULL. */
 const char *config_default_path(void);

@@ -161,7 +161,6 @@ static void wrong_options_are_refused_with_a_remedy(void **state)
     assert_refused("--op rea", "--op: \"rea\" is not one of read|write|add");
     assert_refused("--seconds -1", "--seconds: \"-1\" is not a number of seconds: write 3 or 0.5");
     assert_refused("--seconds 1m", "--seconds: \"1m\" is not a number of seconds: write 3 or 0.5");
-    assert_refused("1 2 3 4 5 6 7 8 9", "too many arguments, starting with \"9\": see --help");
 }
 
 /* Goal: sets that are parsed in two steps, as the common options are, know what the first step saw. */

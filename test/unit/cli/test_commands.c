@@ -22,6 +22,8 @@ static size_t target_bytes(enum arg_kind kind)
         return sizeof(const char *);
     case ARG_PLACE:
         return sizeof(struct arg_place);
+    case ARG_LIST:
+        return sizeof(struct arg_list);
     case ARG_CHOICE:
         return sizeof(unsigned);
     default:

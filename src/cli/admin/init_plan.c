@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/admin/init_plan.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "config/endpoint.h"
+
+#define FIRST_PORT 7100u
+#define SECOND_PORT_OFFSET 10u
+#define SNAPSHOT_PORT_OFFSET 100u
+#define TWO_COPIES_MACHINES_MIN 3u
+
+bool init_is_loopback(const struct config_endpoint *endpoint)
+{
+    const char *host = endpoint->host;
+    bool is_ipv4 = host[strspn(host, "0123456789.")] == 0;
+    return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || (is_ipv4 && strncmp(host, "127.", 4) == 0);
+}
+
+bool init_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b)
+{
+    return strcmp(a->host, b->host) == 0 || (init_is_loopback(a) && init_is_loopback(b));
+}
+
+bool init_is_first_on_machine(const struct init_plan *plan, uint32_t node)
+{
+    for (uint32_t i = 0; i < node; i++) {
+        if (init_is_same_machine(&plan->node[i].address, &plan->node[node].address))
+            return false;
+    }
+    return true;
+}
+
+static uint32_t count_machines(const struct init_plan *plan)
+{
+    uint32_t machines = 0;
+    for (uint32_t i = 0; i < plan->nodes; i++)
+        machines += init_is_first_on_machine(plan, i);
+    return machines;
+}
+
+/* ---- hosts ---- */
+
+/** Parses HOST or HOST:PORT. An IPv6 address without a port needs no brackets. Sets the port to 0 if there is none. */
+static enum mcomp_status parse_host(struct config_endpoint *endpoint, const char *text, struct err *err)
+{
+    const char *colon = strchr(text, ':');
+    bool is_bare_ipv6 = text[0] != '[' && colon && strchr(colon + 1, ':') && !strchr(text, '/');
+    if (colon && !is_bare_ipv6 && text[strlen(text) - 1] != ']')
+        return endpoint_parse(endpoint, text, err);
+    char with_port[2 * CONFIG_HOST_BYTES];
+    snprintf(with_port, sizeof with_port, is_bare_ipv6 ? "[%.*s]:%u" : "%.*s:%u", (int)CONFIG_HOST_BYTES, text, FIRST_PORT);
+    enum mcomp_status status = endpoint_parse(endpoint, with_port, err);
+    endpoint->port = 0;
+    return status;
+}
+
+/** Returns true if two servers cannot listen on both endpoints. "localhost" may resolve to any loopback address. */
+static bool is_same_socket(const struct config_endpoint *a, const struct config_endpoint *b)
+{
+    bool has_localhost = strcmp(a->host, "localhost") == 0 || strcmp(b->host, "localhost") == 0;
+    return a->port != 0 && a->port == b->port && (has_localhost ? init_is_same_machine(a, b) : strcmp(a->host, b->host) == 0);
+}
+
+static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *err)
+{
+    const struct config_endpoint *first = &plan->node[0].address;
+    for (uint32_t i = 1; i < plan->nodes; i++) {
+        const struct config_endpoint *address = &plan->node[i].address;
+        if (init_is_loopback(address) != init_is_loopback(first))
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "other machines cannot reach %s: give this machine's name or network address instead",
+                           init_is_loopback(first) ? first->host : address->host);
+        for (uint32_t j = 0; j < i; j++) {
+            if (is_same_socket(address, &plan->node[j].address))
+                return err_set(err, MCOMP_INVALID_ARGUMENT, "nodes %u and %u would both listen on %s: give different ports, or none", j, i, address->text);
+        }
+    }
+    if (plan->durability == INIT_TWO_COPIES && (plan->nodes < TWO_COPIES_MACHINES_MIN || count_machines(plan) == 2))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "two copies need at least three machines, because two cannot distinguish a dead partner from a broken network: add hosts, or use "
+                       "--durability journal-always");
+    return MCOMP_OK;
+}
+
+/* ---- ports ---- */
+
+static bool is_port_assigned(const struct init_plan *plan, const struct config_endpoint *machine, uint32_t port)
+{
+    for (uint32_t i = 0; i < plan->nodes; i++) {
+        const struct config_node *node = &plan->node[i];
+        const struct config_endpoint *endpoints[] = {&node->address, &node->snapshot_address, &node->second_address, &node->second_snapshot_address};
+        for (size_t j = 0; j < sizeof endpoints / sizeof(const struct config_endpoint *); j++) {
+            if (endpoints[j]->port == port && init_is_same_machine(endpoints[j], machine))
+                return true;
+        }
+    }
+    return false;
+}
+
+/** Sets the endpoint to the host of `machine` and its first unassigned port from `port` on. After port 65535, the search continues at FIRST_PORT. */
+static void assign_endpoint(const struct init_plan *plan, struct config_endpoint *endpoint, const struct config_endpoint *machine, uint32_t port)
+{
+    while (port > UINT16_MAX || is_port_assigned(plan, machine, port))
+        port = port > UINT16_MAX ? FIRST_PORT : port + 1;
+    struct config_endpoint assigned = *machine;
+    assigned.port = (uint16_t)port;
+    snprintf(assigned.text, sizeof assigned.text, strchr(machine->host, ':') ? "[%s]:%u" : "%s:%u", machine->host, assigned.port);
+    *endpoint = assigned;
+}
+
+/** Returns the machine for a node's second process: of the other machines, the next one with the fewest second processes. If there is no other
+ *  machine, returns the node's own. */
+static const struct config_endpoint *choose_second_machine(const struct init_plan *plan, uint32_t node)
+{
+    const struct config_endpoint *home = &plan->node[node].address, *best = home;
+    uint32_t fewest = UINT32_MAX;
+    for (uint32_t step = 1; step < plan->nodes; step++) {
+        const struct config_endpoint *candidate = &plan->node[(node + step) % plan->nodes].address;
+        uint32_t seconds = 0;
+        for (uint32_t i = 0; i < node; i++)
+            seconds += init_is_same_machine(&plan->node[i].second_address, candidate);
+        if (seconds < fewest && !init_is_same_machine(candidate, home)) {
+            best = candidate;
+            fewest = seconds;
+        }
+    }
+    return best;
+}
+
+enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *hosts, size_t count, struct err *err)
+{
+    if (count > GRID_NODES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a grid has at most %u nodes: give fewer hosts", GRID_NODES_MAX);
+    plan->nodes = (uint32_t)count;
+    enum mcomp_status status = MCOMP_OK;
+    for (uint32_t i = 0; status == MCOMP_OK && i < plan->nodes; i++)
+        status = parse_host(&plan->node[i].address, hosts[i], err);
+    if (status == MCOMP_OK)
+        status = check_hosts(plan, err);
+    if (status != MCOMP_OK)
+        return status;
+    /* Servers come first, so that the ports that clients use are consecutive. */
+    for (struct config_node *node = plan->node; node < plan->node + count; node++) {
+        if (node->address.port == 0)
+            assign_endpoint(plan, &node->address, &node->address, FIRST_PORT);
+    }
+    for (uint32_t i = 0; i < plan->nodes; i++) {
+        struct config_node *node = &plan->node[i];
+        assign_endpoint(plan, &node->snapshot_address, &node->address, node->address.port + SNAPSHOT_PORT_OFFSET);
+        if (plan->durability != INIT_TWO_COPIES)
+            continue;
+        assign_endpoint(plan, &node->second_address, choose_second_machine(plan, i), node->address.port + SECOND_PORT_OFFSET);
+        assign_endpoint(plan, &node->second_snapshot_address, &node->second_address, node->second_address.port + SNAPSHOT_PORT_OFFSET);
+    }
+    return MCOMP_OK;
+}
+
+/* ---- mcomp.cfg ---- */
+
+const char *init_plan_describe_durability(const struct init_plan *plan)
+{
+    switch (plan->durability) {
+    case INIT_SNAPSHOTS:
+        return "A reboot or power cut loses the changes since the last snapshot.";
+    case INIT_JOURNAL_1S:
+        return "A power cut loses the last second or two of changes.";
+    case INIT_JOURNAL_ALWAYS:
+        return "A power cut loses no acknowledged change.";
+    case INIT_TWO_COPIES:
+        break;
+    }
+    return count_machines(plan) == 1 ? "Both copies are on one machine, which is only good for a trial."
+                                     : "The grid survives the loss of a machine. If all lose power, it returns to the last snapshot.";
+}
+
+/** Prints a size exactly, in the largest binary unit that divides it. */
+static void print_size(uint64_t bytes, FILE *out)
+{
+    static const char *const units[] = {"", "KiB", "MiB", "GiB", "TiB"};
+    size_t unit = 0;
+    for (; bytes > 0 && bytes % 1024 == 0 && unit + 1 < sizeof units / sizeof *units; unit++)
+        bytes /= 1024;
+    fprintf(out, "\"%" PRIu64 "%s\"", bytes, units[unit]);
+}
+
+void init_plan_print(const struct init_plan *plan, FILE *out)
+{
+    static const char *const durability_settings[] = {
+        [INIT_SNAPSHOTS] = "journal      = \"off\"\n",
+        [INIT_JOURNAL_1S] = "journal      = \"1s\"\n"
+                            "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n",
+        [INIT_JOURNAL_ALWAYS] = "journal      = \"always\"\n",
+        [INIT_TWO_COPIES] = "copies       = 2\n",
+    };
+    fprintf(out, "# Use this file on every machine of the grid. mcomp.cfg(5) describes all settings.\n# After editing it, run: mcomp config check\n");
+    fprintf(out, "grid         = \"%s\"\nsegment_size = ", plan->grid);
+    print_size(plan->segment_size, out);
+    fprintf(out, "  # memory that each node contributes\nnodes        = %u\n\n", plan->nodes);
+    fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
+    for (uint32_t i = 0; i < plan->nodes; i++) {
+        const struct config_node *node = &plan->node[i];
+        fprintf(out, "node %u { address = \"%s\"  snapshot_address = \"%s\"", i, node->address.text, node->snapshot_address.text);
+        if (plan->durability == INIT_TWO_COPIES)
+            fprintf(out, "\n         second_address = \"%s\"  second_snapshot_address = \"%s\"", node->second_address.text, node->second_snapshot_address.text);
+        fputs(" }\n", out);
+    }
+    fputs("\nsnapshot { interval = \"60s\"  keep = 5 }\n", out);
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Plans a grid for `mcomp init`: assigns hosts and ports to its processes, and formats the plan as mcomp.cfg. Resolves no host names. */
+#ifndef CLI_ADMIN_INIT_PLAN_H
+#define CLI_ADMIN_INIT_PLAN_H
+
+#include "config/config.h"
+
+/** The values of --durability, in the order of enum init_durability. */
+#define INIT_DURABILITY_NAMES "snapshots|journal-1s|journal-always|two-copies"
+
+enum init_durability { INIT_SNAPSHOTS, INIT_JOURNAL_1S, INIT_JOURNAL_ALWAYS, INIT_TWO_COPIES };
+
+struct init_plan {
+    const char *grid; /* borrowed */
+    uint64_t segment_size;
+    enum init_durability durability;
+    uint32_t nodes;
+    struct config_node node[GRID_NODES_MAX];
+};
+
+/** Fills in the nodes of a zeroed plan whose other fields are set: one node for each of `count` hosts, written as HOST or HOST:PORT.
+ *  Errors: INVALID_ARGUMENT if a host is malformed, or the hosts cannot form a grid with this durability. */
+MUST_CHECK enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *hosts, size_t count, struct err *err);
+
+/** Writes the plan as a commented mcomp.cfg. */
+void init_plan_print(const struct init_plan *plan, FILE *out);
+
+/** Returns a sentence that states what a failure costs with the plan's durability. */
+const char *init_plan_describe_durability(const struct init_plan *plan);
+
+/** Returns true if the endpoint's host is localhost or a loopback address. */
+bool init_is_loopback(const struct config_endpoint *endpoint);
+
+/** Returns true if both endpoints have the same host, or both are on loopback. */
+bool init_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b);
+
+/** Returns true if no lower-numbered node has its server on the same machine as `node`. */
+bool init_is_first_on_machine(const struct init_plan *plan, uint32_t node);
+
+#endif

@@ -1,0 +1,175 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""mcomp init: the files that it writes, and grids started with the commands that it prints."""
+import glob
+import json
+import os
+import re
+import shlex
+import subprocess
+import tempfile
+import unittest
+
+from cli import TOP, environment, run
+from lib import case, network
+from lib.grid import program
+from lib.waiting import PATIENCE, wait_for_end, wait_until
+
+NO_NETWORK = network.enter()  # the generated files have fixed ports
+MACHINES = ("10.74.0.1", "10.74.0.2", "10.74.0.3")
+
+
+class InitCase(unittest.TestCase):
+    def setUp(self):
+        self.directory = self.enterContext(tempfile.TemporaryDirectory())
+
+    def mcomp(self, *arguments, **env):
+        return run(*arguments, cwd=self.directory, env=env)
+
+    def init(self, *arguments):
+        done = self.mcomp("init", *arguments)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done
+
+
+class Files(InitCase):
+    def generate(self, *arguments):
+        """Returns what `config check` reports for the generated file."""
+        self.init("--force", *arguments)
+        return json.loads(self.mcomp("--json", "config", "check").stdout)
+
+    def test_durability(self):
+        for level, expected in {"snapshots": ("off", "ask", 1), "journal-1s": ("1s", "journal", 1), "journal-always": ("always", "ask", 1),
+                                "two-copies": ("off", "ask", 2)}.items():
+            config = self.generate("--durability", level, "--name", "shop", "--size", "1.5GiB", "a", "b", "c")
+            self.assertEqual((config["journal"], config["on_loss"], config.get("copies", 1)), expected)
+            self.assertEqual((config["grid"], config["segment_size"], config["warnings"]), ("shop", 3 << 29, []))
+
+    def test_hosts_and_ports(self):
+        config = self.generate("DB1", "db1", "db1:7100", "10.0.0.1:7000", "2001:DB8:0::1", "[2001:db8::1]", "[2001:db8::2]:65535", "db1:7201")
+        self.assertEqual([(node["address"], node["snapshot_address"]) for node in config["nodes"]],
+                         [("db1:7101", "db1:7202"), ("db1:7102", "db1:7203"), ("db1:7100", "db1:7200"), ("10.0.0.1:7000", "10.0.0.1:7100"),
+                          ("[2001:db8::1]:7100", "[2001:db8::1]:7200"), ("[2001:db8::1]:7101", "[2001:db8::1]:7201"),
+                          ("[2001:db8::2]:65535", "[2001:db8::2]:7100"), ("db1:7201", "db1:7301")])
+        self.assertEqual([node["address"] for node in self.generate("localhost", "127.0.0.1", "::1")["nodes"]],
+                         ["localhost:7100", "127.0.0.1:7101", "[::1]:7102"])
+
+    def test_second_processes_are_spread_over_other_machines(self):
+        for hosts in ("abc", "aabbcc", "abcabc", "abcde"):
+            config = self.generate("--durability", "two-copies", *hosts)
+            seconds = [node["second_address"][0] for node in config["nodes"]]
+            self.assertEqual((config["warnings"], sorted(seconds)), ([], sorted(hosts)))
+
+    def test_weak_placement_gets_a_warning(self):
+        self.assertIn("on one machine", self.init("--durability", "two-copies", "-o", "-", *["localhost"] * 3).stderr)
+        self.assertIn("without a no process can take over", self.init("--durability", "two-copies", "-o", "-", *"aabc").stderr)
+        self.assertEqual(os.listdir(self.directory), [])
+
+    def test_largest_grid(self):
+        self.assertEqual(len(self.generate("--durability", "two-copies", *[f"host{i % 7}" for i in range(256)])["nodes"]), 256)
+
+    def test_json(self):
+        result = json.loads(self.init("--json", "fe80::1%eth0", "b").stdout)
+        with open(os.path.join(self.directory, "mcomp.cfg"), encoding="utf-8") as file:
+            self.assertEqual(result, {"file": "mcomp.cfg", "url": "mcomp://[fe80::1%25eth0]:7100,b:7100/default", "text": file.read()})
+
+    def test_invalid_arguments_write_nothing(self):
+        for arguments, message in (([], "HOST... is missing"), ([""], "has no host"), (['a"b'], "malformed host name"), (["a:0"], "no valid port"),
+                                   (["mcomp://a:1"], "is a URL"), (["0.0.0.0"], "0.0.0.0"), (["a:1", "A:1"], "both listen on a:1"),
+                                   (["localhost:1", "127.0.0.1:1"], "both listen"), (["a", "localhost"], "cannot reach localhost"),
+                                   (["--durability", "two-copies", "a", "b", "a"], "three machines"), (["--durability", "two-copies", "a"], "three machines"),
+                                   (["--size", "1GB", "a"], "multiple of 4096"), (["--size", "4EiB", "a", "b"], "would be invalid"),
+                                   (["--name", 'x" copies = "2', "a"], "not a valid grid name"), (["-o", "a\nb", "a"], "choose another name"),
+                                   (["-c", "new.cfg", "a"], "--output"), (["a"] * 257, "too many")):
+            done = self.mcomp("init", *arguments)
+            self.assertEqual((done.returncode, done.stdout, os.listdir(self.directory)), (2, "", []), arguments)
+            self.assertIn(message, done.stderr)
+
+    def test_existing_file_is_replaced_only_with_force(self):
+        self.init("first")
+        os.symlink("missing", os.path.join(self.directory, "link"))
+        for name in ("mcomp.cfg", "link"):
+            done = self.mcomp("init", "-o", name, "second")
+            self.assertEqual((done.returncode, done.stdout), (1, ""))
+            self.assertIn("--force", done.stderr)
+        self.assertIn("first:7100", self.mcomp("config", "check").stdout)
+        self.assertEqual(self.generate("second")["nodes"][0]["address"], "second:7100")
+        self.assertEqual(sorted(os.listdir(self.directory)), ["link", "mcomp.cfg"])
+
+
+def read_unit_command(unit, config):
+    """Returns the command that systemd runs for a unit such as mcompd@0."""
+    template, node = unit.split("@")
+    with open(os.path.join(TOP, "docs", f"{template}@.service"), encoding="utf-8") as file:
+        (line,) = re.findall(r"^ExecStart=/usr/local/bin/(.*)$", file.read(), re.M)
+    return line.replace("%i", node).replace("/etc/mcomp/mcomp.cfg", shlex.quote(config))
+
+
+@unittest.skipIf(NO_NETWORK, NO_NETWORK)
+class NextSteps(InitCase):
+    @classmethod
+    def setUpClass(cls):
+        for address in MACHINES:
+            network.ip("addr", "add", address, "dev", "lo")
+
+    def setUp(self):
+        super().setUp()
+        self.name = f"init-test-{os.getpid()}"
+        self.daemons = []
+        self.addCleanup(self.cut_power)
+
+    def cut_power(self):
+        for daemon in self.daemons:
+            daemon.kill()
+            wait_for_end(daemon)
+        for path in glob.glob(f"/dev/shm/mcomp.{self.name}.*"):
+            os.unlink(path)
+
+    def shell(self, line, **options):
+        path = os.pathsep.join([*(os.path.dirname(program(name)) for name in ("mcomp", "mcompd", "mcomp-snapd")), os.environ["PATH"]])
+        return subprocess.Popen(["sh", "-c", f"exec {line}"], cwd=self.directory, env=environment(PATH=path), **options)
+
+    def follow_steps(self, steps, config="mcomp.cfg"):
+        """Runs the printed commands, with those of the unit files in place of systemctl. Returns a function that runs mcomp as a client."""
+        commands = re.findall(r"^ +(mcomp.*) &$", steps, re.M)
+        for units in re.findall(r"systemctl enable --now (.*)", steps):
+            commands += [read_unit_command(unit, config) for unit in units.split()]
+        self.daemons += [self.shell(command) for command in commands]
+        (doctor,) = re.findall(r"^ +(mcomp .* doctor)$", steps, re.M)
+        wait_until(lambda: wait_for_end(self.shell(doctor, stdout=subprocess.DEVNULL)) == 0, what="a healthy grid")
+        (url,) = re.findall(r"export MCOMP_URL='(.*)'", steps)
+        return lambda *arguments: self.mcomp("--timeout", PATIENCE, *arguments, MCOMP_URL=url)
+
+    def start_grid(self, durability, hosts, config="mcomp.cfg"):
+        steps = self.init("--name", self.name, "--size", "1MiB", "--durability", durability, "--output", config, *hosts).stdout
+        client = self.follow_steps(steps, config)
+        self.assertEqual(client("add", "0x100", 7).returncode, 0)
+        self.assertEqual(client("add", "0x100", 0).stdout, "7\n")
+        return steps, client
+
+    def test_snapshots_with_a_path_that_needs_quotes(self):
+        self.start_grid("snapshots", ["localhost"], "ana's $grid.cfg")
+
+    def test_journal_1s(self):
+        self.start_grid("journal-1s", MACHINES[:2])
+
+    def test_journal_always_survives_a_power_cut(self):
+        steps, _ = self.start_grid("journal-always", ["localhost"])
+        self.cut_power()
+        self.assertEqual(self.follow_steps(steps)("add", "0x100", 0).stdout, "7\n")
+
+    def test_two_copies_on_one_machine(self):
+        self.start_grid("two-copies", ["127.0.0.1"] * 3)
+        self.assertEqual(len(self.daemons), 12)
+
+    def test_two_copies_survive_a_dead_machine(self):
+        steps, client = self.start_grid("two-copies", MACHINES)
+        self.assertRegex(steps, r"On 10\.74\.0\.1:\n.* mcompd@0 mcomp-snapd@0\n.* mcompd-second@2 mcomp-snapd-second@2\n\n")
+        wait_until(lambda: [node["copies"] for node in json.loads(client("--json", "status").stdout)] == [2, 2, 2])
+        for daemon in self.daemons[:4]:
+            daemon.kill()
+        self.assertEqual(client("read", "0x100", 1).stdout, "\x07")
+
+
+if __name__ == "__main__":
+    case.main()
