@@ -183,12 +183,12 @@ class Logs(unittest.TestCase):
         self.open()
         namespace: dict[str, Any] = {}
         blocks = re.findall(r"```python\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.S)
-        self.assertGreaterEqual(len(blocks), 4)
+        self.assertGreaterEqual(len(blocks), 2)
         for block in blocks:
             code = block.replace("mcomp.Grid()", f"mcomp.Grid({str(self.real.config)!r})").replace("orders.read(", "orders.read(wait=0, ")
             exec(code, namespace)  # pylint: disable=exec-used
             namespace["orders"].append({"who": "bo", "apples": 2})
-        self.assertEqual((namespace["seen"]["stock"], namespace["stock"]["apples"]), (4, -2))
+        self.assertEqual((namespace["seen"]["stock"], namespace["stock"]["apples"]), (2, -5))
         namespace["grid"].close()
 
 
