@@ -16,6 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "storage/segment/test_defects.h"
 
 #define PAGES 24u /* few, so that all meet often */
@@ -25,6 +26,7 @@
 #define GHOSTS 4u /* copies of the last cuts */
 #define WRITERS 3u
 #define FIRST_ROUND 256u
+#define DELAY_MAX_NS UINT64_C(2000000)
 
 /* Shared with the processes that capture. */
 struct shared {
@@ -39,13 +41,16 @@ static struct segment *segment;
 static _Atomic bool stop;
 static _Thread_local uint64_t pause_random;
 
+/* On a busy machine each sched_yield() can cost a time slice, so the delay is also bounded in time. Otherwise a round takes up to a second. */
 static void dawdle(uint64_t *random, uint64_t most)
 {
-    for (uint64_t turns = fixture_random(random) % most; turns > 0; turns--)
-        if (turns % 16 == 0)
-            sched_yield();
-        else
+    uint64_t until_ns = clock_mono_ns() + DELAY_MAX_NS;
+    for (uint64_t turns = fixture_random(random) % most; turns > 0; turns--) {
+        if (turns % 16 != 0)
             fixture_random(random);
+        else if (clock_mono_ns() < until_ns)
+            sched_yield();
+    }
 }
 
 void segment_test_pause(void)
