@@ -31,49 +31,49 @@ static double popularity[KEYS]; /* cumulative weights */
 static double scans;
 static uint64_t random_state = 1, scanned = KEYS;
 
-struct want {
+struct lookup {
     char key[KEY_BYTES + 1];
     bool found;
 };
 
-static _Noreturn void fail(const char *why)
+static _Noreturn void fail(const char *reason)
 {
-    fprintf(stderr, "cache_hit_rate: %s\n", why);
+    fprintf(stderr, "cache_hit_rate: %s\n", reason);
     exit(1);
 }
 
-static double any(void)
+static double random_fraction(void)
 {
     random_state = random_state * 6364136223846793005u + 1442695040888963407u;
     return (double)(random_state >> 11) / (double)(UINT64_C(1) << 53);
 }
 
-static void prepare(double exponent)
+static void init_popularity(double exponent)
 {
     double sum = 0;
     for (uint32_t i = 0; i < KEYS; i++)
         popularity[i] = sum += pow(i + 1, -exponent);
 }
 
-static void next(struct want *want)
+static void next_lookup(struct lookup *lookup)
 {
     uint64_t number = scanned;
-    if (any() < scans) {
+    if (random_fraction() < scans) {
         scanned++;
     } else {
-        double wanted = any() * popularity[KEYS - 1];
+        double target = random_fraction() * popularity[KEYS - 1];
         uint32_t low = 0, high = KEYS - 1;
         while (low < high) {
             uint32_t middle = (low + high) / 2;
-            if (popularity[middle] < wanted)
+            if (popularity[middle] < target)
                 low = middle + 1;
             else
                 high = middle;
         }
         number = low;
     }
-    snprintf(want->key, sizeof want->key, "key:%012" PRIu64, number);
-    want->found = false;
+    snprintf(lookup->key, sizeof lookup->key, "key:%012" PRIu64, number);
+    lookup->found = false;
 }
 
 /* ---- mcomp ---- */
@@ -82,21 +82,21 @@ static struct mcomp_queue *queue;
 static struct mcomp_dict *cache;
 static struct mcomp_error error;
 
-static void check(enum mcomp_status status, const struct mcomp_error *why)
+static void check(enum mcomp_status status, const struct mcomp_error *reason)
 {
     if (status != MCOMP_OK)
-        fail(why->text);
+        fail(reason->text);
 }
 
-static void got(void *arg, const struct mcomp_completion *completion)
+static void on_get(void *arg, const struct mcomp_completion *completion)
 {
-    struct want *want = arg;
-    want->found = completion->status == MCOMP_OK;
+    struct lookup *lookup = arg;
+    lookup->found = completion->status == MCOMP_OK;
     if (completion->status != MCOMP_NOT_FOUND)
         check(completion->status, completion->error);
 }
 
-static void stored(void *arg, const struct mcomp_completion *completion)
+static void on_put(void *arg, const struct mcomp_completion *completion)
 {
     (void)arg;
     check(completion->status, completion->error);
@@ -113,25 +113,25 @@ static void open_cache(uint64_t bytes)
     check(mcomp_queue_open(grid, &queue, &error), &error);
 }
 
-static void use_cache(struct want *wants)
+static void use_cache(struct lookup *lookups)
 {
     static struct mcomp_value values[DEPTH];
     static const char text[VALUE_BYTES];
     for (uint32_t i = 0; i < DEPTH; i++)
-        check(mcomp_queue_dict_get(queue, cache, wants[i].key, KEY_BYTES, &values[i], T, got, &wants[i], &error), &error);
+        check(mcomp_queue_dict_get(queue, cache, lookups[i].key, KEY_BYTES, &values[i], T, on_get, &lookups[i], &error), &error);
     while (mcomp_queue_pending(queue) > 0)
         mcomp_queue_run(queue, T);
     for (uint32_t i = 0; i < DEPTH; i++)
-        if (!wants[i].found)
-            check(mcomp_queue_dict_put(queue, cache, wants[i].key, KEY_BYTES, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
-                                       stored, NULL, &error), &error);
+        if (!lookups[i].found)
+            check(mcomp_queue_dict_put(queue, cache, lookups[i].key, KEY_BYTES, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
+                                       on_put, NULL, &error), &error);
     while (mcomp_queue_pending(queue) > 0)
         mcomp_queue_run(queue, T);
 }
 
 /* ---- Redis ---- */
 
-static FILE *answers;
+static FILE *replies;
 static int redis = -1;
 
 static void connect_to(uint16_t port)
@@ -139,56 +139,56 @@ static void connect_to(uint16_t port)
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     redis = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (redis < 0 || connect(redis, (const struct sockaddr *)&address, sizeof address) != 0 ||
-        setsockopt(redis, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0 || !(answers = fdopen(redis, "r")))
+        setsockopt(redis, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0 || !(replies = fdopen(redis, "r")))
         fail(strerror(errno));
 }
 
-static void say(const char *commands, size_t bytes)
+static void send_commands(const char *commands, size_t bytes)
 {
     if (send(redis, commands, bytes, MSG_NOSIGNAL) != (ssize_t)bytes)
         fail("Redis does not take the commands");
 }
 
 /** Reads a reply line and checks its prefix. Returns true if the line is $-1. */
-static bool is_missing(char begin)
+static bool read_reply(char prefix)
 {
     char line[256];
-    if (!fgets(line, sizeof line, answers) || line[0] != begin)
+    if (!fgets(line, sizeof line, replies) || line[0] != prefix)
         fail("that is not the answer that was expected of Redis");
     return line[0] == '$' && line[1] == '-';
 }
 
-static void use_redis(struct want *wants)
+static void use_redis(struct lookup *lookups)
 {
     char commands[DEPTH * (VALUE_BYTES + 64)], line[VALUE_BYTES + 2];
     size_t bytes = 0;
     for (uint32_t i = 0; i < DEPTH; i++)
-        bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*2\r\n$3\r\nGET\r\n$16\r\n%s\r\n", wants[i].key);
-    say(commands, bytes);
+        bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*2\r\n$3\r\nGET\r\n$16\r\n%s\r\n", lookups[i].key);
+    send_commands(commands, bytes);
     for (uint32_t i = 0; i < DEPTH; i++) {
-        wants[i].found = !is_missing('$');
-        if (wants[i].found && fread(line, 1, sizeof line, answers) != sizeof line)
+        lookups[i].found = !read_reply('$');
+        if (lookups[i].found && fread(line, 1, sizeof line, replies) != sizeof line)
             fail("Redis has sent half a value");
     }
     bytes = 0;
     for (uint32_t i = 0; i < DEPTH; i++)
-        if (!wants[i].found)
-            bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*3\r\n$3\r\nSET\r\n$16\r\n%s\r\n$100\r\n%0100d\r\n", wants[i].key, 0);
-    say(commands, bytes);
+        if (!lookups[i].found)
+            bytes += (size_t)snprintf(commands + bytes, sizeof commands - bytes, "*3\r\n$3\r\nSET\r\n$16\r\n%s\r\n$100\r\n%0100d\r\n", lookups[i].key, 0);
+    send_commands(commands, bytes);
     for (uint32_t i = 0; i < DEPTH; i++)
-        if (!wants[i].found)
-            (void)is_missing('+');
+        if (!lookups[i].found)
+            (void)read_reply('+');
 }
 
 int main(int argc, char **argv)
 {
-    struct want wants[DEPTH];
+    struct lookup lookups[DEPTH];
     uint64_t bytes = argc >= 4 ? strtoull(argv[1], NULL, 10) : 0, found = 0, gets = 0;
     if (bytes == 0) {
         fprintf(stderr, "usage: cache_hit_rate BYTES EXPONENT SCANS [PORT]\n");
         return 2;
     }
-    prepare(strtod(argv[2], NULL));
+    init_popularity(strtod(argv[2], NULL));
     scans = strtod(argv[3], NULL);
     if (argc > 4)
         connect_to((uint16_t)strtoul(argv[4], NULL, 10));
@@ -196,10 +196,10 @@ int main(int argc, char **argv)
         open_cache(bytes);
     for (; gets < GETS; gets += DEPTH) {
         for (uint32_t i = 0; i < DEPTH; i++)
-            next(&wants[i]);
-        (redis < 0 ? use_cache : use_redis)(wants);
+            next_lookup(&lookups[i]);
+        (redis < 0 ? use_cache : use_redis)(lookups);
         for (uint32_t i = 0; i < DEPTH; i++)
-            found += gets >= WARM && wants[i].found;
+            found += gets >= WARM && lookups[i].found;
     }
     printf("%.4f\n", (double)found / (GETS - WARM));
     return 0;

@@ -23,7 +23,7 @@
 #define KEYS 100000u
 #define VALUE_BYTES 100u
 #define CONNECTIONS_MAX 64u
-#define LOOK_EACH 1000u
+#define SAMPLE_INTERVAL 1000u
 #define T 60000u /* ms */
 
 enum kind { GET, PUT, ADD, APPEND, KINDS };
@@ -32,7 +32,7 @@ static const char *const names[KINDS] = {"get", "put", "add", "append"};
 struct caller {
     struct mcomp_queue *queue;
     struct mcomp_value value;
-    uint64_t begun_ns;
+    uint64_t start_ns;
 };
 
 static struct mcomp *grid;
@@ -44,11 +44,11 @@ static enum kind kind;
 static uint64_t end_ns, random_state = 1;
 static char text[VALUE_BYTES];
 
-static void check(enum mcomp_status status, const struct mcomp_error *why)
+static void check(enum mcomp_status status, const struct mcomp_error *reason)
 {
     if (status == MCOMP_OK)
         return;
-    fprintf(stderr, "dict_bench: %s\n", why->text);
+    fprintf(stderr, "dict_bench: %s\n", reason->text);
     exit(1);
 }
 
@@ -62,7 +62,7 @@ static size_t make_key(char key[KEY_BYTES], uint64_t number)
     return KEY_BYTES;
 }
 
-static uint64_t any_key(void)
+static uint64_t random_key(void)
 {
     random_state = random_state * 6364136223846793005u + 1442695040888963407u;
     return (random_state >> 33) % KEYS;
@@ -72,12 +72,12 @@ static uint64_t any_key(void)
 
 static void submit(struct caller *caller, uint64_t now_ns);
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void on_complete(void *arg, const struct mcomp_completion *completion)
 {
     struct caller *caller = arg;
     uint64_t now_ns = clock_mono_ns();
     check(completion->status, completion->error);
-    histogram_record(&latency, now_ns - caller->begun_ns);
+    histogram_record(&latency, now_ns - caller->start_ns);
     if (now_ns < end_ns)
         submit(caller, now_ns);
 }
@@ -85,18 +85,18 @@ static void complete(void *arg, const struct mcomp_completion *completion)
 static void submit(struct caller *caller, uint64_t now_ns)
 {
     char key[KEY_BYTES];
-    size_t bytes = make_key(key, any_key());
+    size_t bytes = make_key(key, random_key());
     enum mcomp_status status;
-    caller->begun_ns = now_ns;
+    caller->start_ns = now_ns;
     if (kind == GET)
-        status = mcomp_queue_dict_get(caller->queue, dict, key, bytes, &caller->value, T, complete, caller, &error);
+        status = mcomp_queue_dict_get(caller->queue, dict, key, bytes, &caller->value, T, on_complete, caller, &error);
     else if (kind == PUT)
         status = mcomp_queue_dict_put(caller->queue, dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T,
-                                      complete, caller, &error);
+                                      on_complete, caller, &error);
     else if (kind == APPEND)
-        status = mcomp_queue_log_append(caller->queue, events, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), NULL, T, complete, caller, &error);
+        status = mcomp_queue_log_append(caller->queue, events, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), NULL, T, on_complete, caller, &error);
     else
-        status = mcomp_queue_dict_add(caller->queue, dict, key, bytes, mcomp_integer(1), 0, &caller->value, T, complete, caller, &error);
+        status = mcomp_queue_dict_add(caller->queue, dict, key, bytes, mcomp_integer(1), 0, &caller->value, T, on_complete, caller, &error);
     check(status, &error);
 }
 
@@ -138,8 +138,8 @@ static void run_calls(void)
 {
     struct mcomp_value value = {0};
     char key[KEY_BYTES];
-    for (uint64_t begun_ns = clock_mono_ns(), now_ns; begun_ns < end_ns; begun_ns = now_ns) {
-        size_t bytes = make_key(key, any_key());
+    for (uint64_t start_ns = clock_mono_ns(), now_ns; start_ns < end_ns; start_ns = now_ns) {
+        size_t bytes = make_key(key, random_key());
         if (kind == GET)
             check(mcomp_dict_get(dict, key, bytes, &value, T, &error), &error);
         else if (kind == PUT)
@@ -149,7 +149,7 @@ static void run_calls(void)
         else
             check(mcomp_dict_add(dict, key, bytes, mcomp_integer(1), 0, &value, T, &error), &error);
         now_ns = clock_mono_ns();
-        histogram_record(&latency, now_ns - begun_ns);
+        histogram_record(&latency, now_ns - start_ns);
     }
     mcomp_value_free(&value);
 }
@@ -160,13 +160,13 @@ static void fill(uint64_t entries)
 {
     const struct mcomp_dict_options options = {.bytes = 1 << 20};
     double sum = 0, least = 1e9;
-    uint64_t looks = 0;
+    uint64_t samples = 0;
     char key[KEY_BYTES];
     check(mcomp_dict_open(grid, "fill", &options, &dict, T, &error), &error);
     for (uint64_t i = 0; i < entries; i++) {
         size_t bytes = make_key(key, i);
         check(mcomp_dict_put(dict, key, bytes, mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error), &error);
-        if (i % LOOK_EACH != LOOK_EACH - 1 || i < entries / 4)
+        if (i % SAMPLE_INTERVAL != SAMPLE_INTERVAL - 1 || i < entries / 4)
             continue;
         struct mcomp_region *region;
         check(mcomp_region_open(grid, "dict/fill", &region, T, &error), &error);
@@ -174,12 +174,12 @@ static void fill(uint64_t entries)
         mcomp_region_close(region);
         sum += now;
         least = now < least ? now : least;
-        looks++;
+        samples++;
     }
-    printf("{\"average\": %.1f, \"least\": %.1f}\n", sum / (double)looks, least);
+    printf("{\"average\": %.1f, \"least\": %.1f}\n", sum / (double)samples, least);
 }
 
-static void prepare(void)
+static void open_and_populate(void)
 {
     char key[KEY_BYTES];
     if (kind == APPEND) {
@@ -213,14 +213,14 @@ int main(int argc, char **argv)
     if (fills) {
         fill(strtoull(argv[2], NULL, 10));
     } else {
-        prepare();
-        uint64_t begun_ns = clock_mono_ns();
-        end_ns = begun_ns + (uint64_t)(seconds * 1e9);
+        open_and_populate();
+        uint64_t start_ns = clock_mono_ns();
+        end_ns = start_ns + (uint64_t)(seconds * 1e9);
         if (connections * depth == 1)
             run_calls();
         else
             run_queues((unsigned)connections, (unsigned)depth);
-        double took_s = (double)(clock_mono_ns() - begun_ns) / 1e9;
+        double took_s = (double)(clock_mono_ns() - start_ns) / 1e9;
         printf("{\"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n", (double)latency.count / took_s, histogram_percentile(&latency, 50));
     }
     mcomp_log_close(events);

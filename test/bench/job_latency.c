@@ -19,7 +19,7 @@
 #include "mcomp_jobs.h"
 
 #define VALUE_BYTES 100u
-#define ANSWER_BYTES 512u
+#define REPLY_BYTES 512u
 #define WARM 1000u /* warm-up jobs, which are not counted */
 #define T 60000u   /* ms */
 
@@ -29,9 +29,9 @@ static struct mcomp_jobs *jobs;
 static struct mcomp_job job;
 static int redis = -1;
 
-static _Noreturn void fail(const char *why)
+static _Noreturn void fail(const char *reason)
 {
-    fprintf(stderr, "job_latency: %s\n", why);
+    fprintf(stderr, "job_latency: %s\n", reason);
     exit(1);
 }
 
@@ -67,51 +67,51 @@ static void connect_to(uint16_t port)
 }
 
 /** Sends a command and checks the prefix of the reply, which arrives in one piece. */
-static void ask(const char *command, char kind)
+static void call_redis(const char *command, char kind)
 {
-    char answer[ANSWER_BYTES];
+    char reply[REPLY_BYTES];
     size_t bytes = strlen(command);
-    if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes || recv(redis, answer, sizeof answer, 0) < 4 || answer[0] != kind || answer[1] == '-')
+    if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes || recv(redis, reply, sizeof reply, 0) < 4 || reply[0] != kind || reply[1] == '-')
         fail("that is not the answer that was expected of Redis");
 }
 
-static void push(void)
+static void redis_push(void)
 {
-    char command[ANSWER_BYTES];
+    char command[REPLY_BYTES];
     snprintf(command, sizeof command, "*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$%zu\r\n%s\r\n", strlen(text), text);
-    ask(command, ':');
+    call_redis(command, ':');
 }
 
-static void move(void)
+static void redis_move(void)
 {
-    char command[ANSWER_BYTES];
-    ask("*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", '$');
+    char command[REPLY_BYTES];
+    call_redis("*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", '$');
     snprintf(command, sizeof command, "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n", strlen(text), text);
-    ask(command, ':');
+    call_redis(command, ':');
 }
 
 /** Acknowledges the previous job and fetches the next. */
-static void move_together(void)
+static void redis_move_pipelined(void)
 {
-    char command[ANSWER_BYTES], answer[ANSWER_BYTES];
+    char command[REPLY_BYTES], reply[REPLY_BYTES];
     snprintf(command, sizeof command, "*4\r\n$4\r\nLREM\r\n$4\r\nmine\r\n$1\r\n1\r\n$%zu\r\n%s\r\n"
                                       "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$4\r\nmine\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", strlen(text), text);
-    size_t bytes = strlen(command), wanted = strlen(text) + strlen(":1\r\n$100\r\n\r\n"), got = 0;
+    size_t bytes = strlen(command), expected = strlen(text) + strlen(":1\r\n$100\r\n\r\n"), got = 0;
     if (send(redis, command, bytes, MSG_NOSIGNAL) != (ssize_t)bytes)
         fail("Redis does not take the commands");
-    while (got < wanted) {
-        ssize_t more = recv(redis, answer + got, sizeof answer - got, 0);
+    while (got < expected) {
+        ssize_t more = recv(redis, reply + got, sizeof reply - got, 0);
         if (more <= 0)
             fail("Redis does not answer");
         got += (size_t)more;
     }
-    if (answer[0] != ':' || answer[4] != '$')
+    if (reply[0] != ':' || reply[4] != '$')
         fail("that is not the answer that was expected of Redis");
 }
 
 int main(int argc, char **argv)
 {
-    static struct histogram took;
+    static struct histogram latency;
     double seconds = argc > 1 ? strtod(argv[1], NULL) : 0;
     if (!(seconds > 0 && seconds < 3600)) {
         fprintf(stderr, "usage: job_latency SECONDS [PORT [together]]\n");
@@ -126,16 +126,16 @@ int main(int argc, char **argv)
     }
     uint64_t end_ns = UINT64_MAX, now_ns = 0;
     for (uint32_t i = 0; now_ns < end_ns; i++) {
-        (redis < 0 ? put_job : push)();
-        uint64_t begun_ns = clock_mono_ns();
-        (redis < 0 ? do_job : argc > 3 ? move_together : move)();
+        (redis < 0 ? put_job : redis_push)();
+        uint64_t start_ns = clock_mono_ns();
+        (redis < 0 ? do_job : argc > 3 ? redis_move_pipelined : redis_move)();
         now_ns = clock_mono_ns();
         if (i == WARM)
             end_ns = now_ns + (uint64_t)(seconds * 1e9);
         if (i > WARM)
-            histogram_record(&took, now_ns - begun_ns);
+            histogram_record(&latency, now_ns - start_ns);
     }
-    printf("%" PRIu64 "\n", histogram_percentile(&took, 50));
+    printf("%" PRIu64 "\n", histogram_percentile(&latency, 50));
     mcomp_value_free(&job.value);
     mcomp_jobs_close(jobs);
     mcomp_close(grid);

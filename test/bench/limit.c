@@ -25,19 +25,19 @@
 #include "base/clock.h"
 #include "net/wire/wire.h"
 
-#define BATCH_BYTES (256u * 1024) /* received or sent at once, as in mcompd */
+#define BATCH_BYTES (256u * 1024) /* maximum size of one send or receive, as in mcompd */
 #define WARM_UP_S 0.2
 #define EVENTS 64
 #define THREADS_MAX 64u
 
 /** One end of a connection. It sends `out` bytes for every `in` bytes received. */
-struct line {
+struct connection {
     int fd;
     size_t got;
 };
 
-struct end {
-    struct line *line; /* owned */
+struct worker {
+    struct connection *line; /* owned */
     unsigned lines;
     size_t in, out;
     _Atomic uint64_t done;
@@ -48,7 +48,7 @@ struct load {
     bool write;
     unsigned size, connections, depth, threads, nodes;
     double seconds;
-    size_t request, answer; /* bytes of the frames */
+    size_t request, answer; /* frame sizes in bytes */
 };
 
 static const char payload[BATCH_BYTES];
@@ -72,22 +72,22 @@ static bool send_all(int fd, size_t bytes)
 }
 
 /** Receives the available bytes and replies. Returns false if the peer has closed the connection. */
-static bool serve(struct end *end, struct line *line)
+static bool serve(struct worker *end, struct connection *line)
 {
-    static _Thread_local char room[BATCH_BYTES];
-    ssize_t n = recv(line->fd, room, sizeof room, 0);
+    static _Thread_local char buffer[BATCH_BYTES];
+    ssize_t n = recv(line->fd, buffer, sizeof buffer, 0);
     if (n <= 0)
         return n < 0 && errno == EINTR;
     line->got += (size_t)n;
-    size_t whole = line->got / end->in;
+    size_t frames = line->got / end->in;
     line->got %= end->in;
-    atomic_fetch_add_explicit(&end->done, whole, memory_order_relaxed);
-    return send_all(line->fd, whole * end->out);
+    atomic_fetch_add_explicit(&end->done, frames, memory_order_relaxed);
+    return send_all(line->fd, frames * end->out);
 }
 
 static void *run(void *arg)
 {
-    struct end *end = arg;
+    struct worker *end = arg;
     if (end->lines == 1) {
         while (serve(end, end->line))
             ;
@@ -101,7 +101,7 @@ static void *run(void *arg)
         struct epoll_event events[EVENTS];
         int count = epoll_wait(loop, events, EVENTS, -1);
         for (int i = 0; i < count; i++) {
-            struct line *line = events[i].data.ptr;
+            struct connection *line = events[i].data.ptr;
             if (serve(end, line))
                 continue;
             epoll_ctl(loop, EPOLL_CTL_DEL, line->fd, NULL);
@@ -113,29 +113,29 @@ static void *run(void *arg)
 }
 
 /** Assigns the connections to threads round-robin, and starts the threads. */
-static void start(const struct load *load, struct end *ends, const int *fds, unsigned count, size_t in, size_t out)
+static void start_workers(const struct load *load, struct worker *workers, const int *fds, unsigned count, size_t in, size_t out)
 {
     for (unsigned t = 0; t < load->threads; t++) {
-        ends[t] = (struct end){.line = calloc((size_t)count + 1, sizeof *ends[t].line), .in = in, .out = out};
-        if (!ends[t].line)
+        workers[t] = (struct worker){.line = calloc((size_t)count + 1, sizeof *workers[t].line), .in = in, .out = out};
+        if (!workers[t].line)
             fail("calloc");
         for (unsigned i = t; i < count; i += load->threads)
-            ends[t].line[ends[t].lines++].fd = fds[i];
-        errno = pthread_create(&ends[t].thread, NULL, run, &ends[t]);
+            workers[t].line[workers[t].lines++].fd = fds[i];
+        errno = pthread_create(&workers[t].thread, NULL, run, &workers[t]);
         if (errno != 0)
             fail("pthread_create");
     }
 }
 
-static void finish(const struct load *load, struct end *ends)
+static void join_workers(const struct load *load, struct worker *workers)
 {
     for (unsigned t = 0; t < load->threads; t++) {
-        pthread_join(ends[t].thread, NULL);
-        free(ends[t].line);
+        pthread_join(workers[t].thread, NULL);
+        free(workers[t].line);
     }
 }
 
-static void no_delay(int fd)
+static void set_no_delay(int fd)
 {
     if (fd < 0 || setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)) != 0)
         fail("connection");
@@ -158,27 +158,27 @@ static in_port_t start_node(const struct load *load)
         return address.sin_port;
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    static struct end ends[THREADS_MAX];
+    static struct worker workers[THREADS_MAX];
     int *fds = calloc(load->connections, sizeof *fds);
     if (!fds)
         fail("calloc");
     for (unsigned i = 0; i < load->connections; i++)
-        no_delay(fds[i] = accept4(listening, NULL, NULL, SOCK_CLOEXEC));
-    start(load, ends, fds, load->connections, load->request, load->answer);
-    finish(load, ends);
+        set_no_delay(fds[i] = accept4(listening, NULL, NULL, SOCK_CLOEXEC));
+    start_workers(load, workers, fds, load->connections, load->request, load->answer);
+    join_workers(load, workers);
     _Exit(0);
 }
 
-static uint64_t done(const struct load *load, const struct end *ends)
+static uint64_t count_completed(const struct load *load, const struct worker *workers)
 {
     uint64_t sum = 0;
     for (unsigned t = 0; t < load->threads; t++)
-        sum += atomic_load_explicit(&ends[t].done, memory_order_relaxed);
+        sum += atomic_load_explicit(&workers[t].done, memory_order_relaxed);
     return sum;
 }
 
-/** Sleeps while the threads work. */
-static void pass(double seconds)
+/** Sleeps while the worker threads run. */
+static void sleep_seconds(double seconds)
 {
     (void)poll(NULL, 0, (int)(seconds * 1e3));
 }
@@ -186,7 +186,7 @@ static void pass(double seconds)
 /** Returns operations per second. */
 static double measure(const struct load *load)
 {
-    static struct end ends[THREADS_MAX];
+    static struct worker workers[THREADS_MAX];
     unsigned count = load->connections * load->nodes;
     int *fds = calloc(count, sizeof *fds);
     if (!fds)
@@ -194,27 +194,27 @@ static double measure(const struct load *load)
     for (unsigned i = 0; i < count; i += load->connections) {
         struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = start_node(load)};
         for (unsigned j = i; j < i + load->connections; j++) {
-            no_delay(fds[j] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+            set_no_delay(fds[j] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
             if (connect(fds[j], (const struct sockaddr *)&address, sizeof address) != 0)
                 fail("connect");
         }
     }
-    start(load, ends, fds, count, load->answer, load->request);
+    start_workers(load, workers, fds, count, load->answer, load->request);
     for (unsigned i = 0; i < count; i++)
         if (!send_all(fds[i], load->depth * load->request))
             fail("send");
-    pass(WARM_UP_S);
-    uint64_t begin_ns = clock_mono_ns(), before = done(load, ends);
-    pass(load->seconds);
-    double rate = (double)(done(load, ends) - before) * 1e9 / (double)(clock_mono_ns() - begin_ns);
+    sleep_seconds(WARM_UP_S);
+    uint64_t begin_ns = clock_mono_ns(), before = count_completed(load, workers);
+    sleep_seconds(load->seconds);
+    double rate = (double)(count_completed(load, workers) - before) * 1e9 / (double)(clock_mono_ns() - begin_ns);
     for (unsigned i = 0; i < count; i++)
         shutdown(fds[i], SHUT_RDWR);
-    finish(load, ends);
+    join_workers(load, workers);
     free(fds);
     return rate;
 }
 
-static void frame_sizes(struct load *load)
+static void compute_frame_sizes(struct load *load)
 {
     const uint64_t id = 1000000, address = 4096;
     const uint32_t timeout_ms = 10000;
@@ -244,7 +244,7 @@ int main(int argc, char **argv)
                         "at most %u threads, and not more than connections\n", THREADS_MAX);
         return 2;
     }
-    frame_sizes(&load);
+    compute_frame_sizes(&load);
     double rate = measure(&load);
     printf("{\"request_bytes\": %zu, \"answer_bytes\": %zu, \"operations_per_second\": %.0f}\n", load.request, load.answer, rate);
     for (unsigned i = 0; i < load.nodes; i++) {

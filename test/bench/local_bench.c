@@ -20,16 +20,16 @@
 #include "storage/segment/layout.h"
 
 #define READ_BYTES 64u
-#define TURN_NS UINT64_C(25000000)
+#define SLICE_NS UINT64_C(25000000)
 #define BATCH 4096u /* reads between clock checks */
-#define GROUP 256u  /* ranges of one mcomp_multi() */
-#define TURNS_MAX 4096u
+#define GROUP 256u  /* ranges per mcomp_multi() call */
+#define SLICES_MAX 4096u
 #define TIMEOUT_MS 5000u
 
-struct address_cache {
+struct read_target {
     struct mcomp *grid;
     const uint8_t *bytes; /* node 0's data, in a separate mapping */
-    uint64_t count;       /* of READ_BYTES each */
+    uint64_t count;       /* number of READ_BYTES slots to choose from */
 };
 
 static _Noreturn void fail(const char *what)
@@ -46,58 +46,58 @@ static uint64_t now_ns(void)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static inline uint64_t next_place(uint64_t *random, uint64_t count)
+static inline uint64_t next_address(uint64_t *random, uint64_t count)
 {
     *random = *random * UINT64_C(6364136223846793005) + UINT64_C(1442695040888963407);
     return (uint64_t)(((unsigned __int128)*random * count) >> 64) * READ_BYTES;
 }
 
-static __attribute__((noinline)) void read_batch(const struct address_cache *places, uint64_t *random)
+static __attribute__((noinline)) void read_batch(const struct read_target *target, uint64_t *random)
 {
     uint8_t buffer[READ_BYTES];
     int failed = 0;
     for (unsigned i = 0; i < BATCH; i++)
-        failed |= mcomp_read(places->grid, next_place(random, places->count), buffer, sizeof buffer, TIMEOUT_MS, NULL);
+        failed |= mcomp_read(target->grid, next_address(random, target->count), buffer, sizeof buffer, TIMEOUT_MS, NULL);
     if (failed)
         fail("a read failed");
 }
 
-static __attribute__((noinline)) void gather_batch(const struct address_cache *places, uint64_t *random)
+static __attribute__((noinline)) void gather_batch(const struct read_target *target, uint64_t *random)
 {
     static uint8_t buffer[GROUP][READ_BYTES];
     static struct mcomp_range ranges[GROUP];
     int failed = 0;
     for (unsigned done = 0; done < BATCH; done += GROUP) {
         for (unsigned i = 0; i < GROUP; i++)
-            ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, next_place(random, places->count), READ_BYTES, buffer[i]};
-        failed |= mcomp_multi(places->grid, ranges, GROUP, TIMEOUT_MS, NULL);
+            ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, next_address(random, target->count), READ_BYTES, buffer[i]};
+        failed |= mcomp_multi(target->grid, ranges, GROUP, TIMEOUT_MS, NULL);
     }
     if (failed)
         fail("a read failed");
 }
 
-static __attribute__((noinline)) void copy_batch(const struct address_cache *places, uint64_t *random)
+static __attribute__((noinline)) void copy_batch(const struct read_target *target, uint64_t *random)
 {
     uint8_t buffer[READ_BYTES];
     for (unsigned i = 0; i < BATCH; i++) {
-        memcpy(buffer, places->bytes + next_place(random, places->count), sizeof buffer);
+        memcpy(buffer, target->bytes + next_address(random, target->count), sizeof buffer);
         __asm__("" : : "r"(buffer) : "memory"); /* keeps the result from being optimized away */
     }
 }
 
-/** Runs for TURN_NS and returns calls per second. */
-static double take_turn(void (*batch)(const struct address_cache *, uint64_t *), const struct address_cache *places)
+/** Runs for SLICE_NS and returns calls per second. */
+static double run_slice(void (*batch)(const struct read_target *, uint64_t *), const struct read_target *target)
 {
     static uint64_t random = 1;
     uint64_t begin = now_ns(), now = begin, done = 0;
-    for (; now - begin < TURN_NS; now = now_ns()) {
-        batch(places, &random);
+    for (; now - begin < SLICE_NS; now = now_ns()) {
+        batch(target, &random);
         done += BATCH;
     }
     return (double)done * 1e9 / (double)(now - begin);
 }
 
-static int by_size(const void *a, const void *b)
+static int compare_doubles(const void *a, const void *b)
 {
     double x = *(const double *)a, y = *(const double *)b;
     return (x > y) - (x < y);
@@ -105,26 +105,26 @@ static int by_size(const void *a, const void *b)
 
 static const struct {
     const char *name;
-    void (*batch)(const struct address_cache *, uint64_t *);
+    void (*batch)(const struct read_target *, uint64_t *);
 } calls[] = {{"mcomp_read", read_batch}, {"mcomp_multi", gather_batch}, {"memcpy", copy_batch}};
 #define CALLS (sizeof calls / sizeof *calls)
 
-static void measure(const char *name, const struct address_cache *places, double seconds)
+static void measure(const char *name, const struct read_target *target, double seconds)
 {
-    static double rates[CALLS][TURNS_MAX];
-    uint64_t turn_of_all_ns = CALLS * TURN_NS;
-    unsigned turns = (unsigned)(seconds * 1e9 / (double)turn_of_all_ns) + 1;
-    if (turns > TURNS_MAX)
-        turns = TURNS_MAX;
+    static double rates[CALLS][SLICES_MAX];
+    uint64_t round_ns = CALLS * SLICE_NS;
+    unsigned slices = (unsigned)(seconds * 1e9 / (double)round_ns) + 1;
+    if (slices > SLICES_MAX)
+        slices = SLICES_MAX;
     for (size_t call = 0; call < CALLS; call++)
-        (void)take_turn(calls[call].batch, places); /* pages are mapped */
-    for (unsigned i = 0; i < turns; i++)
+        (void)run_slice(calls[call].batch, target); /* warm-up, which faults the pages in */
+    for (unsigned i = 0; i < slices; i++)
         for (size_t call = 0; call < CALLS; call++)
-            rates[call][i] = take_turn(calls[call].batch, places);
+            rates[call][i] = run_slice(calls[call].batch, target);
     printf("\"%s\": {", name);
     for (size_t call = 0; call < CALLS; call++) {
-        qsort(rates[call], turns, sizeof *rates[call], by_size);
-        printf("%s\"%s\": %.0f", call ? ", " : "", calls[call].name, rates[call][turns / 2]);
+        qsort(rates[call], slices, sizeof *rates[call], compare_doubles);
+        printf("%s\"%s\": %.0f", call ? ", " : "", calls[call].name, rates[call][slices / 2]);
     }
     printf("}");
 }
@@ -155,20 +155,20 @@ int main(int argc, char **argv)
         return 2;
     }
     struct mcomp_error error;
-    struct address_cache places = {0};
+    struct read_target target = {0};
     uint8_t byte;
-    if (mcomp_open(&places.grid, argv[1], NULL, &error) != MCOMP_OK || mcomp_read(places.grid, 0, &byte, 1, TIMEOUT_MS, &error) != MCOMP_OK)
+    if (mcomp_open(&target.grid, argv[1], NULL, &error) != MCOMP_OK || mcomp_read(target.grid, 0, &byte, 1, TIMEOUT_MS, &error) != MCOMP_OK)
         fail(error.text);
-    if (!mcomp_node_is_local(places.grid, 0))
+    if (!mcomp_node_is_local(target.grid, 0))
         fail("node 0 is not local");
-    places.bytes = map_bytes(argv[2]);
-    places.count = mcomp_segment_size(places.grid) / READ_BYTES;
+    target.bytes = map_bytes(argv[2]);
+    target.count = mcomp_segment_size(target.grid) / READ_BYTES;
     printf("{");
-    measure("random", &places, seconds);
+    measure("random", &target, seconds);
     printf(", ");
-    places.count = 1;
-    measure("cached", &places, seconds);
+    target.count = 1;
+    measure("cached", &target, seconds);
     printf("}\n");
-    mcomp_close(places.grid);
+    mcomp_close(target.grid);
     return 0;
 }

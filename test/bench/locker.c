@@ -23,21 +23,21 @@
 
 #define CLIENTS_MAX 256u
 #define LOCK_BYTES 64u
-#define PASSES_MAX 1000000u
+#define HANDOFFS_MAX 1000000u
 
 struct client {
     pthread_t thread;
-    const char *server; /* a configuration, or a port */
+    const char *server; /* path of mcomp.cfg, or the Redis port */
     const char *script;
     uint64_t number, pairs;
 };
 
-static _Atomic bool over;
+static _Atomic bool stopping;
 static struct client clients[CLIENTS_MAX];
 
-static _Noreturn void fail(const char *what, const char *why)
+static _Noreturn void fail(const char *what, const char *reason)
 {
-    fprintf(stderr, "locker: %s: %s\n", what, why);
+    fprintf(stderr, "locker: %s: %s\n", what, reason);
     _Exit(1);
 }
 
@@ -52,7 +52,7 @@ static struct mcomp *open_grid(const char *config)
     return grid;
 }
 
-static struct mcomp_lock *take(struct mcomp *grid, uint64_t address)
+static struct mcomp_lock *acquire_lock(struct mcomp *grid, uint64_t address)
 {
     struct mcomp_lock *lock;
     struct mcomp_error error;
@@ -65,8 +65,8 @@ static void *use_mcomp(void *arg)
 {
     struct client *client = arg;
     struct mcomp *grid = open_grid(client->server);
-    for (; !atomic_load_explicit(&over, memory_order_relaxed); client->pairs++)
-        mcomp_lock_release(take(grid, client->number * LOCK_BYTES));
+    for (; !atomic_load_explicit(&stopping, memory_order_relaxed); client->pairs++)
+        mcomp_lock_release(acquire_lock(grid, client->number * LOCK_BYTES));
     mcomp_close(grid);
     return NULL;
 }
@@ -83,14 +83,14 @@ static int connect_to(uint16_t port)
     return fd;
 }
 
-/** Assumes that each reply fits in one packet and that no other request is in flight. */
-static void ask(int fd, const char *words, int length, const char *answer)
+/** Sends a command and checks the reply. Assumes that each reply fits in one packet and that no other request is in flight. */
+static void call_redis(int fd, const char *command, int length, const char *expected)
 {
     char in[64];
-    if (send(fd, words, (size_t)length, MSG_NOSIGNAL) != length)
+    if (send(fd, command, (size_t)length, MSG_NOSIGNAL) != length)
         fail("send", strerror(errno));
     ssize_t n = recv(fd, in, sizeof in, 0);
-    if (n != (ssize_t)strlen(answer) || memcmp(in, answer, (size_t)n) != 0)
+    if (n != (ssize_t)strlen(expected) || memcmp(in, expected, (size_t)n) != 0)
         fail("Redis", "that is not the expected answer");
 }
 
@@ -102,9 +102,9 @@ static void *use_redis(void *arg)
     int set_bytes = snprintf(set, sizeof set, "*6\r\n$3\r\nSET\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n$2\r\nNX\r\n$2\r\nPX\r\n$5\r\n10000\r\n", number, number);
     int unset_bytes = snprintf(unset, sizeof unset, "*5\r\n$7\r\nEVALSHA\r\n$40\r\n%s\r\n$1\r\n1\r\n$8\r\nlock%04d\r\n$16\r\n%016d\r\n", client->script, number,
                                number);
-    for (; !atomic_load_explicit(&over, memory_order_relaxed); client->pairs++) {
-        ask(fd, set, set_bytes, "+OK\r\n");
-        ask(fd, unset, unset_bytes, ":1\r\n");
+    for (; !atomic_load_explicit(&stopping, memory_order_relaxed); client->pairs++) {
+        call_redis(fd, set, set_bytes, "+OK\r\n");
+        call_redis(fd, unset, unset_bytes, ":1\r\n");
     }
     close(fd);
     return NULL;
@@ -113,27 +113,27 @@ static void *use_redis(void *arg)
 /* ---- lock handoff ---- */
 
 static _Atomic uint64_t released_ns;
-static uint64_t passes[PASSES_MAX];
-static _Atomic size_t passed;
+static uint64_t handoffs[HANDOFFS_MAX];
+static _Atomic size_t handoff_count;
 
 /** Acquires the lock from the other client, and releases it once that client is waiting again. */
-static void *pass(void *arg)
+static void *hand_off_lock(void *arg)
 {
     struct client *client = arg;
-    struct mcomp *grid = open_grid(client->server), *looks = open_grid(client->server);
-    while (!atomic_load(&over)) {
+    struct mcomp *grid = open_grid(client->server), *watcher = open_grid(client->server);
+    while (!atomic_load(&stopping)) {
         struct mcomp_lock_state state = {0};
-        struct mcomp_lock *lock = take(grid, 0);
+        struct mcomp_lock *lock = acquire_lock(grid, 0);
         uint64_t now_ns = clock_mono_ns(), before_ns = atomic_exchange(&released_ns, 0);
-        if (before_ns && atomic_load(&passed) < PASSES_MAX)
-            passes[atomic_fetch_add(&passed, 1)] = now_ns - before_ns;
-        while (!atomic_load(&over) && state.waiting == 0)
-            if (mcomp_lock_watch(looks, 0, 0, 0, &state, NULL, 0, NULL) != MCOMP_OK)
+        if (before_ns && atomic_load(&handoff_count) < HANDOFFS_MAX)
+            handoffs[atomic_fetch_add(&handoff_count, 1)] = now_ns - before_ns;
+        while (!atomic_load(&stopping) && state.waiting == 0)
+            if (mcomp_lock_watch(watcher, 0, 0, 0, &state, NULL, 0, NULL) != MCOMP_OK)
                 fail("watch", "no answer");
         atomic_store(&released_ns, clock_mono_ns());
         mcomp_lock_release(lock);
     }
-    mcomp_close(looks);
+    mcomp_close(watcher);
     mcomp_close(grid);
     return NULL;
 }
@@ -144,7 +144,7 @@ static int compare(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-/* ---- */
+/* ---- main ---- */
 
 static double run(void *(*work)(void *), uint32_t count, double seconds)
 {
@@ -158,7 +158,7 @@ static double run(void *(*work)(void *), uint32_t count, double seconds)
             fail("thread", strerror(errno));
     }
     (void)sigtimedwait(&none, NULL, &pause);
-    atomic_store(&over, true);
+    atomic_store(&stopping, true);
     uint64_t pairs = 0;
     for (uint32_t i = 0; i < count; i++) {
         pthread_join(clients[i].thread, NULL);
@@ -179,13 +179,13 @@ int main(int argc, char **argv)
     }
     for (unsigned long i = 0; i < count; i++)
         clients[i] = (struct client){.server = argv[2], .script = redis ? argv[3] : NULL};
-    double rate = run(redis ? use_redis : passing ? pass : use_mcomp, (uint32_t)count, seconds);
+    double rate = run(redis ? use_redis : passing ? hand_off_lock : use_mcomp, (uint32_t)count, seconds);
     if (!passing) {
         printf("{\"operations_per_second\": %.1f}\n", rate);
         return 0;
     }
-    size_t n = atomic_load(&passed);
-    qsort(passes, n, sizeof *passes, compare);
-    printf("{\"passes\": %zu, \"latency_ns\": {\"p50\": %llu}}\n", n, n ? (unsigned long long)passes[n / 2] : 0);
+    size_t n = atomic_load(&handoff_count);
+    qsort(handoffs, n, sizeof *handoffs, compare);
+    printf("{\"passes\": %zu, \"latency_ns\": {\"p50\": %llu}}\n", n, n ? (unsigned long long)handoffs[n / 2] : 0);
     return 0;
 }

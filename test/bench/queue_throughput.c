@@ -26,13 +26,13 @@
 #define LINE_BYTES 64u /* maximum size of a Redis reply */
 
 static struct {
-    _Atomic bool over;
+    _Atomic bool stopping;
     _Atomic uint64_t jobs; /* completed jobs */
 } * shared;
 
-static _Noreturn void fail(const char *what, const char *why)
+static _Noreturn void fail(const char *what, const char *reason)
 {
-    fprintf(stderr, "queue_throughput: %s: %s\n", what, why);
+    fprintf(stderr, "queue_throughput: %s: %s\n", what, reason);
     _Exit(1);
 }
 
@@ -53,7 +53,7 @@ static void use_mcomp(void)
     struct mcomp_job job = {0};
     check(mcomp_open(&grid, NULL, NULL, &error));
     check(mcomp_jobs_open(grid, "jobs", NULL, &jobs, MCOMP_TIMEOUT_DEFAULT, &error));
-    while (!atomic_load(&shared->over)) {
+    while (!atomic_load(&shared->stopping)) {
         check(mcomp_jobs_put(jobs, mcomp_text("1"), 0, NULL, MCOMP_TIMEOUT_DEFAULT, &error));
         check(mcomp_jobs_take(jobs, 0, 0, &job, MCOMP_TIMEOUT_DEFAULT, &error)); /* a job is available, since each process fetches as many as it enqueues */
         check(mcomp_jobs_done(jobs, &job, MCOMP_TIMEOUT_DEFAULT, &error));
@@ -77,7 +77,7 @@ static int connect_to(uint16_t port)
 }
 
 /** Sends a command and waits for the given number of reply lines. */
-static void ask(int fd, FILE *in, const char *command, int lines)
+static void call_redis(int fd, FILE *in, const char *command, int lines)
 {
     char line[LINE_BYTES];
     size_t length = strlen(command);
@@ -98,16 +98,16 @@ static void use_redis(uint16_t port)
         fail("fdopen", strerror(errno));
     snprintf(move, sizeof move, "*5\r\n$5\r\nLMOVE\r\n$4\r\njobs\r\n$10\r\n%010d\r\n$5\r\nRIGHT\r\n$4\r\nLEFT\r\n", (int)getpid());
     snprintf(removal, sizeof removal, "*4\r\n$4\r\nLREM\r\n$10\r\n%010d\r\n$1\r\n1\r\n$1\r\n1\r\n", (int)getpid());
-    while (!atomic_load(&shared->over)) {
-        ask(fd, in, push, 1);
-        ask(fd, in, move, 2);
-        ask(fd, in, removal, 1);
+    while (!atomic_load(&shared->stopping)) {
+        call_redis(fd, in, push, 1);
+        call_redis(fd, in, move, 2);
+        call_redis(fd, in, removal, 1);
         atomic_fetch_add(&shared->jobs, 1);
     }
     fclose(in);
 }
 
-/* ---- */
+/* ---- main ---- */
 
 static double now_s(void)
 {
@@ -144,7 +144,7 @@ int main(int argc, char **argv)
         return 0;
     }
     (void)sigtimedwait(&none, NULL, &(struct timespec){(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)});
-    atomic_store(&shared->over, true);
+    atomic_store(&shared->stopping, true);
     for (int status; wait(&status) > 0;)
         if (status != 0)
             fail("a process", "it has failed");

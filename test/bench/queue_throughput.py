@@ -2,7 +2,7 @@
 """usage: queue_throughput.py mcomp PROCESSES SECONDS
        queue_throughput.py redis PORT PROCESSES SECONDS
 
-queue_throughput.c in Python, with redis-py beside mcomp."""
+The Python version of queue_throughput.c. It compares mcomp with redis-py."""
 from __future__ import annotations
 
 import json
@@ -13,54 +13,54 @@ from collections.abc import Callable
 
 from measure import TOP, tool
 
-Turn = Callable[[], None]  # enqueues, fetches and acknowledges one job
+Cycle = Callable[[], None]  # enqueues, fetches and acknowledges one job
 sys.path += [tool("redis-py"), os.path.join(TOP, "clients", "python")]
 
 
-def use_mcomp() -> Turn:
+def use_mcomp() -> Cycle:
     import mcomp
     jobs = mcomp.Grid().jobs("jobs")
 
-    def turn() -> None:
+    def cycle() -> None:
         jobs.put(1)
         job = jobs.take()
         assert job is not None and job.done()
-    return turn
+    return cycle
 
 
-def use_redis(port: int) -> Turn:
+def use_redis(port: int) -> Cycle:
     import redis
-    client, mine = redis.Redis(port=port), f"doing.{os.getpid()}"
+    client, processing = redis.Redis(port=port), f"doing.{os.getpid()}"
 
-    def turn() -> None:
+    def cycle() -> None:
         client.lpush("jobs", 1)
-        assert client.lrem(mine, 1, client.lmove("jobs", mine, "RIGHT", "LEFT")) == 1
-    return turn
+        assert client.lrem(processing, 1, client.lmove("jobs", processing, "RIGHT", "LEFT")) == 1
+    return cycle
 
 
-def work(turn: Turn, seconds: float) -> str:
+def work(cycle: Cycle, seconds: float) -> str:
     """Returns the number of jobs and the CPU time that they took."""
     end, used, jobs = time.monotonic() + seconds, time.process_time(), 0
     while time.monotonic() < end:
-        turn()
+        cycle()
         jobs += 1
     return f"{jobs} {time.process_time() - used}"
 
 
 def main() -> None:
     kind, *where, processes, seconds = sys.argv[1:]
-    connect: Callable[..., Turn] = {"mcomp": use_mcomp, "redis": use_redis}[kind]
-    __import__(kind)  # once for all
+    connect: Callable[..., Cycle] = {"mcomp": use_mcomp, "redis": use_redis}[kind]
+    __import__(kind)  # import before forking, so that the children share the module
     pipes, (gate, closed) = [], os.pipe()
     for _ in range(int(processes)):
         reader, writer = os.pipe()
         if os.fork() == 0:
             os.close(closed)
-            turn = connect(*map(int, where))
-            turn()
+            cycle = connect(*map(int, where))
+            cycle()
             os.write(writer, b"ready")
-            os.read(gate, 1)  # ends when all are ready
-            os.write(writer, work(turn, float(seconds)).encode())
+            os.read(gate, 1)  # blocks until all children are ready
+            os.write(writer, work(cycle, float(seconds)).encode())
             os._exit(0)  # the nodes detect the disconnect on their own
         os.close(writer)
         pipes.append(reader)

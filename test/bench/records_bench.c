@@ -41,7 +41,7 @@ static void measure(size_t bytes)
         seal_ns = ns < seal_ns ? ns : seal_ns;
         begin_ns = clock_mono_ns();
         for (unsigned i = 0; i < count; i++) {
-            records->in.records = records->out.records - 1; /* repeats the last record */
+            records->in.records = records->out.records - 1; /* rewinds the sequence number, so that the last record can be opened again */
             if (records_unseal(records, sealed, length, opened, &got) != RECORD_DATA)
                 abort();
         }

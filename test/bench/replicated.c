@@ -34,31 +34,31 @@ struct connection {
 };
 
 static struct connection connections[CONNECTIONS_MAX];
-static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT], answers[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED];
-static size_t requests_bytes, answers_bytes;
+static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT], replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED];
+static size_t requests_bytes, replies_bytes;
 
-static _Noreturn void fail(const char *what, const char *why)
+static _Noreturn void fail(const char *what, const char *reason)
 {
-    fprintf(stderr, "replicated: %s: %s\n", what, why);
+    fprintf(stderr, "replicated: %s: %s\n", what, reason);
     _Exit(1);
 }
 
-/** The buffer must have enough space. Returns the number of bytes added. */
-static size_t add(char *to, const char *text)
+/** Copies the text to `to`, which must have enough space. Returns its length. */
+static size_t append_text(char *to, const char *text)
 {
     size_t length = strlen(text);
     memcpy(to, text, length);
     return length;
 }
 
-static void prepare(uint64_t depth)
+static void build_batch(uint64_t depth)
 {
     for (uint64_t i = 0; i < depth; i++) {
-        requests_bytes += add(requests + requests_bytes, WRITE);
-        answers_bytes += add(answers + answers_bytes, WRITTEN);
+        requests_bytes += append_text(requests + requests_bytes, WRITE);
+        replies_bytes += append_text(replies + replies_bytes, WRITTEN);
     }
-    requests_bytes += add(requests + requests_bytes, WAIT);
-    answers_bytes += add(answers + answers_bytes, WAITED);
+    requests_bytes += append_text(requests + requests_bytes, WAIT);
+    replies_bytes += append_text(replies + replies_bytes, WAITED);
 }
 
 static int connect_to(uint16_t port)
@@ -82,18 +82,18 @@ static void send_all(const struct connection *connection)
 }
 
 /** Receives replies, and sends the next batch once all have arrived. Returns the number of completed writes. */
-static uint64_t proceed(struct connection *connection, uint64_t depth)
+static uint64_t handle_replies(struct connection *connection, uint64_t depth)
 {
-    char in[sizeof answers];
-    ssize_t n = recv(connection->fd, in, answers_bytes - connection->got, 0);
+    char in[sizeof replies];
+    ssize_t n = recv(connection->fd, in, replies_bytes - connection->got, 0);
     if (n < 0 && errno == EINTR)
         return 0;
     if (n <= 0)
         fail("receive", n < 0 ? strerror(errno) : "the server closed the connection");
-    if (memcmp(in, answers + connection->got, (size_t)n) != 0)
+    if (memcmp(in, replies + connection->got, (size_t)n) != 0)
         fail("an answer", "it is not what was expected: has the server one replica?");
     connection->got += (size_t)n;
-    if (connection->got < answers_bytes)
+    if (connection->got < replies_bytes)
         return 0;
     connection->got = 0;
     send_all(connection);
@@ -109,7 +109,7 @@ static uint64_t run(int epoll_fd, uint64_t depth, uint64_t until_ns)
         if (n < 0 && errno != EINTR)
             fail("epoll_wait", strerror(errno));
         for (int i = 0; i < n; i++)
-            done += proceed(events[i].data.ptr, depth);
+            done += handle_replies(events[i].data.ptr, depth);
     }
     return done;
 }
@@ -131,7 +131,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: replicated PORT CONNECTIONS DEPTH SECONDS\n");
         return 2;
     }
-    prepare(depth);
+    build_batch(depth);
     int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (uint64_t i = 0; i < count; i++) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &connections[i]};

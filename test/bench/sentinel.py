@@ -21,14 +21,14 @@ from lib.waiting import idle, wait_until  # noqa: E402
 SILENT_MS = 1000  # time until a sentinel considers a server down; matches the timeout of mcomp's council leader
 NAME = "mcomp"
 SENTINELS = 3
-ANSWER_S = 0.4    # time until a client asks for the current master, as in mcomp's client
+REPLY_TIMEOUT_S = 0.4    # time until a client asks for the current master, as in mcomp's client
 PAUSE_S = 0.001
 
 
-def ask(port: int, *words: str) -> str:
+def query(port: int, *words: str) -> str:
     """Send one query on a new connection. Raises OSError if there is no reply."""
-    with socket.create_connection(("127.0.0.1", port), ANSWER_S) as connection:
-        connection.settimeout(ANSWER_S)
+    with socket.create_connection(("127.0.0.1", port), REPLY_TIMEOUT_S) as connection:
+        connection.settimeout(REPLY_TIMEOUT_S)
         connection.sendall(encode(*words))
         return connection.recv(4096).decode()
 
@@ -42,7 +42,7 @@ class Replicated:
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
-            self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-"))  # the first copy is a file
+            self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="mcomp-bench-"))  # the initial sync goes through a file
             self.master = stack.enter_context(Redis("--dir", self.folder))
             self.replica = stack.enter_context(Redis("--dir", self.folder, "--replicaof", "127.0.0.1", str(self.master.port.number)))
             wait_until(lambda: "master_link_status:up" in self.replica.say("INFO", "replication"), READY_S, "Redis's replica")
@@ -54,7 +54,7 @@ class Replicated:
 
 
 class Sentinels(Replicated):
-    """Machine 0 has the master and a sentinel, machine 1 the replica and another one, machine 2 the last."""
+    """Redis with sentinels on three simulated machines. Each has a sentinel; machine 0 also has the master, and machine 1 the replica."""
 
     def __enter__(self) -> Self:
         super().__enter__()
@@ -63,14 +63,14 @@ class Sentinels(Replicated):
             self.sentinels = [self._start(port.number) for port in self.ports]
             self.stack.callback(self._end)
             for port in self.ports:
-                wait_until(lambda port=port: self._knows_all(port.number), READY_S, "the sentinels to know each other")
+                wait_until(lambda port=port: self._has_discovered_all(port.number), READY_S, "the sentinels to know each other")
         except BaseException:
             self.stack.close()
             raise
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.master.process.kill()  # the process may be stopped
+        self.master.process.kill()  # SIGKILL, because the process may be suspended
         super().__exit__()
 
     def _start(self, port: int) -> subprocess.Popen[bytes]:
@@ -80,12 +80,12 @@ class Sentinels(Replicated):
                        f"sentinel down-after-milliseconds {NAME} {SILENT_MS}\nsentinel failover-timeout {NAME} 10000\n")
         return subprocess.Popen(["redis-sentinel", path, "--sentinel"], executable=redis_server(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
 
-    def _knows_all(self, port: int) -> bool:
+    def _has_discovered_all(self, port: int) -> bool:
         try:
-            said = ask(port, "SENTINEL", "MASTER", NAME).split("\r\n")
+            reply = query(port, "SENTINEL", "MASTER", NAME).split("\r\n")
         except OSError:
             return False
-        return {"num-slaves": "1", "num-other-sentinels": str(SENTINELS - 1)}.items() <= dict(zip(said[2::4], said[4::4])).items()
+        return {"num-slaves": "1", "num-other-sentinels": str(SENTINELS - 1)}.items() <= dict(zip(reply[2::4], reply[4::4])).items()
 
     def _end(self) -> None:
         for process in self.sentinels:
@@ -98,7 +98,7 @@ class Sentinels(Replicated):
         """Return the master's port as reported to clients, or None if no sentinel replies."""
         for port in self.ports:
             with contextlib.suppress(OSError):
-                return int(ask(port.number, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME).split("\r\n")[4])
+                return int(query(port.number, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME).split("\r\n")[4])
         return None
 
     def silence_machine(self) -> None:
@@ -135,8 +135,8 @@ class Writers:
         port = self.sentinels.find_master()
         if port is None:
             return
-        with socket.create_connection(("127.0.0.1", port), ANSWER_S) as connection:
-            connection.settimeout(ANSWER_S)
+        with socket.create_connection(("127.0.0.1", port), REPLY_TIMEOUT_S) as connection:
+            connection.settimeout(REPLY_TIMEOUT_S)
             while not self.over.is_set():
                 self._write(connection, number)
                 now = time.monotonic()

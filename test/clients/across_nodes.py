@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Transactions on dictionaries, queues and logs of different nodes, while servers and clients are killed: money is moved between banks, and jobs to a
-dictionary and a log. No money is lost or made, each transfer counts once at both banks, no job is lost, and none is done twice.
+"""Tests transactions on dictionaries, queues and logs of different nodes while servers and clients are killed. Clients move money between banks, and jobs to
+a dictionary and a log. The total must not change, each transfer must count once at both banks, and each job must be done exactly once.
 
-Each program of the folder `across_nodes` is called with a task, a name and a number.
+Each program in the directory `across_nodes` is called with a task, a name and a number.
 
 usage: across_nodes.py, or by hand: MCOMP_ROUNDS=20 MCOMP_FAULTS=100 MCOMP_SEED=7 across_nodes.py -k two_copies"""
 from __future__ import annotations
@@ -26,11 +26,11 @@ from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
-FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # in each round
+FAULTS = int(os.environ.get("MCOMP_FAULTS", "4"))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"transfer": 200, "put": 80}
 ENDLESS = 10 ** 9
-PLACES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}  # the node of each
+REGION_NODES = {"dict/north": 0, "dict/south": 1, "jobs/mails": 0, "dict/noted": 1, "dict/sent": 1, "log/history": 1}  # the node that holds each region
 
 
 class AcrossNodes(unittest.TestCase):
@@ -45,23 +45,23 @@ class AcrossNodes(unittest.TestCase):
         return {key: int(value) for key, value in (line.split("\t") for line in lines)}
 
     def run_all(self, grid: Grid, fail: Callable[[int], None]) -> None:
-        """`fail` injects a fault into a node and lets it recover."""
-        self.grid, chance, killed = grid, random.Random(SEED), 0
+        """Run the clients of all languages under faults. `fail` injects a fault into a node and lets it recover."""
+        self.grid, rng, killed = grid, random.Random(SEED), 0
         self.commands = {**programs("across_nodes"), "c": [program("across_nodes")]}
-        for region, node in PLACES.items():
+        for region, node in REGION_NODES.items():
             grid.mcomp("region", "create", region, "2MiB", "--node", str(node))
 
-        def begin_again(language: str, task: str) -> Any:
+        def start_victim(language: str, task: str) -> Any:
             return self.start(language, task, f"killed-{language}", ENDLESS)
-        victims = {(language, task): begin_again(language, task) for language in self.commands for task in ("work", "transfer")}
+        victims = {(language, task): start_victim(language, task) for language in self.commands for task in ("work", "transfer")}
         for number in range(ROUNDS):
             running = [self.start(language, task, f"{language}-{number}", count) for language in self.commands for task, count in COUNTS.items()]
             for _ in range(FAULTS):
-                fail(chance.randrange(2))
-                victim = chance.choice(list(victims))
+                fail(rng.randrange(2))
+                victim = rng.choice(list(victims))
                 victims[victim].kill()
                 victims[victim].wait()
-                victims[victim] = begin_again(*victim)
+                victims[victim] = start_victim(*victim)
                 killed += 1
             self.assertEqual([process.wait() for process in running], [0] * len(running))
         self.assertGreater(killed, 0)

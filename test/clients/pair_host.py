@@ -16,20 +16,20 @@ Simulates a node with two server processes (copies = 2), and provides failover t
     ["hold", P]            P executes requests but does not reply
     ["refuse", P]          P replies UNAVAILABLE to requests that access the node's data
     ["slow", P]            P delays its replies to those requests, and answers all others at once
-    ["await", P, OP, N]    wait until P has received so many requests OP ("hello", "status", "execute" ...)
-    ["count", P, OP]       RESULT is how many it has received
+    ["await", P, OP, N]    wait until P has received N requests of type OP ("hello", "status", "execute" ...)
+    ["count", P, OP]       RESULT is the number of OP requests that P has received
 
-A case has a "name", what it is "about", and "steps":
+A case has a "name", a description in "about", and "steps":
 
-    {"open": true}                     make a client; the end of the case closes it
-    {"connect": P}                     make one that knows the address of P alone, which is in "addresses" of the first line
-    {"host": COMMAND, "ok": RESULT}    send the command; "ok" is there if the result matters
-    {"call": "add", "before": VALUE}   add 1 to the number at address 0, whose value before must be this
+    {"open": true}                     create a client, which is closed at the end of the case
+    {"connect": P}                     create a client that knows only P's address, from "addresses" in the first line
+    {"host": COMMAND, "ok": RESULT}    send the command; "ok" is present if the result matters
+    {"call": "add", "before": VALUE}   add 1 to the number at address 0, whose previous value must be VALUE
     {"call": "write"}                  write a byte to address 64
-    {"call": "read"}                   read it
+    {"call": "read"}                   read that byte
 
-A call succeeds, or has an "error": a list of statuses, of which each will do, "unknown": true if it may have been done, and words that its message "contains".
-Commands in "meanwhile" are sent while it is under way. With "timeout_ms" it has that time-out, else one of minutes.
+A call succeeds, or has an "error": a list of acceptable statuses, "unknown": true if it may have taken effect, and words that its message "contains".
+Commands in "meanwhile" are sent while the call is in flight. "timeout_ms" sets its timeout, which is otherwise several minutes.
 """
 import contextlib
 import json
@@ -106,56 +106,56 @@ class Node:
 
     def __init__(self):
         self.changed = threading.Condition()
-        self.addresses = {}  # as messages have them
+        self.addresses = {}  # both addresses, keyed by their field names in the protocol
         self.clear()
 
     def clear(self):
         """Reset the state for a new case."""
         self.serving = 0
         self.memory = bytearray(K)
-        self.sessions = {}  # client: number and generation
-        self.answers = {}   # (session, lane): the last sequence, and its result
+        self.sessions = {}  # client ID -> session number
+        self.answers = {}   # (session, lane) -> the last sequence number and its result
 
-    def obey(self, op, given):
-        """Returns status and result."""
+    def execute(self, op, arguments):
+        """Execute a request and return (status, result)."""
         name, result = f"do_{op}", None
         if hasattr(self, name):
-            result = getattr(self, name)(given)
+            result = getattr(self, name)(arguments)
         return (STATUS["OK"], result) if result is not None else (STATUS["UNIMPLEMENTED"], {})
 
-    def do_read(self, given):
-        return {"read": {"data": bytes(self.memory[given["address"]:given["address"] + given["length"]])}}
+    def do_read(self, arguments):
+        return {"read": {"data": bytes(self.memory[arguments["address"]:arguments["address"] + arguments["length"]])}}
 
-    def do_write(self, given):
-        self.memory[given["address"]:given["address"] + len(given["data"])] = given["data"]
+    def do_write(self, arguments):
+        self.memory[arguments["address"]:arguments["address"] + len(arguments["data"])] = arguments["data"]
         return {"write": {}}
 
-    def do_multi(self, given):  # as Go asks for single ranges
-        data = [self.do_read(one)["read"]["data"] for one in given["reads"]]
-        for one in given["writes"]:
+    def do_multi(self, arguments):  # the Go client uses multi even for a single range
+        data = [self.do_read(one)["read"]["data"] for one in arguments["reads"]]
+        for one in arguments["writes"]:
             self.do_write(one)
         return {"multi": {"data": data}}
 
-    def do_open_session(self, given):
-        number = self.sessions.setdefault(given["client"], len(self.sessions))
+    def do_open_session(self, arguments):
+        number = self.sessions.setdefault(arguments["client"], len(self.sessions))
         return {"open_session": {"session": number, "generation": number + 1, "lanes": LANES}}
 
     def do_close_session(self, _given):
         return {"close_session": {}}
 
-    def do_execute(self, given):
-        name = given["id"]
+    def do_execute(self, arguments):
+        name = arguments["id"]
         if name["session"] >= len(self.sessions) or name["generation"] != name["session"] + 1:
             return {"transaction": {"outcome": NO_SESSION}}
         sequence, answer = self.answers.get((name["session"], name["lane"]), (0, b""))
         if sequence != name["sequence"]:
-            items, answer = given["items"], b""
+            items, answer = arguments["items"], b""
             for one in items["reads"]:
                 answer += self.memory[one["address"]:one["address"] + one["length"]]
             for one in items["adds"]:
-                place = slice(one["address"], one["address"] + 8)
-                answer += self.memory[place]
-                self.memory[place] = ((int.from_bytes(self.memory[place], "little") + one["delta"]) % 2**64).to_bytes(8, "little")
+                span = slice(one["address"], one["address"] + 8)
+                answer += self.memory[span]
+                self.memory[span] = ((int.from_bytes(self.memory[span], "little") + one["delta"]) % 2**64).to_bytes(8, "little")
             self.answers[name["session"], name["lane"]] = name["sequence"], answer
         return {"transaction": {"outcome": COMMITTED, "answer": bytes(answer)}}
 
@@ -167,31 +167,31 @@ class Process:
         self.node, self.number = node, number
         self.listener = None
         self.connections = set()
-        self.stoppers = []  # connections that fill the listen backlog, so that further connects hang
-        self.manner = ""  # "freeze", "hold", "refuse", "slow" or none of these
+        self.backlog_fillers = []  # connections that fill the listen backlog, so that further connects hang
+        self.mode = ""  # "freeze", "hold", "refuse", "slow", or "" for normal behaviour
         self.received = {}
         with socket.socket() as unused:
             unused.bind(("127.0.0.1", 0))
             self.port = unused.getsockname()[1]
 
-    def listen(self, room):
+    def listen(self, backlog):
         self.listener = socket.socket()
         self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.listener.bind(("127.0.0.1", self.port))
-        self.listener.listen(room)
+        self.listener.listen(backlog)
 
     def start(self):
         self.listen(128)
         threading.Thread(target=self.accept, args=(self.listener,), daemon=True).start()
 
     def vanish(self):
-        self.manner = "freeze"
+        self.mode = "freeze"
         self.stop_listening()
         self.listen(0)
-        while len(self.stoppers) < 4:
-            self.stoppers.append(socket.socket())
-            self.stoppers[-1].setblocking(False)
-            self.stoppers[-1].connect_ex(("127.0.0.1", self.port))
+        while len(self.backlog_fillers) < 4:
+            self.backlog_fillers.append(socket.socket())
+            self.backlog_fillers[-1].setblocking(False)
+            self.backlog_fillers[-1].connect_ex(("127.0.0.1", self.port))
 
     def accept(self, listener):
         while True:
@@ -205,10 +205,10 @@ class Process:
                     connection.close()
                     return
                 self.connections.add(connection)
-            threading.Thread(target=self.talk, args=(connection,), daemon=True).start()
+            threading.Thread(target=self.serve_connection, args=(connection,), daemon=True).start()
 
     def end(self, reset):
-        """Of all connections."""
+        """Close all connections, with a TCP reset if `reset` is set."""
         for connection in self.connections:
             with contextlib.suppress(OSError):
                 if reset:
@@ -219,17 +219,17 @@ class Process:
     def stop_listening(self):
         if self.listener is not None:
             listener, self.listener = self.listener, None
-            listener.shutdown(socket.SHUT_RDWR)  # which wakes accept()
+            listener.shutdown(socket.SHUT_RDWR)  # wakes the thread in accept()
             listener.close()
-        for stopper in self.stoppers:
-            stopper.close()
-        self.stoppers = []
+        for filler in self.backlog_fillers:
+            filler.close()
+        self.backlog_fillers = []
 
     def kill(self):
         self.stop_listening()
         self.end(True)
 
-    def talk(self, connection):
+    def serve_connection(self, connection):
         data = bytearray()
         with connection, contextlib.suppress(OSError):
             while True:
@@ -243,25 +243,25 @@ class Process:
                 request = decode("Request", memoryview(bytes(data[at:at + size])))
                 del data[:at + size]
                 op = next(name for name in request if name not in ("id", "timeout_ms", "region_epoch"))
-                if self.manner == "slow" and op not in ("hello", "status"):
+                if self.mode == "slow" and op not in ("hello", "status"):
                     threading.Timer(SLOW_S, self.answer, (connection, op, request)).start()
                 else:
                     self.answer(connection, op, request)
 
     def answer(self, connection, op, request):
-        """If there is an answer."""
-        answer = self.find_answer(connection, op, request)
+        """Send the reply to a request, unless it is to be withheld."""
+        answer = self.compute_reply(connection, op, request)
         if answer is not None:
             with contextlib.suppress(OSError):  # the client has disconnected
                 connection.sendall(frame(encode("Response", {"id": request["id"], **answer})))
 
-    def find_answer(self, connection, op, request):
+    def compute_reply(self, connection, op, request):
         """Return the reply, or None to send nothing."""
         node = self.node
         with node.changed:
             self.received[op] = self.received.get(op, 0) + 1
             node.changed.notify_all()
-            node.changed.wait_for(lambda: self.manner != "freeze" or connection not in self.connections)
+            node.changed.wait_for(lambda: self.mode != "freeze" or connection not in self.connections)
             if connection not in self.connections:
                 return None
             if op == "status":
@@ -271,11 +271,11 @@ class Process:
             elif op == "hello":
                 status, result = STATUS["OK"], {"hello": {"protocol_version": 1, "grid": "pair", "segment_size": K, "nodes": 1, "max_message": K,
                                                           "max_in_flight": 64, "segment_id": 1, "server": "pair", **node.addresses}}
-            elif self.manner == "refuse":
+            elif self.mode == "refuse":
                 return {"status": STATUS["UNAVAILABLE"], "message": "the node's other process is about to take over"}
             else:
-                status, result = node.obey(op, request[op])
-            return None if self.manner == "hold" else {"status": status, **result}
+                status, result = node.execute(op, request[op])
+            return None if self.mode == "hold" else {"status": status, **result}
 
 
 class Pair:
@@ -291,43 +291,43 @@ class Pair:
         self.node.clear()
         for process in self.processes:
             process.end(True)
-            process.manner, process.received = "", {}
-            if process.stoppers:
+            process.mode, process.received = "", {}
+            if process.backlog_fillers:
                 process.stop_listening()
             if process.listener is None:
                 process.start()
 
-    def obey(self, verb, *given):
+    def execute(self, verb, *arguments):
         with self.node.changed:
             self.node.changed.notify_all()
             if verb == "reset":
                 return self.reset()
-            process = self.processes[given[0]]
+            process = self.processes[arguments[0]]
             if verb == "serve":
                 self.node.serving = process.number
                 other = self.processes[1 - process.number]
-                if not other.manner:
+                if not other.mode:
                     other.end(False)
             elif verb in ("kill", "start", "vanish"):
                 getattr(process, verb)()
             elif verb == "thaw":
-                process.manner = ""
+                process.mode = ""
                 if self.node.serving != process.number:
                     process.end(False)
             elif verb in ("freeze", "hold", "refuse", "slow"):
-                process.manner = verb
+                process.mode = verb
             elif verb == "await":
-                _, op, count = given
+                _, op, count = arguments
                 if not self.node.changed.wait_for(lambda: process.received.get(op, 0) >= count, PATIENCE_S):
                     raise ValueError(f"process {process.number} has received {process.received}")
             elif verb == "count":
-                return process.received.get(given[1], 0)
+                return process.received.get(arguments[1], 0)
             else:
                 raise ValueError(f"{verb} is no command")
             return None
 
 
-def say(message):
+def print_json(message):
     print(json.dumps(message), flush=True)
 
 
@@ -339,12 +339,12 @@ def main():
         config.write(f'grid = "pair"\nsegment_size = {K}\nnodes = 1\ncopies = 2\n'
                      f'node 0 {{ address = "{home}"  second_address = "{second}" }}\n')
         config.flush()
-        say({"config": config.name, "addresses": pair.addresses, "cases": [dict(zip(("name", "about", "steps"), case)) for case in json.loads(steps)]})
+        print_json({"config": config.name, "addresses": pair.addresses, "cases": [dict(zip(("name", "about", "steps"), case)) for case in json.loads(steps)]})
         for line in sys.stdin:
             try:
-                say({"ok": pair.obey(*json.loads(line))})
+                print_json({"ok": pair.execute(*json.loads(line))})
             except (OSError, ValueError, LookupError, TypeError) as error:
-                say({"error": f"{type(error).__name__}: {error}"})
+                print_json({"error": f"{type(error).__name__}: {error}"})
 
 
 if __name__ == "__main__":

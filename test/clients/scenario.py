@@ -31,7 +31,7 @@ class Raw(NamedTuple):
 class Step(NamedTuple):
     """One line of a scenario."""
 
-    place: str  # file and line number
+    location: str  # file and line number
     by_other: bool  # run by the second client
     repeats: bool  # retried until the result is as expected
     call: dict[str, Any]
@@ -64,10 +64,10 @@ def load(path: pathlib.Path) -> list[Scenario]:
     names = dict(NAMES)
 
     def evaluate(expression: str) -> Any:
-        return eval(compile(expression, place, "eval"), names)  # pylint: disable=eval-used
+        return eval(compile(expression, location, "eval"), names)  # pylint: disable=eval-used
 
     for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1):
-        place = f"{path.name}:{number}"
+        location = f"{path.name}:{number}"
         if header := re.fullmatch(r"== (.*?)(?: \[only (.*)\])?", line):
             scenarios.append(Scenario(header[1], (header[2] or "").split(), []))
         elif constant := re.fullmatch(r"([A-Z_]+) = (.*)", line):
@@ -77,7 +77,7 @@ def load(path: pathlib.Path) -> list[Scenario]:
             assert step
             variable, values, by_other, repeats, call, expected = step.groups()
             for names[variable or "_"] in names[values] if variable else [None]:
-                scenarios[-1].steps.append(Step(place, bool(by_other), bool(repeats), evaluate(call), evaluate(expected or "...")))
+                scenarios[-1].steps.append(Step(location, bool(by_other), bool(repeats), evaluate(call), evaluate(expected or "...")))
     return scenarios
 
 

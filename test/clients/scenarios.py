@@ -32,7 +32,7 @@ class Runner:
     def __init__(self, name: str, process: subprocess.Popen[str]) -> None:
         self.name, self.process = name, process
         self.encoding = "utf-8" if name in ("c", "go") else "utf-16-le"
-        self.message = ""  # of the last failure
+        self.message = ""  # error message of the last failed step
 
     def tag(self, call: dict[str, Any]) -> dict[str, Any]:
         tagged = {name: scenario.tag(call[name], self.encoding, self.name == "c") for name in ("key", "value") if name in call}
@@ -48,7 +48,7 @@ class Runner:
         if "error" in reply:
             return Failure(reply["error"])
         result = scenario.untag(reply["value"], self.encoding)
-        if call["op"] == "items":  # in no order
+        if call["op"] == "items":  # the order is unspecified
             assert len(dict(result)) == len(result), "a key came twice"
             return dict(result)
         return result
@@ -79,7 +79,7 @@ class Scenarios(unittest.TestCase):
             cls.runners[name] = Runner(name, cls.enterClassContext(process))
 
     def run_call(self, runner: Runner, call: dict[str, Any]) -> Any:
-        """Operations that no client offers are run here. Planting bypasses the checks of values, as clients up to 0.3 did."""
+        """Run a step. Operations that no client offers are run here: plant_* stores a value without validating it, as clients up to 0.3 did."""
         if call["op"] == "drop":
             return self.admin.drop_region(call["name"])
         if not call["op"].startswith("plant_"):
@@ -93,28 +93,28 @@ class Scenarios(unittest.TestCase):
     def check(self, runner: Runner, step: Step) -> None:
         expected = scenario.canonical(step.expected)
         if step.repeats:
-            wait_until(lambda: scenario.canonical(self.run_call(runner, step.call)) == expected, what=f"{step.place} with {runner.name}")
+            wait_until(lambda: scenario.canonical(self.run_call(runner, step.call)) == expected, what=f"{step.location} with {runner.name}")
             return
         result = self.run_call(runner, step.call)
         if isinstance(result, Failure) if step.expected is ... else scenario.canonical(result) != expected:
-            self.fail(f"{step.place} with {runner.name}: {step.call!r:.200}\n"
+            self.fail(f"{step.location} with {runner.name}: {step.call!r:.200}\n"
                       f"expected {expected:.1000}\nbut got  {scenario.canonical(result):.1000} {runner.message}")
 
     def reset(self, *runners: Runner) -> None:
         for runner in runners:
             runner.run({"op": "reset"})
         for region in self.admin.regions():
-            if not re.match(r"dict-\d+/", region.name):  # dropped with the first part
+            if not re.match(r"dict-\d+/", region.name):  # further parts of a dictionary are dropped along with the first
                 self.admin.drop_region(region.name)
 
-    def play(self, played: Scenario) -> None:
+    def play(self, selected: Scenario) -> None:
         """Run the scenario with each client or, if it has steps for another client, with each ordered pair."""
-        firsts = [self.runners[name] for name in played.only or self.runners]
-        has_other = any(step.by_other for step in played.steps)
+        firsts = [self.runners[name] for name in selected.only or self.runners]
+        has_other = any(step.by_other for step in selected.steps)
         for first, other in itertools.product(firsts, self.runners.values()) if has_other else zip(firsts, firsts):
             with self.subTest(first=first.name, other=other.name):
                 try:
-                    for step in played.steps:
+                    for step in selected.steps:
                         self.check(other if step.by_other else first, step)
                 finally:
                     self.reset(first, other)
@@ -149,7 +149,7 @@ def add_tests() -> None:
         for one in scenario.load(path):
             name = re.sub(r"\W+", "_", f"test {path.stem} {one.title}")
             assert not hasattr(Scenarios, name), f"{path} has two scenarios named {one.title}"
-            setattr(Scenarios, name, lambda self, played=one: self.play(played))
+            setattr(Scenarios, name, lambda self, selected=one: self.play(selected))
 
 
 if __name__ == "__main__":

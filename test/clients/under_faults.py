@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Caches, limiters, sessions, logs and jobs in four languages, while servers and workers are killed: no job is lost, none is done twice, all counters are
-right, no session is older than its last change, and each log has all entries once, in their order.
+"""Runs caches, limiters, sessions, logs and jobs in four languages while servers and workers are killed. Each job must be done exactly once, all counters
+must be right, no session may be stale, and each log must have all entries once and in order.
 
-Each program of the folder `under_faults` is called with a task, a name and a number, and ends with an error if it reads something wrong.
+Each program in the directory `under_faults` is called with a task, a name and a number, and fails if it reads a wrong value.
 
 usage: under_faults.py, or by hand: MCOMP_ROUNDS=20 MCOMP_FAULTS=100 MCOMP_SEED=7 under_faults.py -k two_copies"""
 from __future__ import annotations
@@ -25,10 +25,10 @@ from lib.replicated import ReplicatedGrid
 from lib.waiting import wait_until
 
 ROUNDS = int(os.environ.get("MCOMP_ROUNDS", "1"))
-FAULTS = int(os.environ.get("MCOMP_FAULTS", "3"))  # in each round
+FAULTS = int(os.environ.get("MCOMP_FAULTS", "3"))  # faults per round
 SEED = int(os.environ.get("MCOMP_SEED", "1"))
 COUNTS = {"cache": 600, "limiter": 100, "sessions": 200, "log": 200, "put": 100}
-LINES_MOST = 10
+MAX_LINES = 10
 FUNCTIONS = {"main.py": r"^def {}\(.*\n((?:[ ].*\n)+)", "main.mjs": r"^    async {}\(\) {{\n((?:     .*\n)+)", "main.go": r"^func {}\(.*\n((?:\t.*\n)+)",
              "c/main.c": r"^static void {}\(.*\n{{\n((?:[ ].*\n)+)"}
 
@@ -49,7 +49,7 @@ class UnderFaults(unittest.TestCase):
         return process
 
     def lines(self, begin: str) -> Counter[str]:
-        """Collects the output of the programs."""
+        """Count the programs' output lines that have the given prefix."""
         found: Counter[str] = Counter()
         for path in self.outputs:
             with open(path, encoding="utf-8") as file:
@@ -57,7 +57,7 @@ class UnderFaults(unittest.TestCase):
         return found
 
     def run_all(self, grid: Grid, fail: Callable[[int], None]) -> None:
-        """`fail` injects a fault into a node and lets it recover."""
+        """Run the clients of all languages under faults. `fail` injects a fault into a node and lets it recover."""
         self.grid = grid
         workers = {language: self.start(language, "work") for language in self.commands}
         for number in range(ROUNDS):
@@ -117,7 +117,7 @@ class UnderFaults(unittest.TestCase):
                 found = re.search(pattern.format("(?:log|events)" if task == "log" else task), text, re.M)
                 assert found is not None, (name, task)
                 lines = [line for line in found[1].splitlines() if re.search(r"\w", line)]
-                self.assertTrue(1 < len(lines) <= LINES_MOST, (name, task, len(lines)))
+                self.assertTrue(1 < len(lines) <= MAX_LINES, (name, task, len(lines)))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the change records that a primary sends. A copy must apply or reject each record, and a takeover must find the copy valid or report the error.
- * Input: a list of ranges, each with a kind (enum where), a 2-byte offset, a 1-byte length and the data. An END range closes a record. */
+ * Input: a list of ranges, each with a kind (enum target), a 2-byte offset, a 1-byte length and the data. An END range closes a record. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,11 +16,11 @@
 #define WRITE_BYTES 4096u
 #define RANGES_MAX 64u
 #define BYTES_MAX 65536u
-#define HEAD_BYTES 4u
+#define HEADER_BYTES 4u
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
-enum where { DATA, WRITES, TRANSACTIONS, HEADER, ANNEX, ANNEX_GIVEN, COMPARED, ANYWHERE, END, WHERES };
+enum target { DATA, WRITES, TRANSACTIONS, HEADER, OVERFLOW_AREA, OVERFLOW_FREED, COMPARED, ANYWHERE, END, TARGET_COUNT };
 
 struct records {
     _Alignas(8) uint8_t bytes[BYTES_MAX];
@@ -28,14 +28,14 @@ struct records {
 };
 
 /* The record under construction. */
-struct parts {
+struct record_builder {
     struct change_range range[RANGES_MAX];
     uint32_t ranges;
     uint8_t data[RANGES_MAX * 255];
     size_t bytes;
 };
 
-static struct segment *open_it(bool follows)
+static struct segment *open_segment(bool follows)
 {
     static char grid[32];
     snprintf(grid, sizeof grid, "fuzz-%d", (int)getpid());
@@ -49,23 +49,23 @@ static struct segment *open_it(bool follows)
     return segment;
 }
 
-static uint64_t place_of(const struct segment *segment, enum where where, uint64_t place)
+static uint64_t range_offset(const struct segment *segment, enum target target, uint64_t position)
 {
     static const enum layout_kind kinds[] = {[DATA] = LAYOUT_DATA, [WRITES] = LAYOUT_WRITES, [TRANSACTIONS] = LAYOUT_TRANSACTIONS};
     const struct layout_fixed *fixed = &segment->header->fixed;
-    switch (where) {
+    switch (target) {
     case DATA:
     case WRITES:
-    case TRANSACTIONS: return layout_section(fixed->section, fixed->section_count, kinds[where])->offset + place;
-    case HEADER: return change_fields[place % CHANGE_FIELDS].offset;
-    case ANNEX: return CHANGE_OVERFLOW | place;
-    case ANNEX_GIVEN: return CHANGE_OVERFLOW | CHANGE_ZEROS | place * PAGE_BYTES;
-    case COMPARED: return CHANGE_COMPARE | place;
-    default: return place << 48 | place; /* any combination of the defined bits */
+    case TRANSACTIONS: return layout_section(fixed->section, fixed->section_count, kinds[target])->offset + position;
+    case HEADER: return change_fields[position % CHANGE_FIELDS].offset;
+    case OVERFLOW_AREA: return CHANGE_OVERFLOW | position;
+    case OVERFLOW_FREED: return CHANGE_OVERFLOW | CHANGE_ZEROS | position * PAGE_BYTES;
+    case COMPARED: return CHANGE_COMPARE | position;
+    default: return position << 48 | position; /* any combination of the flag bits */
     }
 }
 
-static void end_record(struct records *records, struct parts *parts)
+static void end_record(struct records *records, struct record_builder *parts)
 {
     size_t ranges = parts->ranges * sizeof parts->range[0], bytes = (sizeof(struct change_record) + ranges + parts->bytes + 7) / 8 * 8;
     if (bytes <= sizeof records->bytes - records->count) {
@@ -83,19 +83,19 @@ static void end_record(struct records *records, struct parts *parts)
 
 static void make_records(struct records *records, const struct segment *segment, const uint8_t *at, size_t left)
 {
-    struct parts parts = {0};
-    while (left >= HEAD_BYTES) {
-        enum where where = at[0] % WHERES;
-        uint64_t place = at[1] | (uint64_t)at[2] << 8, length = at[3];
-        at += HEAD_BYTES;
-        left -= HEAD_BYTES;
-        if (where == END || parts.ranges == RANGES_MAX) {
+    struct record_builder parts = {0};
+    while (left >= HEADER_BYTES) {
+        enum target target = at[0] % TARGET_COUNT;
+        uint64_t position = at[1] | (uint64_t)at[2] << 8, length = at[3];
+        at += HEADER_BYTES;
+        left -= HEADER_BYTES;
+        if (target == END || parts.ranges == RANGES_MAX) {
             end_record(records, &parts);
             continue;
         }
-        bool follow = where != ANNEX_GIVEN;
+        bool follow = target != OVERFLOW_FREED;
         length = !follow || length <= left ? length : left;
-        parts.range[parts.ranges++] = (struct change_range){place_of(segment, where, place), follow ? length : length * PAGE_BYTES};
+        parts.range[parts.ranges++] = (struct change_range){range_offset(segment, target, position), follow ? length : length * PAGE_BYTES};
         if (!follow)
             continue;
         memcpy(parts.data + parts.bytes, at, length);
@@ -106,7 +106,7 @@ static void make_records(struct records *records, const struct segment *segment,
     end_record(records, &parts);
 }
 
-/* The transaction state in the copy must be usable. */
+/* Commits or aborts every prepared transaction, to check that the copy's transaction state is usable. */
 static void decide_all(struct segment *segment)
 {
     uint32_t session = 0, lane = 0;
@@ -124,7 +124,7 @@ static void decide_all(struct segment *segment)
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
 {
     static struct records records;
-    struct segment *segment = open_it(true);
+    struct segment *segment = open_segment(true);
     char grid[32];
     struct err err;
     uint32_t stripes[4];
@@ -138,7 +138,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     for (uint32_t found = segment_pop_mismatches(segment, stripes, 4); found > 0; found--)
         MC_ASSERT(stripes[found - 1] < segment_stripes(segment));
     segment_close(segment);
-    segment = open_it(false);
+    segment = open_segment(false);
     if (segment)
         decide_all(segment);
     segment_close(segment);

@@ -14,7 +14,7 @@
 #include "core/council/table.h"
 
 #define NODES 3u
-#define HEAD_BYTES 3u
+#define PREFIX_BYTES 3u
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
@@ -33,7 +33,7 @@ static void check_table(const struct council_table *table)
     table_close(&again);
 }
 
-static void take_entries(const uint8_t *bytes, size_t count)
+static void fuzz_entries(const uint8_t *bytes, size_t count)
 {
     struct council_table table;
     struct council_entry entry;
@@ -44,14 +44,14 @@ static void take_entries(const uint8_t *bytes, size_t count)
             continue;
         council_entry_encode(again, &entry);
         MC_ASSERT(memcmp(again, bytes, sizeof again) == 0);
-        bool takes = table_accepts(&table, &entry);
-        MC_ASSERT(table_apply(&table, &entry) == takes);
+        bool accepted = table_accepts(&table, &entry);
+        MC_ASSERT(table_apply(&table, &entry) == accepted);
         check_table(&table);
     }
     table_close(&table);
 }
 
-static void take_table(const uint8_t *bytes, size_t count)
+static void fuzz_table(const uint8_t *bytes, size_t count)
 {
     struct council_table table;
     MC_ASSERT(table_open(&table, NODES));
@@ -98,7 +98,7 @@ static void send_cb(void *arg, uint32_t node, struct outgoing *out)
 }
 
 /** The member always gets the same identity, because incoming messages refer to it. */
-static void hear_all(const uint8_t *bytes, size_t count)
+static void fuzz_messages(const uint8_t *bytes, size_t count)
 {
     static struct config config = {.grid = "fuzz", .nodes = NODES};
     char folder[64], file[96];
@@ -111,12 +111,12 @@ static void hear_all(const uint8_t *bytes, size_t count)
     MC_ASSERT(engine_open(&engine, &err) == MCOMP_OK);
     engine.store.id = 1;
     engine_start(&engine);
-    while (engine.running && count >= HEAD_BYTES) {
+    while (engine.running && count >= PREFIX_BYTES) {
         size_t length = bytes[1] | (size_t)bytes[2] << 8;
         uint32_t node = 1 + bytes[0] % (NODES - 1);
         struct message_in in;
-        bytes += HEAD_BYTES;
-        count -= HEAD_BYTES;
+        bytes += PREFIX_BYTES;
+        count -= PREFIX_BYTES;
         length = length < count ? length : count;
         if (!raft_message_decode(&in, 1, bytes, length))
             break;
@@ -134,8 +134,8 @@ static void hear_all(const uint8_t *bytes, size_t count)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
 {
-    static void (*const take[])(const uint8_t *, size_t) = {take_entries, take_table, hear_all};
+    static void (*const targets[])(const uint8_t *, size_t) = {fuzz_entries, fuzz_table, fuzz_messages};
     if (count > 0)
-        take[bytes[0] % 3](bytes + 1, count - 1);
+        targets[bytes[0] % 3](bytes + 1, count - 1);
     return 0;
 }

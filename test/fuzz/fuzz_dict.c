@@ -7,7 +7,7 @@
 #include "base/le.h"
 #include "unit/core/structures/region.h"
 
-#define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the table, and three blocks */
+#define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one block for the table and three for data */
 #define COMMAND_BYTES 6u
 #define OVERWRITE 0 /* overwrites two bytes of a block */
 #define OVERWRITE_TABLE 1
@@ -27,8 +27,8 @@ static void visit_piece(void *arg, const struct dict_piece *piece)
     *sum += piece->id + piece->number;
 }
 
-/** The key names a piece. */
-static void look_for_value(const uint8_t *block, const struct dict_step *step, uint64_t now_ms, struct dict_change *change)
+/** Treats the step's key as the ID of a piece of a long value, and looks up the piece and its owner. */
+static void probe_long_value(const uint8_t *block, const struct dict_step *step, uint64_t now_ms, struct dict_change *change)
 {
     struct dict_piece piece = {0};
     struct dict_value value;
@@ -42,10 +42,10 @@ static void look_for_value(const uint8_t *block, const struct dict_step *step, u
 }
 
 /** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */
-static void look(const struct region *region, const struct dict_step *step, uint64_t now_us)
+static void run_on_block_copy(const struct region *region, const struct dict_step *step, uint64_t now_us)
 {
     static struct dict_change change;
-    struct dict_step_result answer;
+    struct dict_step_result result;
     struct dict_entry entry;
     uint64_t sum = 0;
     uint32_t number = region_find(region, dict_hash(&region->dict, step->key, step->key_bytes));
@@ -57,9 +57,9 @@ static void look(const struct region *region, const struct dict_step *step, uint
     (void)!dict_for_each(&region->dict, block, now_us / 1000, visit, &sum);
     (void)!dict_count_expired(block, now_us / 1000, &(struct dict_expired){0});
     (void)!dict_for_each_piece(block, visit_piece, &sum);
-    look_for_value(block, step, now_us / 1000, &change);
-    if (dict_eval_step(block, step, now_us, &change, &answer) == DICT_DONE && answer.has_value && answer.value.bytes)
-        sum += answer.value.data[answer.value.bytes - 1];
+    probe_long_value(block, step, now_us / 1000, &change);
+    if (dict_eval_step(block, step, now_us, &change, &result) == DICT_DONE && result.has_value && result.value.bytes)
+        sum += result.value.data[result.value.bytes - 1];
     free(block);
 }
 
@@ -84,8 +84,8 @@ static void run_step(struct region *region, const uint8_t *command, uint64_t now
         step.value.bytes = sizeof(struct dict_long_ref);
     }
     step.hash = region_hash(region, &step);
-    if (a % 8 == 0) /* this dominates the run time */
-        look(region, &step, now_us);
+    if (a % 8 == 0) /* only occasionally, because this dominates the run time */
+        run_on_block_copy(region, &step, now_us);
     (void)!region_execute(region, &step, now_us);
 }
 
@@ -98,12 +98,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     uint64_t now_us = NOW_US;
     for (size_t at = 1; at + COMMAND_BYTES <= count; at += COMMAND_BYTES, now_us += 500) {
         const uint8_t *command = bytes + at;
-        uint16_t place;
-        memcpy(&place, command + 2, sizeof place);
+        uint16_t offset;
+        memcpy(&offset, command + 2, sizeof offset);
         if (command[0] == OVERWRITE)
-            memcpy(region_block(&region, command[1] % region.dict.blocks) + place % (DICT_BLOCK_BYTES - 1), command + 4, 2);
+            memcpy(region_block(&region, command[1] % region.dict.blocks) + offset % (DICT_BLOCK_BYTES - 1), command + 4, 2);
         else if (command[0] == OVERWRITE_TABLE)
-            memcpy(region.bytes + dict_slot_offset(place % region.dict.slots), command + 4, 2);
+            memcpy(region.bytes + dict_slot_offset(offset % region.dict.slots), command + 4, 2);
         else
             run_step(&region, command, now_us);
     }

@@ -7,15 +7,15 @@
 #include "base/le.h"
 #include "unit/core/structures/event_log.h"
 
-#define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one for the head, and three blocks */
+#define REGION_BYTES (4u * DICT_BLOCK_BYTES) /* one block for the header and three for data */
 #define COMMAND_BYTES 6u
 #define NOW_MS UINT64_C(1700000000000)
-enum { OVERWRITE, OVERWRITE_HEAD, READ }; /* any other command appends */
+enum { OVERWRITE, OVERWRITE_HEADER, READ }; /* any other command appends */
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
 /** Runs the step on a separately allocated block, so that AddressSanitizer catches out-of-bounds access. */
-static void read_some(struct event_log *log, uint64_t number, uint32_t entries)
+static void read_entries(struct event_log *log, uint64_t number, uint32_t entries)
 {
     struct events_run run;
     struct event event;
@@ -42,10 +42,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         const struct dict_value value = {DICT_DATA, a % (EVENTS_VALUE_BYTES_MAX + 1), data};
         if (command[0] == OVERWRITE)
             memcpy(event_log_block(&log, command[1] % log.dict.blocks) + a % (DICT_BLOCK_BYTES - 1), command + 4, 2);
-        else if (command[0] == OVERWRITE_HEAD)
+        else if (command[0] == OVERWRITE_HEADER)
             memcpy(log.bytes + a % (DICT_HEADER_BYTES - 1), command + 4, 2);
         else if (command[0] == READ)
-            read_some(&log, a, 1 + b);
+            read_entries(&log, a, 1 + b);
         else
             (void)!event_log_append(&log, &value, NOW_MS + at);
     }

@@ -26,7 +26,7 @@ static uint32_t checksum(const void *from, size_t bytes)
     return crc32c(0, (const uint8_t *)from + JOURNAL_CHECKED_FROM, bytes - JOURNAL_CHECKED_FROM);
 }
 
-/* Returns the checksum of the block. */
+/* Writes the block that the input describes into the file. Returns its checksum. */
 static uint32_t put_block(const uint8_t *at, uint32_t before)
 {
     uint32_t page = 2 + at[0] % (PAGES - 2), length = at[1] % 8 * JOURNAL_PAGE;
@@ -61,10 +61,10 @@ static void make_file(const char *folder, const uint8_t *bytes, size_t count)
     MC_ASSERT(fd >= 0 && write(fd, file, sizeof file) == (ssize_t)sizeof file && close(fd) == 0);
 }
 
-static void use(struct journal *journal)
+static void exercise_journal(struct journal *journal)
 {
     static const uint8_t records[5000];
-    struct journal_info facts = *journal_get_info(journal);
+    struct journal_info info = *journal_get_info(journal);
     struct journal_block block;
     struct err err;
     bool end = false;
@@ -73,7 +73,7 @@ static void use(struct journal *journal)
         MC_ASSERT(i <= PAGES);
         code = journal_read(journal, &block, &end, &err);
         if (code == MCOMP_OK && !end)
-            (void)crc32c(0, block.records, block.bytes); /* all of it can be read */
+            (void)crc32c(0, block.records, block.bytes); /* checks that every byte is readable */
     }
     MC_ASSERT(code == MCOMP_OK || code == MCOMP_DATA_LOSS || code == MCOMP_UNIMPLEMENTED);
     if (code != MCOMP_OK)
@@ -81,9 +81,9 @@ static void use(struct journal *journal)
     for (unsigned i = 0; i < 2 * PAGES && code == MCOMP_OK; i++)
         code = journal_append(journal, 0, records, sizeof records, &err);
     MC_ASSERT(code == MCOMP_RESOURCE_EXHAUSTED && journal_sync(journal, &err) == MCOMP_OK);
-    facts.base = *journal_next_location(journal);
-    facts.base_end = facts.base.position;
-    MC_ASSERT(journal_write_info(journal, &facts, &err) == MCOMP_OK);
+    info.base = *journal_next_location(journal);
+    info.base_end = info.base.position;
+    MC_ASSERT(journal_write_info(journal, &info, &err) == MCOMP_OK);
     MC_ASSERT(journal_append(journal, 0, records, sizeof records, &err) == MCOMP_OK);
     MC_ASSERT(journal_resume(journal, journal_synced_offset(journal), &err) == MCOMP_OK || journal_synced_offset(journal) == 0);
 }
@@ -97,7 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     MC_ASSERT(access(folder, F_OK) == 0 || mkdir(folder, 0700) == 0);
     make_file(folder, bytes, count);
     if (journal_open(&journal, folder, NAME, &err) == MCOMP_OK)
-        use(journal);
+        exercise_journal(journal);
     else
         MC_ASSERT(err.text[0]);
     journal_close(journal);

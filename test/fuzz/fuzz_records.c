@@ -6,7 +6,7 @@
 
 #include "net/tls/records.h"
 
-#define ROOM (TLS_HEADER_BYTES + RECORD_SEALED_BYTES)
+#define RECORD_CAPACITY (TLS_HEADER_BYTES + RECORD_SEALED_BYTES)
 #define KIND_RAW 255
 #define KIND_LONG 128
 #define LONG_TIMES 65u /* at 255 bytes each, exceeds the limit but still fits a record's length field */
@@ -39,13 +39,13 @@ static size_t next_record(struct records *records, const uint8_t **at, const uin
         return records_peek_length(to, length);
     }
     size_t times = kind & KIND_LONG ? LONG_TIMES : 1, sealed = times * length + 1 + KEYS_TAG_BYTES;
-    const uint8_t head[TLS_HEADER_BYTES] = {23, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
-    memcpy(to, head, sizeof head);
-    uint8_t *inside = to + sizeof head;
+    const uint8_t header[TLS_HEADER_BYTES] = {23, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
+    memcpy(to, header, sizeof header);
+    uint8_t *inside = to + sizeof header;
     for (size_t i = 0; i < times; i++)
         memcpy(inside + i * length, content, length);
-    MC_ASSERT(keys_seal(&records->out, head, sizeof head, inside, times * length, kind & (KIND_LONG - 1), inside));
-    return sizeof head + sealed;
+    MC_ASSERT(keys_seal(&records->out, header, sizeof header, inside, times * length, kind & (KIND_LONG - 1), inside));
+    return sizeof header + sealed;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
@@ -57,16 +57,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     records->key_max = 4;
     records->connected = bytes[0] & 1;
     const uint8_t *at = bytes + 1, *end = bytes + count;
-    uint8_t record[ROOM];
+    uint8_t record[RECORD_CAPACITY];
     enum record_kind kind = RECORD_NOTHING;
     for (size_t length; kind < RECORD_END && (length = next_record(records, &at, end, record)) > 0;) {
         size_t data, before = records->in.records;
-        uint8_t *heard = malloc(records_plaintext_size(length) + 1);
-        MC_ASSERT(heard);
-        kind = records_unseal(records, record, length, heard, &data);
+        uint8_t *plaintext = malloc(records_plaintext_size(length) + 1);
+        MC_ASSERT(plaintext);
+        kind = records_unseal(records, record, length, plaintext, &data);
         MC_ASSERT(kind == RECORD_DATA ? data > 0 && data <= RECORD_BYTES : data == 0);
-        free(heard);
-        if (kind == RECORD_NOTHING && records->in.records < before) /* new keys: the other direction is the other side here */
+        free(plaintext);
+        if (kind == RECORD_NOTHING && records->in.records < before) /* after a key update, renew the sending keys too, since they play the peer */
             MC_ASSERT(keys_renew(&records->out));
     }
     records_close(records);

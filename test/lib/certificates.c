@@ -33,7 +33,7 @@ static X509 *create_cert(EVP_PKEY *key, const char *name, long serial, int from_
     return cert;
 }
 
-struct authority *authority_make(void)
+struct authority *authority_create(void)
 {
     struct authority *authority = calloc(1, sizeof *authority);
     authority->key = EVP_EC_gen("P-256");
@@ -59,10 +59,10 @@ static FILE *create_file(char path[CONFIG_PATH_BYTES], const char *directory, co
     return file;
 }
 
-void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_odd *defects,
+void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_defects *defects,
                      struct context_files *files)
 {
-    static const struct certificate_odd no_defects;
+    static const struct certificate_defects no_defects;
     char names[512];
     defects = defects ? defects : &no_defects;
     const struct authority *issuer = defects->issuer ? defects->issuer : authority;

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A client that shows whether three nodes hold data from the same instant. It writes each number to one node after another, and records when."""
+"""A client that shows whether three nodes hold data from the same instant. It writes each number to one node after another, and records the time."""
 from __future__ import annotations
 
 import struct

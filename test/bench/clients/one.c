@@ -17,10 +17,10 @@
 #include <time.h>
 
 #define WARM 3000u /* warm-up calls, which are not counted */
-#define PLACES 1000u
+#define SLOTS 1000u
 #define VALUE_BYTES 64u
 #define CALLS_MAX 1000u
-#define TOOK_MAX 50000000u
+#define SAMPLES_MAX 50000000u
 #define T 60000u /* ms */
 
 enum kind { READ, WRITE, ADD, TRANSACTION, KINDS };
@@ -30,9 +30,9 @@ static enum kind kind;
 static char value[VALUE_BYTES + 1];
 static uint64_t random_state = 1;
 
-static _Noreturn void fail(const char *why)
+static _Noreturn void fail(const char *reason)
 {
-    fprintf(stderr, "one: %s\n", why);
+    fprintf(stderr, "one: %s\n", reason);
     exit(1);
 }
 
@@ -43,34 +43,34 @@ static uint64_t now_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static uint32_t any_place(void)
+static uint32_t random_slot(void)
 {
     random_state = random_state * 6364136223846793005u + 1442695040888963407u;
-    return (uint32_t)(random_state >> 33) % PLACES;
+    return (uint32_t)(random_state >> 33) % SLOTS;
 }
 
-static uint32_t other_than(uint32_t place)
+static uint32_t other_slot(uint32_t slot)
 {
-    return (place + 1 + any_place() % (PLACES - 1)) % PLACES;
+    return (slot + 1 + random_slot() % (SLOTS - 1)) % SLOTS;
 }
 
 /* ---- measurements ---- */
 
-static uint32_t *took; /* ns */
-static uint64_t number, begun_at, end_at, processor_at;
+static uint32_t *latencies; /* ns */
+static uint64_t number, start_at, end_at, cpu_start;
 static double seconds;
 
 /** Records a completed call, given its start time. Returns true if another call should be made. */
-static bool note(uint64_t begun)
+static bool record_call(uint64_t start)
 {
     uint64_t now = now_ns(CLOCK_MONOTONIC);
     number++;
-    if (number > WARM && number - WARM <= TOOK_MAX)
-        took[number - WARM - 1] = (uint32_t)(now - begun);
+    if (number > WARM && number - WARM <= SAMPLES_MAX)
+        latencies[number - WARM - 1] = (uint32_t)(now - start);
     if (number == WARM) {
-        begun_at = now;
+        start_at = now;
         end_at = now + (uint64_t)(seconds * 1e9);
-        processor_at = now_ns(CLOCK_PROCESS_CPUTIME_ID);
+        cpu_start = now_ns(CLOCK_PROCESS_CPUTIME_ID);
     }
     return number < WARM || now < end_at;
 }
@@ -81,13 +81,13 @@ static int compare(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-static void show(void)
+static void print_results(void)
 {
-    uint64_t lasted = now_ns(CLOCK_MONOTONIC) - begun_at, used = now_ns(CLOCK_PROCESS_CPUTIME_ID) - processor_at, count = number - WARM;
-    if (count > TOOK_MAX)
+    uint64_t elapsed = now_ns(CLOCK_MONOTONIC) - start_at, used = now_ns(CLOCK_PROCESS_CPUTIME_ID) - cpu_start, count = number - WARM;
+    if (count > SAMPLES_MAX)
         fail("too many calls: measure for a shorter time");
-    qsort(took, count, sizeof *took, compare);
-    printf("{\"p50_ns\": %" PRIu32 ", \"per_second\": %.1f, \"processor_ns\": %.1f}\n", took[count / 2], (double)count / (double)lasted * 1e9,
+    qsort(latencies, count, sizeof *latencies, compare);
+    printf("{\"p50_ns\": %" PRIu32 ", \"per_second\": %.1f, \"processor_ns\": %.1f}\n", latencies[count / 2], (double)count / (double)elapsed * 1e9,
            (double)used / (double)count);
 }
 
@@ -97,31 +97,31 @@ static struct mcomp *grid;
 static struct mcomp_region *region;
 static struct mcomp_error error;
 
-static void check(enum mcomp_status status, const struct mcomp_error *why)
+static void check(enum mcomp_status status, const struct mcomp_error *reason)
 {
     if (status != MCOMP_OK)
-        fail(why->text);
+        fail(reason->text);
 }
 
-static void add_twice(struct mcomp_txn *txn)
+static void add_transfer(struct mcomp_txn *txn)
 {
-    uint32_t from = any_place();
+    uint32_t from = random_slot();
     check(mcomp_txn_add(txn, 8 * from, UINT64_MAX, NULL, &error), &error);
-    check(mcomp_txn_add(txn, 8 * other_than(from), 1, NULL, &error), &error);
+    check(mcomp_txn_add(txn, 8 * other_slot(from), 1, NULL, &error), &error);
 }
 
 static void call_mcomp(struct mcomp_txn *txn)
 {
     char found[VALUE_BYTES];
     if (kind == READ) {
-        check(mcomp_region_read(region, VALUE_BYTES * any_place(), found, sizeof found, T, &error), &error);
+        check(mcomp_region_read(region, VALUE_BYTES * random_slot(), found, sizeof found, T, &error), &error);
     } else if (kind == WRITE) {
-        check(mcomp_region_write(region, VALUE_BYTES * any_place(), value, VALUE_BYTES, T, &error), &error);
+        check(mcomp_region_write(region, VALUE_BYTES * random_slot(), value, VALUE_BYTES, T, &error), &error);
     } else if (kind == ADD) {
-        check(mcomp_region_fetch_add(region, 8 * any_place(), 1, NULL, T, &error), &error);
+        check(mcomp_region_fetch_add(region, 8 * random_slot(), 1, NULL, T, &error), &error);
     } else {
         mcomp_txn_reset(txn);
-        add_twice(txn);
+        add_transfer(txn);
         check(mcomp_txn_commit(txn, T, NULL, &error), &error);
     }
 }
@@ -129,17 +129,17 @@ static void call_mcomp(struct mcomp_txn *txn)
 struct caller {
     struct mcomp_queue *queue;
     struct mcomp_txn *txn;
-    uint64_t begun;
+    uint64_t start;
     char found[VALUE_BYTES];
 };
 
 static void submit(struct caller *caller);
 
-static void complete(void *arg, const struct mcomp_completion *completion)
+static void on_complete(void *arg, const struct mcomp_completion *completion)
 {
     struct caller *caller = arg;
     check(completion->status, completion->error);
-    if (note(caller->begun))
+    if (record_call(caller->start))
         submit(caller);
 }
 
@@ -147,18 +147,18 @@ static void submit(struct caller *caller)
 {
     enum mcomp_status status;
     uint64_t address = 0;
-    caller->begun = now_ns(CLOCK_MONOTONIC);
+    caller->start = now_ns(CLOCK_MONOTONIC);
     if (kind == READ) {
-        status = mcomp_queue_region_read(caller->queue, region, VALUE_BYTES * any_place(), caller->found, VALUE_BYTES, T, complete, caller, &error);
+        status = mcomp_queue_region_read(caller->queue, region, VALUE_BYTES * random_slot(), caller->found, VALUE_BYTES, T, on_complete, caller, &error);
     } else if (kind == WRITE) {
-        status = mcomp_queue_region_write(caller->queue, region, VALUE_BYTES * any_place(), value, VALUE_BYTES, T, complete, caller, &error);
+        status = mcomp_queue_region_write(caller->queue, region, VALUE_BYTES * random_slot(), value, VALUE_BYTES, T, on_complete, caller, &error);
     } else if (kind == ADD) {
-        check(mcomp_region_address(region, 8 * any_place(), 8, &address, &error), &error);
-        status = mcomp_queue_fetch_add(caller->queue, address, 1, T, complete, caller, &error);
+        check(mcomp_region_address(region, 8 * random_slot(), 8, &address, &error), &error);
+        status = mcomp_queue_fetch_add(caller->queue, address, 1, T, on_complete, caller, &error);
     } else {
         mcomp_txn_reset(caller->txn);
-        add_twice(caller->txn);
-        status = mcomp_queue_txn(caller->queue, caller->txn, T, complete, caller, &error);
+        add_transfer(caller->txn);
+        status = mcomp_queue_txn(caller->queue, caller->txn, T, on_complete, caller, &error);
     }
     check(status, &error);
 }
@@ -172,11 +172,11 @@ static void run_mcomp(uint32_t calls)
     for (uint32_t i = 0; i < calls; i++)
         check(mcomp_region_txn_begin(region, &callers[i].txn, &error), &error);
     if (calls == 1) {
-        uint64_t begun;
+        uint64_t start;
         do {
-            begun = now_ns(CLOCK_MONOTONIC);
+            start = now_ns(CLOCK_MONOTONIC);
             call_mcomp(callers[0].txn);
-        } while (note(begun));
+        } while (record_call(start));
     } else {
         check(mcomp_region_check(region, T, &error), &error);
         check(mcomp_queue_open(grid, &queue, &error), &error);
@@ -187,32 +187,32 @@ static void run_mcomp(uint32_t calls)
         while (mcomp_queue_pending(queue) > 0)
             mcomp_queue_run(queue, -1);
     }
-    show();
+    print_results();
 }
 
 /* ---- Redis ---- */
 
 static redisContext *redis;
 
-static void append(void)
+static void queue_redis_call(void)
 {
     int status;
     if (kind == READ) {
-        status = redisAppendCommand(redis, "GET value:%u", any_place());
+        status = redisAppendCommand(redis, "GET value:%u", random_slot());
     } else if (kind == WRITE) {
-        status = redisAppendCommand(redis, "SET value:%u %b", any_place(), value, (size_t)VALUE_BYTES);
+        status = redisAppendCommand(redis, "SET value:%u %b", random_slot(), value, (size_t)VALUE_BYTES);
     } else if (kind == ADD) {
-        status = redisAppendCommand(redis, "INCRBY number:%u 1", any_place());
+        status = redisAppendCommand(redis, "INCRBY number:%u 1", random_slot());
     } else {
-        uint32_t from = any_place();
+        uint32_t from = random_slot();
         status = redisAppendCommand(redis, "MULTI") | redisAppendCommand(redis, "INCRBY number:%u -1", from);
-        status |= redisAppendCommand(redis, "INCRBY number:%u 1", other_than(from)) | redisAppendCommand(redis, "EXEC");
+        status |= redisAppendCommand(redis, "INCRBY number:%u 1", other_slot(from)) | redisAppendCommand(redis, "EXEC");
     }
     if (status != REDIS_OK)
         fail(redis->errstr);
 }
 
-static void receive(void)
+static void receive_redis_reply(void)
 {
     for (int i = kind == TRANSACTION ? 4 : 1; i > 0; i--) {
         redisReply *reply;
@@ -226,25 +226,25 @@ static void receive(void)
 
 static void run_redis(uint32_t calls)
 {
-    static uint64_t begun[CALLS_MAX]; /* in reply order */
+    static uint64_t start[CALLS_MAX]; /* start times of the calls in flight, in reply order */
     const char *port = getenv("REDIS_PORT");
     redis = redisConnect("127.0.0.1", port ? (int)strtol(port, NULL, 10) : 6379);
     if (!redis || redis->err)
         fail("cannot connect to Redis");
     for (uint32_t i = 0; i < calls; i++) {
-        begun[i] = now_ns(CLOCK_MONOTONIC);
-        append();
+        start[i] = now_ns(CLOCK_MONOTONIC);
+        queue_redis_call();
     }
-    for (uint32_t at = 0, under_way = calls; under_way > 0; at = (at + 1) % calls) {
-        receive();
-        under_way--;
-        if (note(begun[at])) {
-            begun[at] = now_ns(CLOCK_MONOTONIC);
-            append();
-            under_way++;
+    for (uint32_t at = 0, in_flight = calls; in_flight > 0; at = (at + 1) % calls) {
+        receive_redis_reply();
+        in_flight--;
+        if (record_call(start[at])) {
+            start[at] = now_ns(CLOCK_MONOTONIC);
+            queue_redis_call();
+            in_flight++;
         }
     }
-    show();
+    print_results();
 }
 
 int main(int argc, char **argv)
@@ -258,8 +258,8 @@ int main(int argc, char **argv)
         return 2;
     }
     memset(value, 'x', VALUE_BYTES);
-    took = malloc(TOOK_MAX * sizeof *took);
-    if (!took)
+    latencies = malloc(SAMPLES_MAX * sizeof *latencies);
+    if (!latencies)
         fail("there is no memory");
     (strcmp(argv[1], "mcomp") == 0 ? run_mcomp : run_redis)((uint32_t)calls);
     return 0;

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 WARM = 3000  # warm-up calls, which are not counted
-ENTRIES, PLACES = 100000, 1000
+ENTRIES, SLOTS = 100000, 1000
 ENTRY, VALUE = b"x" * 100, b"x" * 64
 
 
@@ -23,55 +23,55 @@ def key() -> str:
     return f"key:{random.randrange(ENTRIES):012}"
 
 
-def place() -> int:
-    return random.randrange(PLACES)
+def random_slot() -> int:
+    return random.randrange(SLOTS)
 
 
-def two_places() -> list[int]:
-    return random.sample(range(PLACES), 2)
+def two_slots() -> list[int]:
+    return random.sample(range(SLOTS), 2)
 
 
 def mcomp_calls(grid: Any, texts: Any, values: Any, numbers: Any) -> dict[str, Callable[[], Any]]:
     def move() -> Any:
-        one, other = two_places()
+        one, other = two_slots()
         return numbers.transaction().add(8 * one, -1).add(8 * other, 1).commit()
 
     return {"get": lambda: texts.get(key()), "put": lambda: texts.put(key(), ENTRY),
-            "read": lambda: values.read(64 * place(), 64), "write": lambda: values.write(64 * place(), VALUE), "add": lambda: numbers.fetch_add(8 * place(), 1),
-            "transaction": move}
+            "read": lambda: values.read(64 * random_slot(), 64), "write": lambda: values.write(64 * random_slot(), VALUE),
+            "add": lambda: numbers.fetch_add(8 * random_slot(), 1), "transaction": move}
 
 
 def redis_calls(server: Any) -> dict[str, Callable[[], Any]]:
     def move() -> Any:
-        one, other = two_places()
+        one, other = two_slots()
         return server.pipeline().incrby(f"number:{one}", -1).incrby(f"number:{other}", 1).execute()
 
     return {"get": lambda: server.get(key()), "put": lambda: server.set(key(), ENTRY),
-            "read": lambda: server.get(f"value:{place()}"), "write": lambda: server.set(f"value:{place()}", VALUE),
-            "add": lambda: server.incrby(f"number:{place()}", 1), "transaction": move}
+            "read": lambda: server.get(f"value:{random_slot()}"), "write": lambda: server.set(f"value:{random_slot()}", VALUE),
+            "add": lambda: server.incrby(f"number:{random_slot()}", 1), "transaction": move}
 
 
-class Watch:
+class Stopwatch:
     """Counts calls and decides when to stop."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds, self.numbers, self.took = seconds, itertools.count(1), list[int]()
-        self.begun = self.end = self.processor = 0
+        self.start = self.end = self.cpu_start = 0
 
-    def note(self, begun: int) -> bool:
+    def record(self, start: int) -> bool:
         """Record a completed call. Returns True if another call should be made."""
         now = time.perf_counter_ns()
         number = next(self.numbers)
         if number > WARM:
-            self.took.append(now - begun)
+            self.took.append(now - start)
         elif number == WARM:
-            self.begun, self.end, self.processor = now, now + int(self.seconds * 1e9), time.process_time_ns()
+            self.start, self.end, self.cpu_start = now, now + int(self.seconds * 1e9), time.process_time_ns()
         return number < WARM or now < self.end
 
-    def show(self) -> None:
-        took, count = time.perf_counter_ns() - self.begun, len(self.took)
+    def report(self) -> None:
+        took, count = time.perf_counter_ns() - self.start, len(self.took)
         print(json.dumps({"p50_ns": statistics.median(self.took), "per_second": count / took * 1e9,
-                          "processor_ns": (time.process_time_ns() - self.processor) / count}))
+                          "processor_ns": (time.process_time_ns() - self.cpu_start) / count}))
 
 
 def check(result: Any) -> None:
@@ -79,7 +79,7 @@ def check(result: Any) -> None:
         raise AssertionError("the call says that it did nothing")
 
 
-def measure_one(store: str, kind: str, watch: Watch) -> None:
+def measure_one(store: str, kind: str, watch: Stopwatch) -> None:
     if store == "mcomp":
         import mcomp
         grid = mcomp.Grid(os.environ["MCOMP_CONFIG"])
@@ -89,13 +89,13 @@ def measure_one(store: str, kind: str, watch: Watch) -> None:
         call = redis_calls(redis.Redis(port=int(os.environ["REDIS_PORT"])))[kind]
     more = True
     while more:
-        begun = time.perf_counter_ns()
+        start = time.perf_counter_ns()
         check(call())
-        more = watch.note(begun)
-    watch.show()
+        more = watch.record(start)
+    watch.report()
 
 
-async def measure_many(store: str, kind: str, calls: int, watch: Watch) -> None:
+async def measure_many(store: str, kind: str, calls: int, watch: Stopwatch) -> None:
     if store == "mcomp":
         from mcomp import aio
         grid = aio.Grid(os.environ["MCOMP_CONFIG"])
@@ -107,16 +107,16 @@ async def measure_many(store: str, kind: str, calls: int, watch: Watch) -> None:
     async def repeat() -> None:
         more = True
         while more:
-            begun = time.perf_counter_ns()
+            start = time.perf_counter_ns()
             check(await call())
-            more = watch.note(begun)
+            more = watch.record(start)
 
     await asyncio.gather(*(repeat() for _ in range(calls)))
-    watch.show()
+    watch.report()
 
 
 if __name__ == "__main__":
     if sys.argv[3] == "1":
-        measure_one(sys.argv[1], sys.argv[2], Watch(float(sys.argv[4])))
+        measure_one(sys.argv[1], sys.argv[2], Stopwatch(float(sys.argv[4])))
     else:
-        asyncio.run(measure_many(sys.argv[1], sys.argv[2], int(sys.argv[3]), Watch(float(sys.argv[4]))))
+        asyncio.run(measure_many(sys.argv[1], sys.argv[2], int(sys.argv[3]), Stopwatch(float(sys.argv[4]))))

@@ -16,7 +16,7 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-// transfer moves money between banks on different nodes, and counts it at both.
+// transfer moves money between banks on different nodes, and counts the transfer at both.
 func transfer(ctx context.Context, grid *mcomp.Grid, name string, count int) error {
 	north, south := grid.Dict("north"), grid.Dict("south")
 	account := func() string { return strconv.Itoa(rand.Intn(20)) }
@@ -34,7 +34,7 @@ func transfer(ctx context.Context, grid *mcomp.Grid, name string, count int) err
 	return nil
 }
 
-// put adds jobs, with a note on another node.
+// put enqueues jobs, and counts each in a dictionary on another node.
 func put(ctx context.Context, grid *mcomp.Grid, name string, count int) error {
 	mails, noted := grid.Jobs("mails", &mcomp.JobOptions{Attempts: 10000}), grid.Dict("noted")
 	for i := 0; i < count; i++ {
@@ -55,7 +55,7 @@ func work(ctx context.Context, grid *mcomp.Grid, _ string, _ int) error {
 			return err
 		}
 		err := grid.Transact(ctx, mcomp.EndJob(job), mcomp.AddToEntry(sent, text, 1, nil), mcomp.AppendToLog(history, text))
-		if errors.Is(err, mcomp.NotFound) { // another worker has it
+		if errors.Is(err, mcomp.NotFound) { // the job was reassigned to another worker
 			return nil
 		}
 		return err

@@ -6,7 +6,7 @@ import {createRequire} from "node:module";
 const {Grid} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT), [, , task, name, count] = process.argv;
 const grid = await Grid.open({timeoutMs: 300000}), any = (limit) => Math.floor(Math.random() * limit);
 const tasks = {
-    /** Move money between banks on different nodes, and count it at both. */
+    /** Transfers money between banks on different nodes, and counts the transfer at both. */
     async transfer() {
         for (let i = 0; i < Number(count); i++) {
             const banks = [grid.dict("north"), grid.dict("south")], [one, other] = any(2) ? banks : banks.reverse(), amount = 1 + any(99);
@@ -15,7 +15,7 @@ const tasks = {
             assert.ok(committed);
         }
     },
-    /** Add jobs, with a note on another node. */
+    /** Enqueues jobs, and counts each in a dictionary on another node. */
     async put() {
         const mails = grid.jobs("mails", {attempts: 10000}), noted = grid.dict("noted");
         for (let i = 0; i < Number(count); i++)

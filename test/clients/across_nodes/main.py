@@ -7,18 +7,18 @@ import mcomp
 
 
 def transfer(grid, name, count):
-    """Move money between banks on different nodes, and count it at both."""
+    """Transfer money between banks on different nodes, and count the transfer at both."""
     banks = [grid.dict("north"), grid.dict("south")]
-    chance = random.Random(name)
+    rng = random.Random(name)
     for _ in range(count):
-        chance.shuffle(banks)
-        amount, (one, other) = chance.randrange(1, 100), banks
-        grid.transaction().add(one, str(chance.randrange(20)), -amount).add(other, str(chance.randrange(20)), amount) \
+        rng.shuffle(banks)
+        amount, (one, other) = rng.randrange(1, 100), banks
+        grid.transaction().add(one, str(rng.randrange(20)), -amount).add(other, str(rng.randrange(20)), amount) \
             .add(one, name).add(other, name).commit()
 
 
 def put(grid, name, count):
-    """Add jobs, with a note on another node."""
+    """Enqueue jobs, and count each in a dictionary on another node."""
     mails, noted = grid.jobs("mails", attempts=10000), grid.dict("noted")
     for number in range(count):
         grid.transaction().put(mails, f"{name} {number}").add(noted, name).commit()

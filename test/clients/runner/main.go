@@ -14,7 +14,7 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-const patience = 5 * time.Minute
+const timeout = 5 * time.Minute
 
 type step struct {
 	Op, Name               string
@@ -35,7 +35,7 @@ var (
 	ctx     = context.Background()
 	grids   []*mcomp.Grid
 	handles = map[string]any{}
-	jobs    = map[string]*mcomp.Job{} // the one last taken from each queue
+	jobs    = map[string]*mcomp.Job{} // the job most recently taken from each queue
 )
 
 func open[T any](s step, handle T) T {
@@ -56,7 +56,7 @@ func (s step) dict() *mcomp.Dict {
 }
 
 func (s step) queue() *mcomp.Queue {
-	return open(s, grids[s.Grid].Jobs(s.Name, &mcomp.JobOptions{Attempts: s.Attempts, Lease: patience}))
+	return open(s, grids[s.Grid].Jobs(s.Name, &mcomp.JobOptions{Attempts: s.Attempts, Lease: timeout}))
 }
 
 func (s step) log() *mcomp.Log      { return open(s, grids[s.Grid].Log(s.Name)) }

@@ -3,9 +3,9 @@
 import {createRequire} from "node:module";
 import {createInterface} from "node:readline";
 
-const {Grid, McompError} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT), PATIENCE_MS = 300000;
-const grids = await Promise.all(process.argv.slice(2).map((config) => Grid.open({config, timeoutMs: PATIENCE_MS})));
-const handles = new Map(), jobs = new Map(); // jobs: the one last taken from each queue
+const {Grid, McompError} = createRequire(import.meta.url)(process.env.MCOMP_CLIENT), TIMEOUT_MS = 300000;
+const grids = await Promise.all(process.argv.slice(2).map((config) => Grid.open({config, timeoutMs: TIMEOUT_MS})));
+const handles = new Map(), jobs = new Map(); // jobs: the job most recently taken from each queue
 
 const PARSERS = {t: (text) => Buffer.from(text, "hex").toString("utf16le"), b: (text) => Buffer.from(text, "hex"), r: Number,
     i: (text) => Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text)};
@@ -40,7 +40,7 @@ function open({grid, name}, kind, options) {
 }
 
 const dict = (step) => open(step, step.cache ? "cache" : "dict", {nodes: step.nodes});
-const queue = (step) => open(step, "jobs", {attempts: step.attempts, leaseMs: PATIENCE_MS});
+const queue = (step) => open(step, "jobs", {attempts: step.attempts, leaseMs: TIMEOUT_MS});
 const log = (step) => open(step, "log", {});
 
 /** Calls a method of the target, or adds the same change to a transaction. */

@@ -13,7 +13,7 @@ import mcomp
 import mcomp.aio
 
 Step = dict[str, Any]
-PATIENCE_S = 300
+TIMEOUT_S = 300
 PARSERS = {"t": lambda text: bytes.fromhex(text).decode("utf-16-le", "surrogatepass"), "b": bytes.fromhex, "i": int, "r": float}
 
 
@@ -37,7 +37,7 @@ def tag(value: Any) -> Any:
     return value if value is None or isinstance(value, bool) else f"{'i' if isinstance(value, int) else 'r'}:{value}"
 
 
-async def settle(result: Any) -> Any:
+async def resolve(result: Any) -> Any:
     """Return the result of a blocking call, a coroutine or an asynchronous iterator."""
     if inspect.isasyncgen(result):
         return [member async for member in result]
@@ -55,7 +55,7 @@ def seconds(step: Step, name: str) -> Any:
 
 
 class Runner:
-    """Each method named op_X is the operation X."""
+    """Runs steps. The method op_X implements the operation X."""
 
     def __init__(self, grids: list[Any]) -> None:
         self.grids = grids
@@ -66,7 +66,7 @@ class Runner:
         return self.open(step["grid"], "cache" if step.get("cache") else "dict", step["name"], nodes=step.get("nodes", 1))
 
     def queue(self, step: Step) -> Any:
-        return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=PATIENCE_S)
+        return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=TIMEOUT_S)
 
     def log(self, step: Step) -> Any:
         return self.open(step["grid"], "log", step["name"])
@@ -84,7 +84,7 @@ class Runner:
                          if_absent=step.get("if_absent", False), if_present=step.get("if_present", False))
 
     async def op_get(self, step: Step) -> Any:
-        value = await settle(self.dict(step).get(untag(step["key"]), ...))
+        value = await resolve(self.dict(step).get(untag(step["key"]), ...))
         return value if value is None else required(value)
 
     def op_pop(self, step: Step) -> Any:
@@ -98,28 +98,28 @@ class Runner:
         return self.call(txn, self.dict(step), "add", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"))
 
     async def op_renew(self, step: Step) -> Any:
-        return required(await settle(self.dict(step).renew(untag(step["key"]), seconds(step, "expire_ms"))))
+        return required(await resolve(self.dict(step).renew(untag(step["key"]), seconds(step, "expire_ms"))))
 
     def op_count(self, step: Step) -> Any:
         entries = self.dict(step)
         return entries.count() if hasattr(entries, "count") else len(entries)
 
     async def op_items(self, step: Step) -> Any:
-        return list(await settle(self.dict(step).items()))
+        return list(await resolve(self.dict(step).items()))
 
     def op_clear(self, step: Step) -> Any:
         return self.dict(step).clear()
 
     async def op_allow(self, step: Step) -> Any:
         limiter = self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), strict=step.get("strict", False))
-        answer = await settle(limiter.allow(untag(step["key"]), step.get("count", 1)))
+        answer = await resolve(limiter.allow(untag(step["key"]), step.get("count", 1)))
         return [answer.allowed, answer.left]
 
     async def op_push(self, step: Step, txn: Any = None) -> None:
-        await settle(self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0))
+        await resolve(self.call(txn, self.queue(step), "put", untag(step["value"]), delay=seconds(step, "delay_ms") or 0))
 
     async def op_take(self, step: Step) -> Any:
-        job = self.jobs[step["name"]] = required(await settle(self.queue(step).take()))
+        job = self.jobs[step["name"]] = required(await resolve(self.queue(step).take()))
         return [job.data, job.attempts]
 
     def op_done(self, step: Step, txn: Any = None) -> Any:
@@ -132,7 +132,7 @@ class Runner:
         return self.queue(step).counts()
 
     async def op_failed(self, step: Step) -> Any:
-        failed = await settle(self.queue(step).failed())
+        failed = await resolve(self.queue(step).failed())
         self.jobs.update({step["name"]: job for job in failed})
         return [job.data for job in failed]
 
@@ -140,40 +140,40 @@ class Runner:
         return self.call(txn, self.log(step), "append", untag(step["value"]))
 
     async def op_read(self, step: Step) -> Any:
-        return [[entry.number, entry.data] for entry in await settle(self.log(step).read(step.get("after", 0), wait=0))]
+        return [[entry.number, entry.data] for entry in await resolve(self.log(step).read(step.get("after", 0), wait=0))]
 
     async def op_state(self, step: Step) -> Any:
-        state = await settle(self.log(step).state())
+        state = await resolve(self.log(step).state())
         return [state.first, state.last]
 
     async def op_transaction(self, step: Step) -> Any:
         txn = self.grids[step["grid"]].transaction()
         for change in step["steps"]:
-            await settle(getattr(self, "op_" + change["op"])(change, txn))
+            await resolve(getattr(self, "op_" + change["op"])(change, txn))
         try:
-            await settle(txn.commit())
+            await resolve(txn.commit())
         except mcomp.StepRefused as error:
             return error.step
         return True
 
     async def run(self, step: Step) -> Any:
         try:
-            return {"value": tag(await settle(await settle(getattr(self, "op_" + step["op"])(step))))}
+            return {"value": tag(await resolve(await resolve(getattr(self, "op_" + step["op"])(step))))}
         except mcomp.Error as error:
             return {"error": error.status.name, "text": str(error)}
-        except ValueError as error:  # as from str.encode() and json.dumps()
+        except ValueError as error:  # raised by str.encode() and json.dumps()
             return {"error": "INVALID_ARGUMENT", "text": str(error)}
         except TypeError as error:  # the stored value has another type
             return {"error": "FAILED_PRECONDITION", "text": str(error)}
 
 
 async def main(mode: str, *configs: str) -> None:
-    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=PATIENCE_S) for config in configs]
+    grids: list[Any] = [(mcomp.aio.Grid if mode == "asyncio" else mcomp.Grid)(config, timeout=TIMEOUT_S) for config in configs]
     runner = Runner(grids)
     while line := await asyncio.to_thread(sys.stdin.readline):
         print(json.dumps(await runner.run(json.loads(line))), flush=True)
     for grid in grids:
-        await settle(grid.close())
+        await resolve(grid.close())
 
 
 sys.setrecursionlimit(5000)  # for deeply nested values

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Made segment-v1, a segment as release 0.1 (commit 4b86369) leaves it when its server is killed in the middle of a write and of a commit. To make it
- *  again, in a working tree of that commit which is built:
+/** Generates segment-v1: a segment of release 0.1 (commit 4b86369) whose server was killed in the middle of a write and of a commit. To regenerate it, run this
+ *  in a built working tree of that commit:
  *
  *      gcc -std=gnu11 -D_GNU_SOURCE -Iinclude -Isrc -Itest/unit/storage/segment -o make segment_v1.c test/unit/storage/segment/{fixture,stepper}.c \
  *          build/release/src/storage/libmcomp_segment.a build/release/src/base/libmcomp_base.a -lcmocka -lpthread && ./make >segment-v1
  *
- *  The file has the object's parts that are not zero: where (u64), how many bytes (u64), the bytes.
- *  test/unit/storage/segment/test_format.c knows what is in it. */
+ *  The file holds the nonzero ranges of the shared memory object, each as offset (u64), length (u64) and data.
+ *  test/unit/storage/segment/test_format.c checks its contents. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

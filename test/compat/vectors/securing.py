@@ -11,19 +11,19 @@ if TYPE_CHECKING:
     from lib.certificates import Authority, Certificate
 
 
-def server_context(shown: Certificate, trusted: str) -> ssl.SSLContext:
+def server_context(presented: Certificate, trusted: str) -> ssl.SSLContext:
     """Return the context of a node that presents this certificate and accepts clients of this CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(trusted)
-    context.load_cert_chain(shown.cert, shown.key)
+    context.load_cert_chain(presented.cert, presented.key)
     return context
 
 
 class Nodes:
-    """The nodes of one CA. Contexts are created on first use and can serve concurrent plays."""
+    """The simulated nodes of one CA. Their TLS contexts are created on first use and can be shared by concurrent test cases."""
 
     def __init__(self, authority: Authority) -> None:
         self.ca = authority.ca

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Secured grids with something wrong, which a client must notice and explain.
+"""Serves misconfigured TLS grids. A client must detect and explain each problem.
 
 usage: untrusted.py
 
@@ -9,8 +9,8 @@ prints one line of JSON: a list of cases, each with
   config       a mcomp.cfg
   environment  variables that name the client's files
   contains     words that the error must contain, ignoring case
-In each case a read from address 0 fails with UNAUTHENTICATED, at once: with another attempt it would be the same. Some fail already when the grid is
-opened. Serves until its standard input ends.
+In each case, reading address 0 must fail with UNAUTHENTICATED without a retry. Some cases fail earlier, when the grid is opened.
+Runs until the end of standard input.
 """
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ NO_NAME = bytes((4 + len(REFUSED), 0x10, 17, 0x1a, len(REFUSED))) + REFUSED  # U
 
 
 class Node:
-    """Node 0 of a grid. `shake_hands` runs for each connection and raises OSError to reject the client. The only reply is `says`."""
+    """Node 0 of a grid. `handshake` runs for each connection and raises OSError to reject the client. The node sends nothing but `reply`."""
 
-    def __init__(self, shake_hands: Callable[[socket.socket], socket.socket], says: bytes = b"") -> None:
-        self._shake_hands, self._says = shake_hands, says
+    def __init__(self, handshake: Callable[[socket.socket], socket.socket], reply: bytes = b"") -> None:
+        self._handshake, self._reply = handshake, reply
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
@@ -51,10 +51,10 @@ class Node:
 
     def _serve(self, sock: socket.socket) -> None:
         try:
-            sock = self._shake_hands(sock)
-            if self._says:
+            sock = self._handshake(sock)
+            if self._reply:
                 sock.recv(1)
-                sock.sendall(self._says)
+                sock.sendall(self._reply)
             sock.shutdown(socket.SHUT_WR)  # close() must wait until the client has read everything
             while sock.recv(65536):
                 pass
@@ -63,18 +63,18 @@ class Node:
         sock.close()
 
 
-def secured(shown: Certificate, trusted: str) -> Node:
-    """Present this certificate and accept clients of this CA."""
-    context = server_context(shown, trusted)
+def tls_node(presented: Certificate, trusted: str) -> Node:
+    """Return a TLS node that presents this certificate and accepts clients of this CA."""
+    context = server_context(presented, trusted)
 
-    def shake_hands(sock: socket.socket) -> socket.socket:
+    def handshake(sock: socket.socket) -> socket.socket:
         wrapped = context.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
         try:
             wrapped.do_handshake()
         except ssl.SSLError:
-            pass  # sends the alert to the client
+            pass  # the handshake has sent an alert to the client
         return wrapped
-    return Node(shake_hands)
+    return Node(handshake)
 
 
 class Cases:
@@ -83,8 +83,8 @@ class Cases:
     def __init__(self, folder: pathlib.Path) -> None:
         self.folder = folder
         self.ours, self.theirs = Authority(folder / "tls", GRID), Authority(folder / "foreign", GRID)
-        self.sound = self.ours.admin("me")
-        self.node = secured(self.ours.node(0), self.ours.ca)
+        self.valid = self.ours.admin("me")
+        self.node = tls_node(self.ours.node(0), self.ours.ca)
 
     def case(self, name: str, *contains: str, node: Node | None = None, client: Certificate | None = None, security: str = "security { }",
              **environment: str) -> dict[str, object]:
@@ -92,7 +92,7 @@ class Cases:
         path = self.folder / f"{name}.cfg"
         path.write_text(f'grid = {GRID}\nsegment_size = 64KiB\nnodes = 1\nnode 0 {{ address = "127.0.0.1:{(node or self.node).port}" }}\n{security}\n',
                         encoding="utf-8")
-        files = client or self.sound
+        files = client or self.valid
         return {"name": name, "config": str(path), "environment": {"MCOMP_CERT": files.cert, "MCOMP_KEY": files.key, "MCOMP_CA": "", **environment},
                 "contains": contains}
 
@@ -101,11 +101,11 @@ class Cases:
         path.write_text(content, encoding="utf-8")
         return str(path)
 
-    def of_files(self) -> Iterator[dict[str, object]]:
+    def credential_cases(self) -> Iterator[dict[str, object]]:
         """Cases with faulty client credentials."""
         missing = str(self.folder / "missing")
         locked, nonsense = str(self.folder / "locked.key"), self.file("nonsense", "no certificate\n")
-        subprocess.run(["openssl", "pkey", "-in", self.sound.key, "-aes128", "-passout", "pass:secret", "-out", locked], check=True, timeout=60)
+        subprocess.run(["openssl", "pkey", "-in", self.valid.key, "-aes128", "-passout", "pass:secret", "-out", locked], check=True, timeout=60)
         other_type = str(self.folder / "rsa.key")
         subprocess.run(["openssl", "genrsa", "-out", other_type, "2048"], check=True, timeout=60, capture_output=True)
         yield self.case("no_certificate", missing, "mcomp cert user", MCOMP_CERT=missing)
@@ -115,7 +115,7 @@ class Cases:
         yield self.case("certificate_is_none", nonsense, "PEM", MCOMP_CERT=nonsense)
         yield self.case("authority_is_none", nonsense, "PEM", MCOMP_CA=nonsense)
         der = str(self.folder / "binary.cer")
-        subprocess.run(["openssl", "x509", "-in", self.sound.cert, "-outform", "DER", "-out", der], check=True, timeout=60)
+        subprocess.run(["openssl", "x509", "-in", self.valid.cert, "-outform", "DER", "-out", der], check=True, timeout=60)
         yield self.case("certificate_in_der", der, "PEM", MCOMP_CERT=der)
         yield self.case("authority_in_der", der, "PEM", MCOMP_CA=der)
         yield self.case("key_is_none", nonsense, "PEM", MCOMP_KEY=nonsense)
@@ -127,19 +127,19 @@ class Cases:
         yield self.case("certificate_of_other_grid", "elsewhere", GRID, client=self.ours.user("stranger", grid="elsewhere"))
         yield self.case("certificate_without_name", "mcomp cert", client=self.ours.user("nobody", names=""))
 
-    def of_nodes(self) -> Iterator[dict[str, object]]:
+    def node_cases(self) -> Iterator[dict[str, object]]:
         """Cases in which the node's certificate is wrong or the node rejects the client."""
-        def shows(authority: Authority, role: str = "node/0", **odd: str | int) -> Node:
-            return secured(authority.issue("shown", role, **odd), self.ours.ca)
-        yield self.case("node_ended", "node 0", "expired", "clock", "mcomp cert node 0", node=shows(self.ours, first_day=-9, last_day=-1))
-        yield self.case("node_not_begun", "node 0", "not valid", "clock", node=shows(self.ours, first_day=2))
-        yield self.case("node_of_other_authority", "authority", "ca.crt", "mcomp cert node 0", node=shows(self.theirs))
-        yield self.case("node_of_other_grid", "elsewhere", GRID, node=shows(self.ours, grid="elsewhere"))
-        yield self.case("other_node", "answers there", "mcomp.cfg", node=shows(self.ours, "node/1"))
-        yield self.case("user_as_node", "answers there", "mcomp cert node 0", node=shows(self.ours, names=f"URI:mcomp://{GRID}/user/ana"))
-        yield self.case("user_who_says_node", "certificate", "serverAuth", node=shows(self.ours, "user/ana", names=f"URI:mcomp://{GRID}/node/0"))
+        def node_presenting(authority: Authority, role: str = "node/0", **defects: str | int) -> Node:
+            return tls_node(authority.issue("shown", role, **defects), self.ours.ca)
+        yield self.case("node_ended", "node 0", "expired", "clock", "mcomp cert node 0", node=node_presenting(self.ours, first_day=-9, last_day=-1))
+        yield self.case("node_not_begun", "node 0", "not valid", "clock", node=node_presenting(self.ours, first_day=2))
+        yield self.case("node_of_other_authority", "authority", "ca.crt", "mcomp cert node 0", node=node_presenting(self.theirs))
+        yield self.case("node_of_other_grid", "elsewhere", GRID, node=node_presenting(self.ours, grid="elsewhere"))
+        yield self.case("other_node", "answers there", "mcomp.cfg", node=node_presenting(self.ours, "node/1"))
+        yield self.case("user_as_node", "answers there", "mcomp cert node 0", node=node_presenting(self.ours, names=f"URI:mcomp://{GRID}/user/ana"))
+        yield self.case("user_who_says_node", "certificate", "serverAuth", node=node_presenting(self.ours, "user/ana", names=f"URI:mcomp://{GRID}/node/0"))
         hidden = f"@hidden\n[hidden]\nDNS.1 = a, URI:mcomp://{GRID}/node/0, b"  # a single name that some libraries format the way OpenSSL formats three
-        yield self.case("node_in_another_name", "certificate", "mcomp cert", node=shows(self.ours, names=hidden))
+        yield self.case("node_in_another_name", "certificate", "mcomp cert", node=node_presenting(self.ours, names=hidden))
         yield self.case("node_refuses_authority", "certificate", "authority", client=self.theirs.admin("me"))
         yield self.case("node_without_tls", "without TLS", "security", node=Node(lambda sock: sock, NO_FRAME))
         yield self.case("client_without_tls", REFUSED.decode(), node=Node(lambda sock: sock, NO_NAME), security="")
@@ -148,7 +148,7 @@ class Cases:
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="mcomp-untrusted-") as folder:
         cases = Cases(pathlib.Path(folder))
-        print(json.dumps([*cases.of_files(), *cases.of_nodes()]), flush=True)
+        print(json.dumps([*cases.credential_cases(), *cases.node_cases()]), flush=True)
         sys.stdin.read()
 
 

@@ -123,25 +123,25 @@ class Council:
     def end(self, node: int) -> int:
         return self.voters.pop(node).end()
 
-    def forget(self, node: int) -> None:
+    def delete_state(self, node: int) -> None:
         shutil.rmtree(self.folder(node))
 
-    def hold(self, node: int, still: bool) -> None:
+    def partition(self, node: int, partitioned: bool) -> None:
         """Silently drop all traffic between a voter and the others, or restore it."""
         for ends, cable in self.cables.items():
             if node in ends:
-                (cable.passes.clear if still else cable.passes.set)()
+                (cable.passes.clear if partitioned else cable.passes.set)()
 
     def leader(self, *among: int) -> int:
         """Wait until the given voters agree on a leader among them."""
         def agreed() -> list[str]:
-            said = {self.voters[node].leader for node in among or self.voters}
-            return [name for name in said if len(said) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
+            reported = {self.voters[node].leader for node in among or self.voters}
+            return [name for name in reported if len(reported) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
         return int(wait_until(agreed, what="a leader")[0])
 
     def add(self, count: int, *among: int) -> list[str]:
         """Submit the entries one at a time, retrying each until it is in the leader's log."""
-        made = []
+        appended = []
         for _ in range(count):
             self.count += 1
             text = f"e{self.count}"
@@ -156,18 +156,18 @@ class Council:
                         return True
                 return False
             wait_until(adopted, what=text)
-            made.append(text)
-        return made
+            appended.append(text)
+        return appended
 
-    def check_same(self, *wanted: str) -> list[str]:
+    def check_converged(self, *expected: str) -> list[str]:
         """Wait until all voters have the same log, with these entries in order. Retried requests may appear twice."""
         def same() -> list[list[str]]:
             lists = [voter.entries() for voter in self.voters.values()]
-            return lists[:1] if all(entries == lists[0] for entries in lists) and set(wanted) <= set(lists[0]) else []
+            return lists[:1] if all(entries == lists[0] for entries in lists) and set(expected) <= set(lists[0]) else []
         entries = wait_until(same, what="the same list everywhere")[0]
-        first = [entries.index(text) for text in wanted]
+        first = [entries.index(text) for text in expected]
         if first != sorted(first):
-            raise AssertionError(f"{wanted} are in another order: {entries}")
+            raise AssertionError(f"{expected} are in another order: {entries}")
         return entries
 
     def log(self) -> str:
@@ -198,67 +198,67 @@ class Council:
             raise AssertionError(f"exit codes {codes}\n{log}")
 
 
-def make_trouble(council: Council, chance: random.Random) -> None:
+def inject_faults(council: Council, rng: random.Random) -> None:
     """Inject faults for up to about a second, starting before the voters do. Afterwards all voters are running and connected."""
-    end = time.monotonic() + chance.uniform(0.2, 1.2)
+    end = time.monotonic() + rng.uniform(0.2, 1.2)
     frozen, cut = set(), set()
-    may_forget = chance.random() < 0.5  # one of them
+    may_delete = rng.random() < 0.5  # at most one voter may lose its directory
     while time.monotonic() < end:
-        node = chance.randrange(len(council.ports))
+        node = rng.randrange(len(council.ports))
         if node not in council.voters:
             council.start(node)
         elif node in frozen:
             council.voters[node].process.send_signal(signal.SIGCONT)
             frozen.remove(node)
         elif node in cut:
-            council.hold(node, False)
+            council.partition(node, False)
             cut.remove(node)
         else:
-            what = chance.randrange(6)
+            what = rng.randrange(6)
             if what == 0:
                 council.kill(node)
-                if may_forget and os.path.exists(council.folder(node)):
-                    council.forget(node)
-                    may_forget = False
+                if may_delete and os.path.exists(council.folder(node)):
+                    council.delete_state(node)
+                    may_delete = False
             elif what == 1:
                 council.voters[node].process.send_signal(signal.SIGSTOP)
                 frozen.add(node)
             elif what == 2:
-                council.hold(node, True)
+                council.partition(node, True)
                 cut.add(node)
             elif what == 3:
                 for ends, cable in council.cables.items():
                     if node in ends:
                         cable.cut()
-        idle(chance.uniform(0, 0.15))
+        idle(rng.uniform(0, 0.15))
     for node in frozen:
         council.voters[node].process.send_signal(signal.SIGCONT)
     for node in cut:
-        council.hold(node, False)
+        council.partition(node, False)
     council.start(*(node for node in range(len(council.ports)) if node not in council.voters))
 
 
-class Beginning(unittest.TestCase):
+class Bootstrap(unittest.TestCase):
     def test_one_voter(self) -> None:
         for nodes in (1, 2):
             with Council(1, nodes=nodes) as council:
-                made = council.add(5)
+                appended = council.add(5)
                 council.kill(0)
                 council.start(0)
-                made += council.add(5)
-                self.assertEqual(council.check_same(*made), made)
+                appended += council.add(5)
+                self.assertEqual(council.check_converged(*appended), appended)
 
-    def test_all_must_be_there(self) -> None:
+    def test_bootstrap_needs_all_voters(self) -> None:
         with Council(3, start=False) as council:
             council.start(0, 1)
             wait_until(lambda: "missing: the server of node 2" in council.voters[0].ask("waits"), what="the text")
             self.assertEqual(council.voters[0].ask("request early"), "refused")
             council.start(2)
-            made = council.add(3)
-            self.assertEqual(council.check_same(*made), made)
+            appended = council.add(3)
+            self.assertEqual(council.check_converged(*appended), appended)
             self.assertEqual(council.voters[1].ask("waits"), "formed")
 
-    def test_killed_while_it_begins(self) -> None:
+    def test_killed_during_bootstrap(self) -> None:
         """Node 0 has written the initial membership but not replicated it. One more voter is enough to proceed."""
         with Council(3) as council:
             wait_until(lambda: "a new council begins" in council.log(), what="the beginning")
@@ -266,76 +266,76 @@ class Beginning(unittest.TestCase):
             council.kill(2)
             idle(1.5)  # any leader elected so far has stepped down
             council.start(1)
-            made = council.add(1)
+            appended = council.add(1)
             council.start(2)
-            council.check_same(*made)
+            council.check_converged(*appended)
 
-    def test_folder_lost_while_it_begins(self) -> None:
+    def test_directory_lost_during_bootstrap(self) -> None:
         with Council(3) as council:
             wait_until(lambda: "a new council begins" in council.log(), what="the beginning")
             council.kill(0)
-            council.forget(0)
+            council.delete_state(0)
             council.start(0)
-            council.check_same(*council.add(1))
+            council.check_converged(*council.add(1))
 
-    def test_trouble_in_the_first_second(self) -> None:
+    def test_faults_during_bootstrap(self) -> None:
         """A council forms despite any faults during bootstrap."""
         first = int(os.environ.get("MCOMP_TEST_SEED") or "1")
         for seed in range(first, first + case.scale(40, 3)):
             with self.subTest(seed=seed), Council(3 if seed % 4 else 5, start=False) as council:
-                make_trouble(council, random.Random(seed))
-                council.check_same(*council.add(1))
+                inject_faults(council, random.Random(seed))
+                council.check_converged(*council.add(1))
 
 
 class Failures(unittest.TestCase):
     def test_killed_stopped_and_cut(self) -> None:
         """Kills, stops and disconnects voters, one at a time, while entries are being appended."""
-        chance = random.Random(7)
+        rng = random.Random(7)
         for voters in (3, 5):
             with Council(voters) as council:
-                made = council.add(3)
+                appended = council.add(3)
                 for turn in range(case.scale(8, 4)):
-                    node = council.leader() if turn % 2 == 0 else chance.randrange(voters)
+                    node = council.leader() if turn % 2 == 0 else rng.randrange(voters)
                     others = [other for other in range(voters) if other != node]
                     if turn % 4 < 2:
                         (council.kill if turn % 4 else council.end)(node)
-                        made += council.add(2, *others)
+                        appended += council.add(2, *others)
                         council.start(node)
                     elif turn % 4 == 2:
                         council.voters[node].process.send_signal(signal.SIGSTOP)
-                        made += council.add(2, *others)
+                        appended += council.add(2, *others)
                         council.voters[node].process.send_signal(signal.SIGCONT)
                     else:
-                        council.hold(node, True)
-                        made += council.add(2, *others)
-                        council.hold(node, False)
-                    made += council.add(1)
-                    council.check_same(*made)
+                        council.partition(node, True)
+                        appended += council.add(2, *others)
+                        council.partition(node, False)
+                    appended += council.add(1)
+                    council.check_converged(*appended)
 
     def test_no_majority(self) -> None:
         with Council(3) as council:
-            made = council.add(3)
+            appended = council.add(3)
             council.kill(0)
             council.kill(1)
             wait_until(lambda: council.voters[2].leader == "none", what="the loss of the leader")
             self.assertEqual(council.voters[2].ask("request never"), "refused")
             self.assertIn("no majority; missing: the servers of the nodes 0, 1", council.voters[2].ask("waits"))
             council.start(1)
-            made += council.add(1)
+            appended += council.add(1)
             council.start(0)
-            council.check_same(*made)
+            council.check_converged(*appended)
 
     def test_all_die_at_once(self) -> None:
         with Council(3) as council:
-            made = []
+            appended = []
             for _ in range(3):
-                made += council.add(3)
+                appended += council.add(3)
                 for node in range(3):
                     council.kill(node)
                 council.start(0, 1, 2)
-            council.check_same(*made)
+            council.check_converged(*appended)
 
-    def test_long_list_is_cut_short(self) -> None:
+    def test_long_log_is_compacted(self) -> None:
         """A voter that returns late receives a snapshot instead of the entries."""
         with Council(3) as council:
             late = next(node for node in range(3) if node != council.leader())
@@ -344,41 +344,41 @@ class Failures(unittest.TestCase):
             requested = [f"x{i}" for i in range(1500)]
             for text in requested:
                 self.assertEqual(leader.ask(f"request {text}"), "requested")
-            council.check_same(*requested)
+            council.check_converged(*requested)
             council.start(late)
-            council.check_same(*requested)
+            council.check_converged(*requested)
             for node in range(3):
                 self.assertLess(os.path.getsize(os.path.join(council.folder(node), "log")), 1 << 20)
                 council.kill(node)
             council.start(0, 1, 2)
-            council.check_same(*requested)
+            council.check_converged(*requested)
 
 
 class Disks(unittest.TestCase):
-    def test_lost_folder_heals(self) -> None:
+    def test_voter_rejoins_after_losing_its_directory(self) -> None:
         """A voter that lost its directory has lost its votes, and joins with a new identity."""
         for voters in (3, 5):
             with Council(voters) as council:
-                made = council.add(3)
+                appended = council.add(3)
                 for node in range(voters):
                     council.kill(node)
-                    council.forget(node)
-                    made += council.add(1, *council.voters)
+                    council.delete_state(node)
+                    appended += council.add(1, *council.voters)
                     council.start(node)
-                    made += council.add(1)
-                    council.check_same(*made)
+                    appended += council.add(1)
+                    council.check_converged(*appended)
                     others = [other for other in range(voters) if other != node]
                     wait_until(lambda node=node: "a voter joins" in council.log(), what="the new voter")
-                    council.kill(others[0])  # now its vote is needed, with three
-                    made += council.add(1)
+                    council.kill(others[0])  # with three voters, the majority now needs the new voter
+                    appended += council.add(1)
                     council.start(others[0])
-                    council.check_same(*made)
+                    council.check_converged(*appended)
 
 
-    def test_folder_lost_while_another_was_away(self) -> None:
+    def test_directory_lost_while_another_voter_is_down(self) -> None:
         """A voter that learns of a replacement late, in a batch of entries, can later lead and replace a voter itself."""
         with Council(5) as council:
-            made = council.add(3)
+            appended = council.add(3)
             if council.leader() == 0:
                 council.end(0)
                 council.leader()
@@ -387,45 +387,45 @@ class Disks(unittest.TestCase):
             lost, next_lost = [node for node in range(1, 5) if node != leader][:2]
             council.kill(0)
             others = [1, 2, 3, 4]
-            made += council.add(3, *others)
+            appended += council.add(3, *others)
             for node in (lost, next_lost):
                 council.kill(node)
-                council.forget(node)
+                council.delete_state(node)
                 council.start(node)
-                wait_until(lambda node=node: set(made) <= set(council.voters[node].entries()), what="the new voter")
-            made += council.add(3, *others)
+                wait_until(lambda node=node: set(appended) <= set(council.voters[node].entries()), what="the new voter")
+            appended += council.add(3, *others)
             council.start(0)
-            council.check_same(*made)
+            council.check_converged(*appended)
             while council.leader() != 0:
                 leader = council.leader()
                 council.end(leader)
                 council.leader()
                 council.start(leader)
             council.kill(lost)
-            council.forget(lost)
+            council.delete_state(lost)
             council.start(lost)
-            made += council.add(1)
-            council.check_same(*made)
+            appended += council.add(1)
+            council.check_converged(*appended)
 
-    def test_majority_of_folders_lost(self) -> None:
-        """The committed entries are then unknown, and no voter may claim to know them."""
+    def test_majority_of_directories_lost(self) -> None:
+        """If most voters lose their directories, the committed entries are unknown, and no voter may claim to know them."""
         with Council(3) as council:
-            made = council.add(3)
-            council.check_same(*made)
+            appended = council.add(3)
+            council.check_converged(*appended)
             for node in range(3):
                 council.kill(node)
             kept = council.folder(1) + ".kept"
             os.rename(council.folder(1), kept)
-            council.forget(2)
+            council.delete_state(2)
             council.start(0, 1, 2)
             wait_until(lambda: "no majority: the servers of the nodes 1, 2 have lost their folders" in council.voters[0].ask("waits"), what="the reason")
             wait_until(lambda: "was empty, and a majority of the others must let this voter in" in council.voters[1].ask("waits"), what="the reason")
             council.kill(1)
-            council.forget(1)
+            council.delete_state(1)
             os.rename(kept, council.folder(1))
             council.start(1)
-            made += council.add(1)
-            council.check_same(*made)
+            appended += council.add(1)
+            council.check_converged(*appended)
 
     def test_full_disk(self) -> None:
         """The voter reports the error and stops responding. The others continue, and it rejoins once there is space."""
@@ -436,7 +436,7 @@ class Disks(unittest.TestCase):
                 os.makedirs(council.folder(node))
                 mount = f'mount -t tmpfs -o size=256k none "{council.folder(node)}" && exec "$@"'
                 council.voters[node] = Voter(council, node, ("unshare", "-m", "sh", "-c", mount, "sh"))
-            made = council.add(3)
+            appended = council.add(3)
             full = council.leader()
             others = [node for node in range(3) if node != full]
             filler = f"/proc/{council.voters[full].process.pid}/root{council.folder(full)}/somebodys"
@@ -444,26 +444,26 @@ class Disks(unittest.TestCase):
                 while True:
                     file.write(bytes(4096))
             wait_until(lambda: council.voters[full].ask("request " + "x" * 400) == "refused", what="a full disk")
-            made += council.add(20, *others)
+            appended += council.add(20, *others)
             self.assertIn("log: No space left on device", council.voters[full].ask("waits"))
             os.unlink(filler)
-            made += council.add(1)
-            council.check_same(*made)
+            appended += council.add(1)
+            council.check_converged(*appended)
             self.assertIn("can be used again", council.log())
 
-    def test_what_a_crash_leaves(self) -> None:
+    def test_torn_and_corrupt_logs(self) -> None:
         """A torn write at the end of a file is harmless. A corrupt file is rejected and can be deleted."""
         with Council(3) as council:
-            made = council.add(5)
-            council.check_same(*made)
+            appended = council.add(5)
+            council.check_converged(*appended)
             log = os.path.join(council.folder(1), "log")
             council.kill(1)
             for end in (b"\0" * 5000, b"\x40\0\0\0half a frame", b"\x05"):
                 with open(log, "ab") as file:
                     file.write(end)
                 council.start(1)
-                made += council.add(1)
-                council.check_same(*made)
+                appended += council.add(1)
+                council.check_converged(*appended)
                 council.kill(1)
             with open(log, "r+b") as file:
                 file.seek(30)
@@ -471,14 +471,14 @@ class Disks(unittest.TestCase):
             council.start(1)
             self.assertEqual(council.end(1), 1)
             self.assertIn("log is damaged. If the other voters work, delete this folder", council.log())
-            council.forget(1)
+            council.delete_state(1)
             council.start(1)
-            made += council.add(1)
-            council.check_same(*made)
+            appended += council.add(1)
+            council.check_converged(*appended)
 
-    def test_folders_that_cannot_be_used(self) -> None:
+    def test_unusable_directories(self) -> None:
         with Council(3) as council:
-            made = council.add(1)
+            appended = council.add(1)
             council.kill(2)
             mine, theirs = council.folder(2), council.folder(1)
             os.rename(mine, mine + ".away")
@@ -499,13 +499,13 @@ class Disks(unittest.TestCase):
             os.unlink(mine)
             os.rename(mine + ".away", mine)
             council.start(1, 2)
-            council.check_same(*made)
+            council.check_converged(*appended)
 
 
-class Strangers(unittest.TestCase):
-    def test_only_voters_are_heard(self) -> None:
+class Authentication(unittest.TestCase):
+    def test_only_voters_may_join(self) -> None:
         with Council(3) as council:
-            made = council.add(2)
+            appended = council.add(2)
             sender = {"grid": "council", "node": 1, "nodes": 3}
             for join, says in (({}, "this is no voter"),
                                ({"sender": {**sender, "grid": "other"}, "id": 5, "state": b"\0"}, 'the grid here is "council" with 3 nodes'),
@@ -530,8 +530,8 @@ class Strangers(unittest.TestCase):
                         return True
                 wait_until(joined, what="a place")
             council.start(1)
-            made += council.add(3)
-            council.check_same(*made)
+            appended += council.add(3)
+            council.check_converged(*appended)
 
     def test_certificates(self) -> None:
         """A peer that claims to be a node's server must present that node's certificate."""
@@ -550,10 +550,10 @@ class Strangers(unittest.TestCase):
                 with open(path, "wb") as file:
                     file.write(content)
             council.start(2)
-            made = council.add(5)
+            appended = council.add(5)
             council.kill(council.leader())
-            made += council.add(2)
-            council.check_same(*made)
+            appended += council.add(2)
+            council.check_converged(*appended)
 
 
 if __name__ == "__main__":

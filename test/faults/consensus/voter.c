@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** A voter of the council without a server around it.
+/** A standalone council voter, without a server.
  *
  *      voter CONFIG NODE FOLDER PORT
  *
- *  Listens at 127.0.0.1:PORT, with TLS if the file has a section security. Its entries are texts. Commands on standard input, a line each:
+ *  Listens on 127.0.0.1:PORT, with TLS if CONFIG has a security section. Log entries are strings. Reads one command per line from standard input:
  *      request TEXT   answered "requested" or "refused"
  *      list           answered "list TEXT TEXT …": all entries so far
  *      waits          answered "formed", or "waits TEXT"
- *  At the end of its input it closes, and says "closed". By itself it says "leader N", or "leader none". */
+ *  Prints "leader N" or "leader none" when the leader changes. At the end of its input it shuts down and prints "closed". */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
@@ -31,12 +31,12 @@ static struct {
     char *list;           /* the entries, each preceded by a space */
     size_t bytes;
     int listener;
-    uint32_t callers;     /* connections still waiting for their first message; also guarded by the lock */
-    pthread_cond_t gone;
+    uint32_t pending;     /* connections still waiting for their first message; also guarded by the lock */
+    pthread_cond_t finished;
     struct consensus *consensus;
-} voter = {.lock = PTHREAD_MUTEX_INITIALIZER, .gone = PTHREAD_COND_INITIALIZER};
+} voter = {.lock = PTHREAD_MUTEX_INITIALIZER, .finished = PTHREAD_COND_INITIALIZER};
 
-static void say(const char *text)
+static void print_line(const char *text)
 {
     flockfile(stdout);
     fputs(text, stdout);
@@ -47,7 +47,7 @@ static void say(const char *text)
 
 /* ---- council callbacks ---- */
 
-static void add(const void *bytes, size_t count)
+static void append_bytes(const void *bytes, size_t count)
 {
     voter.list = realloc(voter.list, voter.bytes + count + 1);
     if (!voter.list)
@@ -58,16 +58,16 @@ static void add(const void *bytes, size_t count)
     voter.list[voter.bytes] = '\0';
 }
 
-static void entry(void *arg, const void *bytes, size_t count)
+static void on_entry(void *arg, const void *bytes, size_t count)
 {
     (void)arg;
     pthread_mutex_lock(&voter.lock);
-    add(" ", 1);
-    add(bytes, count);
+    append_bytes(" ", 1);
+    append_bytes(bytes, count);
     pthread_mutex_unlock(&voter.lock);
 }
 
-static bool save(void *arg, void **bytes, size_t *count)
+static bool save_state(void *arg, void **bytes, size_t *count)
 {
     (void)arg;
     pthread_mutex_lock(&voter.lock);
@@ -79,23 +79,23 @@ static bool save(void *arg, void **bytes, size_t *count)
     return *bytes != NULL;
 }
 
-static bool load(void *arg, const void *bytes, size_t count)
+static bool load_state(void *arg, const void *bytes, size_t count)
 {
     (void)arg;
     pthread_mutex_lock(&voter.lock);
     voter.bytes = 0;
-    add(bytes, count);
+    append_bytes(bytes, count);
     pthread_mutex_unlock(&voter.lock);
     return true;
 }
 
-static void leader(void *arg, uint32_t node)
+static void on_leader(void *arg, uint32_t node)
 {
     char text[32] = "leader none";
     (void)arg;
     if (node != UINT32_MAX)
         snprintf(text, sizeof text, "leader %" PRIu32, node);
-    say(text);
+    print_line(text);
 }
 
 /* ---- connections ---- */
@@ -106,7 +106,7 @@ static bool wait_for(int fd, short events)
     return poll(&one, 1, 3000) > 0;
 }
 
-static bool shake_hands(struct channel *channel)
+static bool run_handshake(struct channel *channel)
 {
     static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
     struct err err;
@@ -134,7 +134,7 @@ static void serve(int fd)
     uint8_t bytes[FRAME_MAX];
     size_t used = 0, header = 0;
     uint64_t body = 0;
-    bool ok = shake_hands(&channel);
+    bool ok = run_handshake(&channel);
     while (ok && wire_frame_peek(bytes, used, FRAME_MAX, &header, &body) != WIRE_FRAME_WHOLE) {
         ssize_t n = channel_recv(&channel, bytes + used, sizeof bytes - used);
         if (n < 0 && errno == EAGAIN)
@@ -154,12 +154,12 @@ static void serve(int fd)
         mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
-static void *caller_main(void *arg)
+static void *connection_main(void *arg)
 {
     serve((int)(intptr_t)arg);
     pthread_mutex_lock(&voter.lock);
-    voter.callers--;
-    pthread_cond_signal(&voter.gone);
+    voter.pending--;
+    pthread_cond_signal(&voter.finished);
     pthread_mutex_unlock(&voter.lock);
     return NULL;
 }
@@ -172,15 +172,15 @@ static void *listen_main(void *arg)
     (void)arg;
     while ((fd = accept4(voter.listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
         pthread_mutex_lock(&voter.lock);
-        voter.callers++;
+        voter.pending++;
         pthread_mutex_unlock(&voter.lock);
-        if (pthread_create(&thread, NULL, caller_main, (void *)(intptr_t)fd) != 0)
+        if (pthread_create(&thread, NULL, connection_main, (void *)(intptr_t)fd) != 0)
             abort();
         pthread_detach(thread);
     }
     pthread_mutex_lock(&voter.lock);
-    while (voter.callers > 0)
-        pthread_cond_wait(&voter.gone, &voter.lock);
+    while (voter.pending > 0)
+        pthread_cond_wait(&voter.finished, &voter.lock);
     pthread_mutex_unlock(&voter.lock);
     return NULL;
 }
@@ -196,22 +196,22 @@ static bool open_listener(const char *port)
 
 /* ---- the program ---- */
 
-static void obey(char *line)
+static void run_command(char *line)
 {
     char text[ERR_TEXT_BYTES], answer[ERR_TEXT_BYTES + 8];
     line[strcspn(line, "\n")] = '\0';
     if (strncmp(line, "request ", 8) == 0) {
-        say(consensus_propose(voter.consensus, line + 8, strlen(line + 8)) ? "requested" : "refused");
+        print_line(consensus_propose(voter.consensus, line + 8, strlen(line + 8)) ? "requested" : "refused");
     } else if (strcmp(line, "list") == 0) {
         pthread_mutex_lock(&voter.lock);
         printf("list%s\n", voter.list ? voter.list : "");
         fflush(stdout);
         pthread_mutex_unlock(&voter.lock);
     } else if (consensus_is_formed(voter.consensus, text)) {
-        say("formed");
+        print_line("formed");
     } else {
         snprintf(answer, sizeof answer, "waits %s", text);
-        say(answer);
+        print_line(answer);
     }
 }
 
@@ -234,23 +234,23 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
 static bool run(const struct config *config, uint32_t node, char **arguments, struct err *err)
 {
     const struct consensus_options options = {
-        .config = config, .self = node, .folder = arguments[0], .entry = entry, .save = save, .load = load, .leader = leader};
+        .config = config, .self = node, .folder = arguments[0], .entry = on_entry, .save = save_state, .load = load_state, .leader = on_leader};
     pthread_t thread;
     char *line = NULL;
-    size_t room = 0;
+    size_t capacity = 0;
     err_set(err, MCOMP_UNAVAILABLE, "cannot listen");
     if (!open_listener(arguments[1]) || consensus_open(&voter.consensus, &options, err) != MCOMP_OK)
         return false;
-    memset(arguments[0], '-', strlen(arguments[0])); /* the council has copied what it needs later */
+    memset(arguments[0], '-', strlen(arguments[0])); /* checks that consensus_open() has copied the path */
     int rc = pthread_create(&thread, NULL, listen_main, NULL);
-    while (rc == 0 && getline(&line, &room, stdin) > 0)
-        obey(line);
+    while (rc == 0 && getline(&line, &capacity, stdin) > 0)
+        run_command(line);
     shutdown(voter.listener, SHUT_RDWR);
     if (rc == 0)
         pthread_join(thread, NULL);
     consensus_close(voter.consensus);
     free(line);
-    say("closed");
+    print_line("closed");
     return rc == 0;
 }
 

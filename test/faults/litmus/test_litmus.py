@@ -15,7 +15,7 @@ from c11 import ACQ_REL, ACQUIRE, RELAXED, RELEASE, SEQ_CST, Thread, add, fence,
 
 class Litmus(unittest.TestCase):
     def check(self, threads: Callable[[Callable[[str, int], int]], list[Thread]], first: dict[str, int], is_wrong: Callable[..., Any], weak: list[str],
-              most: int = 99) -> None:
+              limit: int = 99) -> None:
         """`threads` builds the threads, given a function that names each ordering. `weak` lists the orderings that the code needs."""
         known: set[str] = set()
 
@@ -25,10 +25,10 @@ class Litmus(unittest.TestCase):
                 return RELAXED if name == weakened else order
             return order_of
 
-        self.assertEqual([found for found in results(threads(orders(None)), first, most) if is_wrong(*found)], [])
+        self.assertEqual([found for found in results(threads(orders(None)), first, limit) if is_wrong(*found)], [])
         for name in weak:
             with self.subTest(without=name):
-                self.assertTrue(any(is_wrong(*found) for found in results(threads(orders(name)), first, most)))
+                self.assertTrue(any(is_wrong(*found) for found in results(threads(orders(name)), first, limit)))
                 self.assertIn(name, known)
 
     def test_sequence_lock(self) -> None:
@@ -56,13 +56,13 @@ class Litmus(unittest.TestCase):
         """A write to two stripes races with read_optimistic(), which checks both sequences before and after the copy."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
-                for place in "first", "last":
-                    yield store(place, 1)
+                for location in "first", "last":
+                    yield store(location, 1)
                 yield fence(order("copy_fence_before_stores", RELEASE))
                 yield store("a", 1)
                 yield store("b", 1)
-                for place in "first", "last":
-                    yield store(place, 4, RELEASE)
+                for location in "first", "last":
+                    yield store(location, 4, RELEASE)
 
             def reader() -> Any:
                 before = (yield load("first", ACQUIRE)), (yield load("last", order("look at the last", ACQUIRE)))
@@ -75,17 +75,17 @@ class Litmus(unittest.TestCase):
         self.check(threads, {"first": 0, "last": 0, "a": 0, "b": 0}, lambda _, read: read not in (None, (0, 0), (1, 1)),
                    ["copy_fence_before_stores", "copy_fence_after_loads"])
 
-    def test_many_places(self) -> None:
+    def test_many_ranges(self) -> None:
         """A write to two stripes races with gather(), which copies the ranges one by one and retries until no sequence has changed."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def writer() -> Any:
-                for place in "first", "last":
-                    yield store(place, 1)
+                for location in "first", "last":
+                    yield store(location, 1)
                 yield fence(order("copy_fence_before_stores", RELEASE))
                 yield store("a", 1)
                 yield store("b", 1)
-                for place in "first", "last":
-                    yield store(place, 4, order("sequence_end", RELEASE))
+                for location in "first", "last":
+                    yield store(location, 4, order("sequence_end", RELEASE))
 
             def reader() -> Any:
                 seen: dict[str, int] = {}
@@ -93,13 +93,13 @@ class Litmus(unittest.TestCase):
                 for _ in range(3):
                     same = True
                     yield fence(order("copy_fence_after_loads", ACQUIRE))
-                    for place, data in ("last", "b"), ("first", "a"):
-                        sequence = yield load(place, order("reader_refresh_range", ACQUIRE))
-                        if sequence == seen.get(place):
+                    for location, data in ("last", "b"), ("first", "a"):
+                        sequence = yield load(location, order("reader_refresh_range", ACQUIRE))
+                        if sequence == seen.get(location):
                             continue
                         if sequence % 2:
                             return None
-                        same, seen[place], found[data] = False, sequence, (yield load(data))
+                        same, seen[location], found[data] = False, sequence, (yield load(data))
                     if same:
                         return found["a"], found["b"]
                 return None
@@ -120,7 +120,7 @@ class Litmus(unittest.TestCase):
                 yield fence(order("copy_fence_after_loads", ACQUIRE))
                 return found if (yield load("allowed")) == 1 else None
             return [server, reader]
-        self.check(threads, {"allowed": 1, "bytes": 0}, lambda _, read: read == 1, ["fence of layout_stop_reading", "copy_fence_after_loads"], most=2)
+        self.check(threads, {"allowed": 1, "bytes": 0}, lambda _, read: read == 1, ["fence of layout_stop_reading", "copy_fence_after_loads"], limit=2)
 
     def test_captured_page(self) -> None:
         """preserve_page() races with capture_page(). The image must hold the page's value at the cut, 0."""
@@ -142,7 +142,7 @@ class Litmus(unittest.TestCase):
                 return (yield load("slot")) - 10 if (yield load("slot_of", ACQUIRE)) else "none"
             return [writer, capture]
         self.check(threads, {"epoch": 0, "page": 0, "slot": 0, "slot_of": 0}, lambda _, image: image != 0,
-                   ["writer's swap", "writer's failed swap", "capture's swap", "look at the epoch"], most=11)
+                   ["writer's swap", "writer's failed swap", "capture's swap", "look at the epoch"], limit=11)
 
     def test_slot_that_is_used_again(self) -> None:
         """The capture of round 1 reads a slot as the round ends, and a writer of round 2 reuses the slot. is_live_after_reading() must detect this."""
@@ -162,7 +162,7 @@ class Litmus(unittest.TestCase):
                 return found if (yield load("cap_word", ACQUIRE)) == 1 else None
             return [agent, writer, capture]
         self.check(threads, {"cap_word": 1, "slot_next": 0, "slot": 1}, lambda _, __, image: image == 2,
-                   ["fence before the slot", "copy_fence_after_loads"], most=2)
+                   ["fence before the slot", "copy_fence_after_loads"], limit=2)
 
     def test_gate(self) -> None:
         """gate_enter_unless() races with gate_close() and gate_is_drained(). A writer backs out or is waited for. membarrier acts as a fence in both."""
@@ -181,7 +181,7 @@ class Litmus(unittest.TestCase):
                 return (yield load("bytes")) if (yield load("count", order("look at the count", SEQ_CST))) % 2 == 0 else None
             return [writer, agent]
         self.check(threads, {"closed": 0, "count": 0, "bytes": 0}, lambda entered, seen: entered is None and seen == 0,
-                   ["membarrier in the writer", "leave", "look at the count"], most=2)
+                   ["membarrier in the writer", "leave", "look at the count"], limit=2)
 
     def test_gate_without_membarrier(self) -> None:
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
@@ -213,7 +213,7 @@ class Litmus(unittest.TestCase):
                     yield store("length", 1, order("put_end", RELEASE))
             return [receiver, operation]
         self.check(threads, {"begin": 0, "length": 1, "data": 1}, lambda read, _: read not in (None, 2),
-                   ["begin", "look at the length", "look at begin", "put_end"], most=2)
+                   ["begin", "look at the length", "look at begin", "put_end"], limit=2)
 
     def test_waiting_for_room(self) -> None:
         """wait_for_room() races with segment_changes_drop() and wake(). The waiter must see the free space or be woken."""
@@ -227,13 +227,13 @@ class Litmus(unittest.TestCase):
                 return (yield load("waiting", order("look who waits", SEQ_CST)))
             return [operation, receiver]
         self.check(threads, {"waiting": 0, "begin": 0}, lambda room, waits: not room and not waits,
-                   ["note that it waits", "look for room", "begin", "look who waits"], most=1)
+                   ["note that it waits", "look for room", "begin", "look who waits"], limit=1)
 
     def test_semaphore_wakes_a_writer(self) -> None:
         """semaphore_write_wait() races with a release and semaphore_call_writer(). A writer may sleep only on the value from before the call."""
         def threads(order: Callable[[str, int], int]) -> list[Thread]:
             def waits() -> Any:
-                yield add("state", 2, RELAXED)                                 # a writer waits
+                yield add("state", 2, RELAXED)                                 # registers a waiting writer
                 calls = yield load("calls", order("look at the calls", ACQUIRE))
                 return calls if (yield load("state")) % 2 else "free"
 
@@ -241,7 +241,7 @@ class Litmus(unittest.TestCase):
                 if (yield add("state", -1, RELEASE)) >= 2:
                     yield add("calls", 1, order("call", RELEASE))
             return [waits, leaves]
-        self.check(threads, {"state": 1, "calls": 0}, lambda asleep, _: asleep == 1, ["look at the calls", "call"], most=3)
+        self.check(threads, {"state": 1, "calls": 0}, lambda asleep, _: asleep == 1, ["look at the calls", "call"], limit=3)
 
     def test_mailbox(self) -> None:
         """post() of a second command races with take_command(). All fields read must belong to one command."""

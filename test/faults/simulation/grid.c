@@ -44,7 +44,7 @@ static enum verdict run(uint64_t seed, uint32_t mistake, FILE *trace, const char
     return verdict;
 }
 
-static void end(uint64_t seeds)
+static void print_totals(uint64_t seeds)
 {
     printf("seeds=%" PRIu64 " events=%" PRIu64 " writes=%" PRIu64 " rounds=%" PRIu64 " done=%" PRIu64 " refused_cuts=%" PRIu64 " opened_without_cut=%" PRIu64
            " busy=%" PRIu64 " old=%" PRIu64 " writes_redone=%" PRIu64 " longest_until_done_s=%.1f\n",
@@ -68,6 +68,6 @@ int grid_main(int argc, char **argv, const char *name, bool transactions, uint64
                                .seeds = seeds,
                                .mistakes = mistakes,
                                .run = run,
-                               .end = end,
+                               .end = print_totals,
                            });
 }

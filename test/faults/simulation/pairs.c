@@ -11,7 +11,7 @@
 
 #define PROGRESS TICKS(60000) /* deadline after the last failure for answering all requests and restoring two copies of each node */
 
-void pairs_find(struct pairs *world, enum verdict verdict, const char *format, ...)
+void pairs_report(struct pairs *world, enum verdict verdict, const char *format, ...)
 {
     if (world->verdict != VERDICT_SOUND)
         return;
@@ -22,7 +22,7 @@ void pairs_find(struct pairs *world, enum verdict verdict, const char *format, .
     world->verdict = verdict;
 }
 
-void pairs_note(struct pairs *world, uint32_t pair, const char *format, ...)
+void pairs_trace(struct pairs *world, uint32_t pair, const char *format, ...)
 {
     fprintf(world->trace, "t=%06u node=%u ", world->now, pair);
     va_list arguments;
@@ -36,9 +36,9 @@ void pairs_note(struct pairs *world, uint32_t pair, const char *format, ...)
 
 static void deliver_later(struct pairs *world, const struct message *message, uint32_t ticks)
 {
-    if (world->message_count == world->message_room) {
-        world->message_room = world->message_room > 0 ? 2 * world->message_room : 64;
-        world->messages = realloc(world->messages, world->message_room * sizeof *world->messages);
+    if (world->message_count == world->message_capacity) {
+        world->message_capacity = world->message_capacity > 0 ? 2 * world->message_capacity : 64;
+        world->messages = realloc(world->messages, world->message_capacity * sizeof *world->messages);
         MC_ASSERT(world->messages != NULL);
     }
     struct message *copy = &world->messages[world->message_count++];
@@ -55,7 +55,7 @@ void pairs_send(struct pairs *world, const struct message *message)
         deliver_later(world, message, soon);
         return;
     }
-    if (message->kind != MESSAGE_REPLY && rng_chance(rng, world->loss)) /* the client would try again */
+    if (message->kind != MESSAGE_REPLY && rng_chance(rng, world->loss)) /* replies are never dropped, since the client would only retry */
         return;
     deliver_later(world, message, rng_chance(rng, world->slow) ? (uint32_t)rng_spread(rng, 1, world->slow_ticks) : soon);
     if (rng_chance(rng, world->repeats))
@@ -63,11 +63,11 @@ void pairs_send(struct pairs *world, const struct message *message)
 }
 
 /** Returns when the receiver reads the message. A frozen receiver reads it after it resumes. */
-static uint32_t read_at(const struct pairs *world, const struct message *message)
+static uint32_t delivery_time(const struct pairs *world, const struct message *message)
 {
     const struct leader *leader = world->council.leader;
     switch (message->kind) {
-    case MESSAGE_ASK: return message->life == leader[0].number ? leader[0].awake : message->life == leader[1].number ? leader[1].awake : 0;
+    case MESSAGE_ASK: return message->incarnation == leader[0].number ? leader[0].awake : message->incarnation == leader[1].number ? leader[1].awake : 0;
     case MESSAGE_REPLY: return 0;
     default: return world->pair[message->pair].server[message->side].awake;
     }
@@ -77,8 +77,8 @@ static void deliver(struct pairs *world)
 {
     for (uint32_t i = 0; i < world->message_count;) {
         struct message *next = &world->messages[i];
-        if (next->due <= world->now && read_at(world, next) > world->now)
-            next->due = read_at(world, next);
+        if (next->due <= world->now && delivery_time(world, next) > world->now)
+            next->due = delivery_time(world, next);
         if (next->due > world->now) {
             i++;
             continue;
@@ -96,7 +96,7 @@ static void deliver(struct pairs *world)
 
 /* ---- a seed ---- */
 
-static void set_temper(struct pairs *world)
+static void choose_fault_parameters(struct pairs *world)
 {
     struct rng *rng = &world->rng;
     world->pairs = rng_chance(rng, 700) ? 1 : 1 + rng_below(rng, PAIRS_MAX);
@@ -117,13 +117,13 @@ static void check(struct pairs *world)
 {
     for (uint32_t number = 0; number < world->pairs; number++)
         if (pair_is_alone(world, number, COUNCIL_HOME) && pair_is_alone(world, number, COUNCIL_SECOND))
-            pairs_find(world, VERDICT_WRONG, "node %u: two processes answer alone", number);
+            pairs_report(world, VERDICT_WRONG, "node %u: two processes answer alone", number);
 }
 
 static void step(struct pairs *world)
 {
     world->now++;
-    pairs_break(world);
+    pairs_inject_faults(world);
     deliver(world);
     council_step(world);
     for (uint32_t number = 0; number < world->pairs; number++) {
@@ -138,7 +138,7 @@ static void step(struct pairs *world)
 }
 
 /** Returns true if no request is pending and both copies are present and equal. */
-static bool is_at_rest(struct pairs *world, uint32_t number)
+static bool has_converged(struct pairs *world, uint32_t number)
 {
     const struct pair *pair = &world->pair[number];
     const struct server *home = &pair->server[COUNCIL_HOME], *second = &pair->server[COUNCIL_SECOND];
@@ -153,23 +153,23 @@ static bool is_at_rest(struct pairs *world, uint32_t number)
     if (!row->has_backup || row->side != COUNCIL_HOME || home->copy.count != second->copy.count)
         return false;
     if (memcmp(home->copy.write, second->copy.write, home->copy.count) != 0)
-        pairs_find(world, VERDICT_WRONG, "node %u: its copies differ", number);
+        pairs_report(world, VERDICT_WRONG, "node %u: its copies differ", number);
     return true;
 }
 
-static void rest(struct pairs *world)
+static void run_until_converged(struct pairs *world)
 {
-    pairs_mend(world);
-    PAIRS_NOTE(world, 0, "all failures are over");
+    pairs_heal(world);
+    PAIRS_TRACE(world, 0, "all failures are over");
     uint32_t end = world->now + PROGRESS;
     for (uint32_t number = 0; number < world->pairs && world->verdict == VERDICT_SOUND;) {
-        if (is_at_rest(world, number)) {
+        if (has_converged(world, number)) {
             number++;
             continue;
         }
         step(world);
         if (world->now == end)
-            pairs_find(world, VERDICT_STUCK, "node %u: %s", number,
+            pairs_report(world, VERDICT_STUCK, "node %u: %s", number,
                        pair_is_idle(world, number) ? "it never has two copies again" : "clients wait for ever");
     }
 }
@@ -182,15 +182,15 @@ static struct {
 static enum verdict run(uint64_t seed, uint32_t mistake, FILE *trace, const char **finding)
 {
     struct message *messages = world.messages;
-    uint32_t room = world.message_room;
+    uint32_t capacity = world.message_capacity;
     memset(&world, 0, sizeof world);
     world.messages = messages;
-    world.message_room = room;
+    world.message_capacity = capacity;
     world.seed = seed;
     world.mistake = (enum pair_mistake)mistake;
     world.trace = trace;
     world.rng.state = seed * 0x2545f4914f6cdd1du + 1;
-    set_temper(&world);
+    choose_fault_parameters(&world);
     for (uint32_t number = 0; number < world.pairs; number++)
         world.pair[number].server[COUNCIL_HOME].has_copy = true;
     council_begin(&world);
@@ -198,7 +198,7 @@ static enum verdict run(uint64_t seed, uint32_t mistake, FILE *trace, const char
     while (world.now < end && world.verdict == VERDICT_SOUND)
         step(&world);
     if (world.verdict == VERDICT_SOUND)
-        rest(&world);
+        run_until_converged(&world);
     sum.ticks += world.now;
     sum.entries += world.council.entries;
     for (uint32_t number = 0; number < world.pairs; number++) {

@@ -16,7 +16,7 @@
 #include "faults/simulation/seeds.h"
 
 #define PAIRS_MAX 3u
-#define WRITES_MAX 48u    /* total per pair */
+#define WRITES_MAX 48u    /* total number of writes per pair */
 #define OPERATIONS 4u     /* concurrent client requests per pair */
 #define ENTRIES_MAX 4096u
 #define QUEUE_MAX 64u
@@ -55,47 +55,47 @@ enum pair_mistake {
 
 /** The contents of a copy: its writes, in the order applied. */
 struct history {
-    uint64_t set; /* bits */
+    uint64_t set; /* bit mask of the writes applied */
     uint32_t count;
     uint8_t write[WRITES_MAX];
 };
 
-/** A reply that is being held back. */
-struct held {
+/** A reply that the primary holds back until its partner has acknowledged the changes. */
+struct held_reply {
     bool waits;
     uint32_t operation;
     uint32_t length;   /* history length that the partner must have */
-    uint64_t question; /* message that the partner must have acknowledged */
-    uint64_t seen;     /* writes */
+    uint64_t sequence; /* number of the message that the partner must have acknowledged */
+    uint64_t seen;     /* bit mask of the writes that the operation observed */
 };
 
 struct server {
-    /* its machine */
+    /* state of the machine */
     bool up, dead;             /* `dead` is permanent */
-    uint32_t life;             /* incremented at each start */
+    uint32_t incarnation;             /* incremented at each start */
     uint32_t back, awake, heard; /* when the process restarts, unfreezes, and reconnects to the council */
-    /* memory */
+    /* state in shared memory, which survives a restart */
     bool has_copy;
     struct history copy;
     uint64_t generation;
     /* state of the running process */
     uint64_t start, word;
-    uint32_t next_ask;
+    uint32_t next_poll;
     struct council_row row;    /* the newest version that the process has read */
     bool knows;                /* true once the process's START entry has taken effect */
     enum council_kind wish;
-    uint64_t follows;          /* primary epoch, or 0 */
+    uint64_t follows;          /* epoch of the primary that this process follows, or 0 */
     bool lost, filling, holding, shut;
-    uint32_t needed;           /* `holding` is the history length that the partner needs before BACKUP */
-    uint64_t question, answered, fill_question;
+    uint32_t needed;           /* while `holding`: the history length that the partner needs before BACKUP is proposed */
+    uint64_t sequence, answered, resync_sequence;
     uint32_t confirmed, silence; /* `silence` is how long the partner has been unresponsive while this process was running */
-    struct held held[OPERATIONS];
+    struct held_reply held[OPERATIONS];
 };
 
 struct operation {
     bool open, is_write;
     uint32_t number, write;
-    uint64_t need; /* what a read has to see */
+    uint64_t need; /* bit mask of the writes that a read must observe */
 };
 
 struct pair {
@@ -103,9 +103,9 @@ struct pair {
     uint32_t cut[2];     /* when messages from this side reach the other side again */
     struct operation operation[OPERATIONS];
     uint32_t writes, operations, reigns;
-    uint64_t known;      /* writes that any client has had acknowledged or has read */
+    uint64_t known;      /* bit mask of the writes that any client has had acknowledged or has read */
     uint64_t seen[WRITES_MAX + 1]; /* read results, indexed by number of writes */
-    bool has_last_read;  /* refers to a request that started after the last failure */
+    bool has_last_read;  /* true once the final read, after the last fault, has started */
 };
 
 /* ---- messages ---- */
@@ -117,7 +117,7 @@ struct message {
     uint32_t due, sent;
     uint32_t pair;
     enum council_side side; /* the sender for ASK, unused for REPLY, otherwise the receiver */
-    uint32_t life;          /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
+    uint32_t incarnation;          /* the receiver's incarnation, since a restart drops connections; for ASK, the leader's number */
     union {
         struct council_poll_request ask;
         struct {
@@ -125,13 +125,13 @@ struct message {
             uint64_t word;
         } answer;
         struct {
-            uint64_t reign, row, question;
+            uint64_t reign, row, sequence;
             bool anew;
             uint64_t generation;
             struct history history; /* the full history; the receiver applies what it lacks */
         } records;
         struct {
-            uint64_t reign, question;
+            uint64_t reign, sequence;
             uint32_t applied;
         } confirm;
         struct {
@@ -144,10 +144,10 @@ struct message {
 /* ---- the council ---- */
 
 struct leader {
-    uint32_t number; /* 0 if there is none */
+    uint32_t number; /* identifies the leader; 0 if this slot is unused */
     struct council_leader *council_leader;
     struct council_table table;
-    uint32_t applied, awake, end, next_turn;
+    uint32_t applied, awake, end, next_tick;
     struct poll {
         bool waits, at_once;
         uint32_t since;
@@ -159,7 +159,7 @@ struct leader {
 struct council {
     uint8_t entry[ENTRIES_MAX][COUNCIL_ENTRY_BYTES];
     uint32_t entries;
-    struct council_table table; /* all entries */
+    struct council_table table; /* the table with all committed entries applied */
     struct queued {
         uint8_t bytes[COUNCIL_ENTRY_BYTES];
         uint32_t node, due;
@@ -180,12 +180,12 @@ struct pairs {
     uint32_t now, pairs;
     struct pair pair[PAIRS_MAX];
     struct council council;
-    struct message *messages; /* owned, in no order */
-    uint32_t message_count, message_room;
+    struct message *messages; /* messages in flight, unordered; owned */
+    uint32_t message_count, message_capacity;
     /* fault parameters chosen by the seed */
     enum failures failures;
     enum council_side sick;
-    uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches; /* permille, but for the bits and ticks */
+    uint32_t fault_kinds, faults, loss, repeats, slow, slow_ticks, fills, switches; /* rates in permille, except fault_kinds (a bit mask) and slow_ticks */
     bool steady; /* no message is late or lost */
     bool calm;   /* no more faults are injected */
     enum verdict verdict;
@@ -196,9 +196,9 @@ struct pairs {
 /* pairs.c */
 int pairs_main(int argc, char **argv);
 /** Records a violation. Only the first one is kept. */
-void pairs_find(struct pairs *world, enum verdict verdict, const char *format, ...) __attribute__((format(printf, 3, 4)));
-void pairs_note(struct pairs *world, uint32_t pair, const char *format, ...) __attribute__((format(printf, 3, 4)));
-#define PAIRS_NOTE(world, ...) ((world)->trace ? pairs_note(world, __VA_ARGS__) : (void)0)
+void pairs_report(struct pairs *world, enum verdict verdict, const char *format, ...) __attribute__((format(printf, 3, 4)));
+void pairs_trace(struct pairs *world, uint32_t pair, const char *format, ...) __attribute__((format(printf, 3, 4)));
+#define PAIRS_TRACE(world, ...) ((world)->trace ? pairs_trace(world, __VA_ARGS__) : (void)0)
 /** Sends the message, which may be delayed, duplicated or dropped depending on the seed. */
 void pairs_send(struct pairs *world, const struct message *message);
 
@@ -228,16 +228,16 @@ void council_message(struct pairs *world, const struct message *message);
 void council_step(struct pairs *world);
 void council_elect(struct pairs *world);
 bool council_has_queued(const struct pairs *world, uint32_t pair);
-/** Called when the process's machine dies. Discards its replies to the leader's current query: a machine that dies between its reply and the entry that
- *  relies on it is a known limitation. */
-void council_lose_voice(struct pairs *world, uint32_t pair, enum council_side side);
+/** Called when the process's machine dies. Discards its replies to the leader's current query, because a machine that dies between its reply and the log
+ *  entry that relies on it is a known limitation. */
+void council_drop_replies(struct pairs *world, uint32_t pair, enum council_side side);
 
 /** Simulates the loss of all voters' directories: their processes have exited, and a new council starts. */
-void council_forget(struct pairs *world);
+void council_wipe_state(struct pairs *world);
 
 /* pairs_faults.c */
-void pairs_break(struct pairs *world);
+void pairs_inject_faults(struct pairs *world);
 /** Recovers everything that can recover, and stops injecting faults. */
-void pairs_mend(struct pairs *world);
+void pairs_heal(struct pairs *world);
 
 #endif

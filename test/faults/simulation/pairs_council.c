@@ -5,17 +5,17 @@
 #include "base/err.h"
 #include "faults/simulation/pairs.h"
 
-#define TURN TICKS(100)
+#define TICK_INTERVAL TICKS(100)
 #define ANSWER_AFTER TICKS(100)
 #define NS_OF_MS UINT64_C(1000000)
-#define WELL TICKS(2500) /* a process that has been healthy for this long must not be removed */
+#define HEALTHY_AFTER TICKS(2500) /* a process that has been healthy for this long must not be removed */
 
 static const char *const kinds[] = {"NOTHING", "OUT", "START", "BACKUP", "SWITCH", "FOUND"};
 
 /* ---- entries ---- */
 
 /** Applies the injected bugs to an entry that took effect. */
-static void distort(const struct pairs *world, const struct council_entry *entry, const struct council_row *old, struct council_row *row)
+static void apply_entry_bugs(const struct pairs *world, const struct council_entry *entry, const struct council_row *old, struct council_row *row)
 {
     if (entry->kind != COUNCIL_START)
         return;
@@ -32,7 +32,7 @@ static void apply(struct pairs *world, struct council_table *table, const uint8_
 {
     struct council_entry entry;
     if (!council_entry_decode(&entry, bytes, COUNCIL_ENTRY_BYTES)) {
-        pairs_find(world, VERDICT_WRONG, "an entry cannot be read");
+        pairs_report(world, VERDICT_WRONG, "an entry cannot be read");
         return;
     }
     struct council_row *row = &table->row[entry.node], old = *row;
@@ -40,9 +40,9 @@ static void apply(struct pairs *world, struct council_table *table, const uint8_
         entry.seen = row->entry;
     bool counts = table_apply(table, &entry);
     if (counts)
-        distort(world, &entry, &old, row);
+        apply_entry_bugs(world, &entry, &old, row);
     if (table == &world->council.table)
-        PAIRS_NOTE(world, entry.node, "entry %llu: %s(%u)%s: %u is the primary%s", (unsigned long long)table->last,
+        PAIRS_TRACE(world, entry.node, "entry %llu: %s(%u)%s: %u is the primary%s", (unsigned long long)table->last,
                    kinds[entry.kind], entry.side, counts ? "" : " is void", row->side,
                    row->has_backup ? ", with a backup" : "");
 }
@@ -51,7 +51,7 @@ static void commit(struct pairs *world)
 {
     struct council *council = &world->council;
     if (council->entries == ENTRIES_MAX) {
-        pairs_find(world, VERDICT_STUCK, "node %u: entries without end", council->queue[0].node);
+        pairs_report(world, VERDICT_STUCK, "node %u: entries without end", council->queue[0].node);
         council->queued = 0;
         return;
     }
@@ -92,14 +92,14 @@ void council_elect(struct pairs *world)
     council->leader[1].end = world->now + (uint32_t)rng_between(&world->rng, 1, world->steady ? TICKS(500) : TICKS(5000));
     struct leader *leader = &council->leader[0];
     *leader = (struct leader){.number = ++council->leaders, .applied = council->entries};
-    leader->awake = leader->next_turn = world->now + (uint32_t)rng_between(&world->rng, 1, TICKS(1000));
+    leader->awake = leader->next_tick = world->now + (uint32_t)rng_between(&world->rng, 1, TICKS(1000));
     leader->council_leader = council_leader_create(world->pairs, 100 * NS_OF_MS, 1000 * NS_OF_MS, rng_next(&world->rng));
     uint8_t bytes[1024];
     MC_ASSERT(leader->council_leader && table_open(&leader->table, world->pairs) && table_bytes(&council->table) <= sizeof bytes);
     table_encode(&council->table, bytes);
     if (!table_decode(&leader->table, bytes, table_bytes(&council->table)))
-        pairs_find(world, VERDICT_WRONG, "a table cannot be read");
-    PAIRS_NOTE(world, 0, "leader %u begins", leader->number);
+        pairs_report(world, VERDICT_WRONG, "a table cannot be read");
+    PAIRS_TRACE(world, 0, "leader %u begins", leader->number);
 }
 
 void council_begin(struct pairs *world)
@@ -115,7 +115,7 @@ void council_end(struct pairs *world)
     table_close(&world->council.table);
 }
 
-void council_forget(struct pairs *world)
+void council_wipe_state(struct pairs *world)
 {
     struct council *council = &world->council;
     for (uint32_t pair = 0; pair < world->pairs; pair++)
@@ -126,7 +126,7 @@ void council_forget(struct pairs *world)
     end_leader(&council->leader[1]);
     table_close(&council->table);
     council->entries = council->queued = 0;
-    PAIRS_NOTE(world, 0, "the council has forgotten everything");
+    PAIRS_TRACE(world, 0, "the council has forgotten everything");
     council_begin(world);
 }
 
@@ -135,7 +135,7 @@ static struct leader *find_leader(struct council *council, uint32_t number)
     return number == 0 ? NULL : council->leader[0].number == number ? &council->leader[0] : council->leader[1].number == number ? &council->leader[1] : NULL;
 }
 
-static void believe(struct pairs *world, const struct leader *leader, struct council_poll_request *ask)
+static void apply_poll_bugs(struct pairs *world, const struct leader *leader, struct council_poll_request *ask)
 {
     if (world->mistake == PAIR_LATE_WISH)
         ask->seen = leader->table.row[ask->node].entry;
@@ -147,12 +147,12 @@ static void believe(struct pairs *world, const struct leader *leader, struct cou
 
 void council_message(struct pairs *world, const struct message *message)
 {
-    struct leader *leader = find_leader(&world->council, message->life);
+    struct leader *leader = find_leader(&world->council, message->incarnation);
     if (!leader)
         return;
     struct council_poll_request ask = message->ask;
     struct poll *poll = &leader->poll[ask.node][ask.side];
-    believe(world, leader, &ask);
+    apply_poll_bugs(world, leader, &ask);
     if (world->mistake == PAIR_START_REFUSED && ask.wish == COUNCIL_START && ask.word != 0 && poll->ask.start == ask.start && poll->ask.word != 0)
         ask.wish = COUNCIL_NOTHING;
     poll->at_once = !council_leader_record_poll(leader->council_leader, &leader->table, &ask);
@@ -166,22 +166,22 @@ static void check_reason(struct pairs *world, const struct council_entry *entry)
 {
     const struct pair *pair = &world->pair[entry->node];
     const struct server *server = &pair->server[entry->side];
-    if (entry->kind == COUNCIL_OUT && world->steady && server->up && server->knows && server->awake + WELL < world->now && server->heard + WELL < world->now &&
-        pair->cut[0] + WELL < world->now && pair->cut[1] + WELL < world->now)
-        pairs_find(world, VERDICT_WRONG, "node %u: process %u is taken out, and is well", entry->node, entry->side);
+    if (entry->kind == COUNCIL_OUT && world->steady && server->up && server->knows && server->awake + HEALTHY_AFTER < world->now &&
+        server->heard + HEALTHY_AFTER < world->now && pair->cut[0] + HEALTHY_AFTER < world->now && pair->cut[1] + HEALTHY_AFTER < world->now)
+        pairs_report(world, VERDICT_WRONG, "node %u: process %u is taken out, and is well", entry->node, entry->side);
 }
 
-static void request(struct pairs *world, struct leader *leader, const struct council_entry *entry)
+static void propose_entry(struct pairs *world, struct leader *leader, const struct council_entry *entry)
 {
     struct council *council = &world->council;
     if (leader != &council->leader[0])
-        return; /* nobody agrees */
+        return; /* a deposed leader gets no majority */
     if (!world->steady && rng_chance(&world->rng, 50)) {
         council_leader_cancel_entry(leader->council_leader, entry->node);
         return;
     }
     MC_ASSERT(council->queued < QUEUE_MAX);
-    PAIRS_NOTE(world, entry->node, "leader %u requests %s(%u)", leader->number, kinds[entry->kind], entry->side);
+    PAIRS_TRACE(world, entry->node, "leader %u requests %s(%u)", leader->number, kinds[entry->kind], entry->side);
     check_reason(world, entry);
     struct queued *queued = &council->queue[council->queued++];
     *queued = (struct queued){.node = entry->node, .due = world->now + (uint32_t)rng_between(&world->rng, 0, world->steady ? 3 : 20)};
@@ -189,18 +189,18 @@ static void request(struct pairs *world, struct leader *leader, const struct cou
 }
 
 /** A backup that loses contact with its primary asks for the primary's removal. */
-static void believe_partner(struct pairs *world, struct leader *leader)
+static void trust_backup_report(struct pairs *world, struct leader *leader)
 {
     for (uint32_t node = 0; node < world->pairs; node++) {
         struct council_row *row = &leader->table.row[node];
         const struct poll *poll = &leader->poll[node][pairs_other(row->side)];
         if (poll->waits && poll->ask.wish == COUNCIL_OUT && poll->ask.seen == row->entry && row->has_backup && !council_has_queued(world, node))
-            request(world, leader,
+            propose_entry(world, leader,
                     &(struct council_entry){.kind = COUNCIL_OUT, .node = node, .side = row->side, .seen = row->entry, .reign = rng_next(&world->rng) | 1});
     }
 }
 
-static void hear_again(struct pairs *world, struct leader *leader)
+static void replay_stale_polls(struct pairs *world, struct leader *leader)
 {
     for (uint32_t node = 0; node < world->pairs; node++)
         for (unsigned side = 0; side < 2; side++) {
@@ -228,7 +228,7 @@ static void answer_polls(struct pairs *world, struct leader *leader)
                                   .kind = MESSAGE_ROW,
                                   .pair = node,
                                   .side = (enum council_side)side,
-                                  .life = world->pair[node].server[side].life,
+                                  .incarnation = world->pair[node].server[side].incarnation,
                                   .answer = {*row, council_leader_next_token(leader->council_leader)},
                               });
         }
@@ -241,19 +241,19 @@ static void step_leader(struct pairs *world, struct leader *leader)
         return;
     while (leader == &council->leader[0] && leader->applied < council->entries)
         apply(world, &leader->table, council->entry[leader->applied++]);
-    if (world->now >= leader->next_turn) {
-        for (uint32_t turns = world->mistake == PAIR_SILENCE_BY_CLOCK ? (world->now - leader->next_turn) / TURN : 0; turns > 0; turns--)
+    if (world->now >= leader->next_tick) {
+        for (uint32_t turns = world->mistake == PAIR_SILENCE_BY_CLOCK ? (world->now - leader->next_tick) / TICK_INTERVAL : 0; turns > 0; turns--)
             council_leader_tick(leader->council_leader);
         council_leader_tick(leader->council_leader);
-        leader->next_turn = world->now + TURN;
+        leader->next_tick = world->now + TICK_INTERVAL;
     }
     if (world->mistake == PAIR_PARTNER_BELIEVED)
-        believe_partner(world, leader);
+        trust_backup_report(world, leader);
     struct council_entry entry;
     while (council_leader_next_entry(leader->council_leader, &leader->table, rng_next(&world->rng), &entry))
-        request(world, leader, &entry);
+        propose_entry(world, leader, &entry);
     if (world->mistake == PAIR_HEARD_BEFORE)
-        hear_again(world, leader);
+        replay_stale_polls(world, leader);
     answer_polls(world, leader);
 }
 
@@ -271,12 +271,12 @@ void council_step(struct pairs *world)
         step_leader(world, &council->leader[1]);
 }
 
-void council_lose_voice(struct pairs *world, uint32_t pair, enum council_side side)
+void council_drop_replies(struct pairs *world, uint32_t pair, enum council_side side)
 {
     uint32_t wanted = world->council.leader[0].poll[pair][side].wanted;
     for (uint32_t i = 0; i < world->message_count; i++) {
         struct message *message = &world->messages[i];
         if (wanted != 0 && message->kind == MESSAGE_ASK && message->pair == pair && message->side == side && message->sent >= wanted)
-            message->life = 0;
+            message->incarnation = 0;
     }
 }

@@ -11,8 +11,9 @@ static const char *const texts[FAULTS] = {
     [STALL] = "and all others have no majority",
 };
 
-/** Only one copy may fail at a time: the other must be in sync and not about to be dropped. */
-static bool may_lose(const struct pairs *world, uint32_t number, enum council_side side)
+/** Returns true if the fault model lets this process lose its memory. Only one copy may fail at a time: the other must be in sync and not about to be
+ *  dropped. */
+static bool may_lose_memory(const struct pairs *world, uint32_t number, enum council_side side)
 {
     const struct council_row *row = &world->council.table.row[number];
     const struct server *other = &world->pair[number].server[pairs_other(side)];
@@ -32,29 +33,29 @@ static void kill(struct pairs *world, uint32_t number, enum council_side side)
     struct server *server = &world->pair[number].server[side];
     if (!server->up)
         return;
-    PAIRS_NOTE(world, number, "%u is killed", side);
+    PAIRS_TRACE(world, number, "%u is killed", side);
     pair_stop(world, number, side);
     server->back = world->now + (uint32_t)rng_spread(&world->rng, 1, TICKS(4000));
 }
 
-static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool for_good)
+static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool permanently)
 {
     struct server *server = &world->pair[number].server[side];
-    bool is_awaited = world->council.table.row[number].reign == 0; /* with a new council, this lasts until an operator starts a replacement process */
-    if (server->dead || !may_lose(world, number, side) || (for_good && is_awaited && world->failures == FAILURES_ONE))
+    bool is_awaited = world->council.table.row[number].reign == 0; /* a new council waits for this process until an operator starts a replacement */
+    if (server->dead || !may_lose_memory(world, number, side) || (permanently && is_awaited && world->failures == FAILURES_ONE))
         return;
     kill(world, number, side);
-    council_lose_voice(world, number, side);
+    council_drop_replies(world, number, side);
     server->copy = (struct history){0};
     server->has_copy = false;
-    server->dead = for_good;
-    PAIRS_NOTE(world, number, "%u has lost its memory%s", side, for_good ? ", and never returns" : "");
+    server->dead = permanently;
+    PAIRS_TRACE(world, number, "%u has lost its memory%s", side, permanently ? ", and never returns" : "");
 }
 
 static void cut_link(struct pairs *world, uint32_t number)
 {
     struct pair *pair = &world->pair[number];
-    bool is_sick = world->failures == FAILURES_SICK; /* any longer, and a failing primary could have its partner removed: the one exception to T3 */
+    bool is_sick = world->failures == FAILURES_SICK; /* After a longer partition, a failing primary could have its partner removed: the one exception to T3. */
     uint32_t until = world->now + (uint32_t)rng_spread(&world->rng, 1, is_sick ? TICKS(1300) : TICKS(5000));
     if (is_sick && (world->now < pair->cut[0] + TICKS(400) || world->now < pair->cut[1] + TICKS(400)))
         return;
@@ -62,24 +63,24 @@ static void cut_link(struct pairs *world, uint32_t number)
     for (unsigned side = 0; side < 2; side++)
         if (ways >> side & 1)
             pair->cut[side] = until;
-    PAIRS_NOTE(world, number, "the processes cannot reach each other (%u) until %u", ways, until);
+    PAIRS_TRACE(world, number, "the processes cannot reach each other (%u) until %u", ways, until);
 }
 
-/** Home processes must have a segment, whatever its contents. Without one they are treated as a new grid if the others start late. */
-static void forget(struct pairs *world)
+/** Destroys the council's state, but only if every home process has a segment. Without one, it would be treated as a new grid if the others started late. */
+static void wipe_council(struct pairs *world)
 {
     for (uint32_t number = 0; number < world->pairs; number++) {
         const struct server *server = world->pair[number].server;
         if (server[0].dead || server[1].dead || !server[COUNCIL_HOME].has_copy || world->failures != FAILURES_ONE)
             return;
     }
-    council_forget(world);
+    council_wipe_state(world);
     for (uint32_t number = 0; number < world->pairs; number++)
         for (unsigned side = 0; side < 2; side++)
             world->pair[number].server[side].back = world->now + (uint32_t)rng_spread(&world->rng, 1, TICKS(4000));
 }
 
-static void break_something(struct pairs *world, uint32_t number)
+static void inject_fault(struct pairs *world, uint32_t number)
 {
     struct rng *rng = &world->rng;
     enum council_side side = rng_chance(rng, 500) ? COUNCIL_HOME : COUNCIL_SECOND;
@@ -104,10 +105,10 @@ static void break_something(struct pairs *world, uint32_t number)
     case ELECT: council_elect(world); return;
     case FREEZE_LEADER: world->council.leader[0].awake = until; break;
     case STALL: world->council.stalled = until; break;
-    case FORGET: forget(world); return;
+    case FORGET: wipe_council(world); return;
     case FAULTS: return;
     }
-    PAIRS_NOTE(world, number, "%u %s until %u", side, texts[fault], until);
+    PAIRS_TRACE(world, number, "%u %s until %u", side, texts[fault], until);
 }
 
 static void restart(struct pairs *world)
@@ -120,16 +121,16 @@ static void restart(struct pairs *world)
         }
 }
 
-void pairs_break(struct pairs *world)
+void pairs_inject_faults(struct pairs *world)
 {
     restart(world);
     uint32_t number = rng_below(&world->rng, world->pairs);
-    bool hurts = council_has_queued(world, number) || world->pair[number].server[0].holding || world->pair[number].server[1].holding;
-    if (!world->calm && rng_chance(&world->rng, hurts ? 4 * world->faults : world->faults))
-        break_something(world, number);
+    bool is_critical = council_has_queued(world, number) || world->pair[number].server[0].holding || world->pair[number].server[1].holding;
+    if (!world->calm && rng_chance(&world->rng, is_critical ? 4 * world->faults : world->faults))
+        inject_fault(world, number);
 }
 
-void pairs_mend(struct pairs *world)
+void pairs_heal(struct pairs *world)
 {
     world->calm = true;
     world->steady = true;

@@ -4,7 +4,7 @@
 
 #include "faults/simulation/pairs.h"
 
-#define ASK_AGAIN TICKS(300)
+#define POLL_INTERVAL TICKS(300)
 #define GIVE_UP TICKS(300)      /* timeout for resyncing a partner that does not acknowledge */
 #define UNREACHABLE TICKS(2000) /* timeout for a backup that does not acknowledge */
 #define MISSED TICKS(500)       /* time after which a backup considers the primary lost */
@@ -30,11 +30,11 @@ void pair_start(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     server->up = true;
-    server->life++;
+    server->incarnation++;
     server->start = rng_next(&world->rng) | 1;
-    server->next_ask = world->now;
+    server->next_poll = world->now;
     server->awake = world->now;
-    PAIRS_NOTE(world, pair, "%u starts, %s", side, server->has_copy ? "with its memory" : "without memory");
+    PAIRS_TRACE(world, pair, "%u starts, %s", side, server->has_copy ? "with its memory" : "without memory");
 }
 
 void pair_stop(struct pairs *world, uint32_t pair, enum council_side side)
@@ -42,7 +42,7 @@ void pair_stop(struct pairs *world, uint32_t pair, enum council_side side)
     struct server *server = server_of(world, pair, side);
     *server = (struct server){
         .dead = server->dead,
-        .life = server->life,
+        .incarnation = server->incarnation,
         .heard = server->heard,
         .has_copy = server->has_copy,
         .copy = server->copy,
@@ -50,32 +50,32 @@ void pair_stop(struct pairs *world, uint32_t pair, enum council_side side)
     };
 }
 
-/* ---- the row ---- */
+/* ---- role changes from the council's table ---- */
 
-static void drop_answers(struct pairs *world, struct server *server)
+static void drop_held_replies(struct pairs *world, struct server *server)
 {
     if (world->mistake != PAIR_KEEP_ANSWERS)
         memset(server->held, 0, sizeof server->held);
 }
 
-static void begin_reign(struct pairs *world, uint32_t pair, enum council_side side)
+static void become_primary(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     world->pair[pair].reigns++;
-    drop_answers(world, server);
+    drop_held_replies(world, server);
     if (world->mistake != PAIR_KEEP_CONFIRMING)
         server->follows = 0;
     server->confirmed = 0;
     server->generation += 2;
     server->lost = !server->has_copy;
     if (server->lost && world->failures != FAILURES_MANY)
-        pairs_find(world, VERDICT_WRONG, "node %u: its last copy is lost", pair);
+        pairs_report(world, VERDICT_WRONG, "node %u: its last copy is lost", pair);
     if (server->row.entry == world->council.table.row[pair].entry && (world->pair[pair].known & ~server->copy.set) != 0 && !server->lost)
-        pairs_find(world, VERDICT_WRONG, "node %u: process %u begins a reign without an acknowledged write", pair, side);
-    PAIRS_NOTE(world, pair, "%u is the primary, with %u writes%s", side, server->copy.count, server->lost ? ": its memory is lost" : "");
+        pairs_report(world, VERDICT_WRONG, "node %u: process %u begins a reign without an acknowledged write", pair, side);
+    PAIRS_TRACE(world, pair, "%u is the primary, with %u writes%s", side, server->copy.count, server->lost ? ": its memory is lost" : "");
 }
 
-static void learn(struct pairs *world, uint32_t pair, enum council_side side, const struct council_row *row)
+static void apply_row(struct pairs *world, uint32_t pair, enum council_side side, const struct council_row *row)
 {
     struct server *server = server_of(world, pair, side);
     if (row->entry <= server->row.entry)
@@ -89,11 +89,11 @@ static void learn(struct pairs *world, uint32_t pair, enum council_side side, co
     server->silence = 0;
     bool is_primary = server->knows && row->side == side;
     if (is_primary && (!was_primary || old.reign != row->reign))
-        begin_reign(world, pair, side);
+        become_primary(world, pair, side);
     if (is_primary)
         return;
     if (was_primary)
-        drop_answers(world, server);
+        drop_held_replies(world, server);
     if (server->knows && row->has_backup)
         server->follows = row->reign;
     else if (server->follows != row->reign)
@@ -108,13 +108,13 @@ static uint64_t generation_of(const struct pairs *world, const struct server *se
     return !server->has_copy ? COUNCIL_GENERATION_NONE : server->generation == 0 ? COUNCIL_GENERATION_ONLY : COUNCIL_GENERATION_NONE + server->generation;
 }
 
-static void ask(struct pairs *world, uint32_t pair, enum council_side side)
+static void poll_leader(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     const struct council *council = &world->council;
-    if (world->now < server->next_ask)
+    if (world->now < server->next_poll)
         return;
-    server->next_ask = world->now + ASK_AGAIN;
+    server->next_poll = world->now + POLL_INTERVAL;
     if (world->now < server->heard)
         return;
     bool misled = council->leader[1].number != 0 && rng_chance(&world->rng, 300);
@@ -122,7 +122,7 @@ static void ask(struct pairs *world, uint32_t pair, enum council_side side)
                           .kind = MESSAGE_ASK,
                           .pair = pair,
                           .side = side,
-                          .life = council->leader[misled ? 1 : 0].number,
+                          .incarnation = council->leader[misled ? 1 : 0].number,
                           .ask = {.node = pair,
                                   .side = side,
                                   .seen = server->row.entry,
@@ -134,9 +134,9 @@ static void ask(struct pairs *world, uint32_t pair, enum council_side side)
                       });
 }
 
-/* ---- as the primary ---- */
+/* ---- primary ---- */
 
-static bool owes(const struct server *server)
+static bool has_held_replies(const struct server *server)
 {
     for (unsigned i = 0; i < OPERATIONS; i++)
         if (server->held[i].waits)
@@ -144,12 +144,12 @@ static bool owes(const struct server *server)
     return false;
 }
 
-static void answer_clients(struct pairs *world, uint32_t pair, enum council_side side)
+static void release_replies(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     for (uint32_t i = 0; i < OPERATIONS; i++) {
-        struct held *held = &server->held[i];
-        if (!held->waits || (!pair_is_alone(world, pair, side) && (server->confirmed < held->length || server->answered < held->question)))
+        struct held_reply *held = &server->held[i];
+        if (!held->waits || (!pair_is_alone(world, pair, side) && (server->confirmed < held->length || server->answered < held->sequence)))
             continue;
         held->waits = false;
         pairs_send(world, &(struct message){.kind = MESSAGE_REPLY, .pair = pair, .reply = {i, held->operation, held->seen}});
@@ -159,65 +159,65 @@ static void answer_clients(struct pairs *world, uint32_t pair, enum council_side
 static void send_records(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
-    server->question++;
+    server->sequence++;
     if (world->now < world->pair[pair].cut[side])
         return;
     pairs_send(world, &(struct message){
                           .kind = MESSAGE_RECORDS,
                           .pair = pair,
                           .side = pairs_other(side),
-                          .life = server_of(world, pair, pairs_other(side))->life,
-                          .records = {server->row.reign, server->row.entry, server->question, !server->row.has_backup, server->generation - 1, server->copy},
+                          .incarnation = server_of(world, pair, pairs_other(side))->incarnation,
+                          .records = {server->row.reign, server->row.entry, server->sequence, !server->row.has_backup, server->generation - 1, server->copy},
                       });
 }
 
 /** Planned switchover: stop accepting work, send all replies, then propose the change. Happens for failback, and occasionally at random. */
-static void change_sides(struct pairs *world, uint32_t pair, enum council_side side)
+static void try_switchover(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     if (!server->shut && rng_chance(&world->rng, side == COUNCIL_SECOND ? 10 : world->calm ? 0 : world->switches)) {
-        PAIRS_NOTE(world, pair, "%u wants to change sides", side);
+        PAIRS_TRACE(world, pair, "%u wants to change sides", side);
         server->shut = true;
     }
-    if (server->shut && server->wish == COUNCIL_NOTHING && !owes(server) && server->confirmed == server->copy.count)
+    if (server->shut && server->wish == COUNCIL_NOTHING && !has_held_replies(server) && server->confirmed == server->copy.count)
         server->wish = COUNCIL_SWITCH;
 }
 
-static void lead(struct pairs *world, uint32_t pair, enum council_side side)
+static void step_primary(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     if (!server->row.has_backup && !server->filling) {
         if (!rng_chance(&world->rng, world->fills))
             return;
         server->filling = true;
-        server->fill_question = server->question + 1;
+        server->resync_sequence = server->sequence + 1;
         server->confirmed = 0;
         server->silence = 0;
     }
     server->silence++;
     if (server->row.has_backup) {
-        change_sides(world, pair, side);
+        try_switchover(world, pair, side);
         if (server->silence > UNREACHABLE)
             server->wish = COUNCIL_OUT;
     } else if (server->wish == COUNCIL_NOTHING && server->silence > GIVE_UP) {
         server->filling = server->holding = false;
         return;
     }
-    if (world->now % 8 == 0 || (world->now % 2 == 0 && owes(server)))
+    if (world->now % 8 == 0 || (world->now % 2 == 0 && has_held_replies(server)))
         send_records(world, pair, side);
 }
 
-static void confirmed(struct pairs *world, const struct message *message)
+static void receive_confirm(struct pairs *world, const struct message *message)
 {
     struct server *server = server_of(world, message->pair, message->side);
-    bool is_due = server->row.has_backup || (server->filling && message->confirm.question >= server->fill_question);
+    bool is_due = server->row.has_backup || (server->filling && message->confirm.sequence >= server->resync_sequence);
     if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.reign || !is_due)
         return;
     server->silence = 0;
-    if (server->wish == COUNCIL_OUT) /* it can be reached again */
+    if (server->wish == COUNCIL_OUT) /* the backup is reachable again */
         server->wish = COUNCIL_NOTHING;
-    if (server->answered < message->confirm.question)
-        server->answered = message->confirm.question;
+    if (server->answered < message->confirm.sequence)
+        server->answered = message->confirm.sequence;
     if (server->confirmed < message->confirm.applied)
         server->confirmed = message->confirm.applied;
     if (server->row.has_backup)
@@ -230,9 +230,9 @@ static void confirmed(struct pairs *world, const struct message *message)
         server->wish = COUNCIL_BACKUP;
 }
 
-/* ---- as its partner ---- */
+/* ---- backup ---- */
 
-static void take_records(struct pairs *world, const struct message *message)
+static void receive_records(struct pairs *world, const struct message *message)
 {
     struct server *server = server_of(world, message->pair, message->side);
     if (!server->knows || (server->row.side == message->side && world->mistake != PAIR_KEEP_CONFIRMING))
@@ -257,8 +257,8 @@ static void take_records(struct pairs *world, const struct message *message)
                           .kind = MESSAGE_CONFIRM,
                           .pair = message->pair,
                           .side = pairs_other(message->side),
-                          .life = server_of(world, message->pair, pairs_other(message->side))->life,
-                          .confirm = {message->records.reign, message->records.question, server->copy.count},
+                          .incarnation = server_of(world, message->pair, pairs_other(message->side))->incarnation,
+                          .confirm = {message->records.reign, message->records.sequence, server->copy.count},
                       });
 }
 
@@ -267,18 +267,18 @@ static void take_records(struct pairs *world, const struct message *message)
 void pair_message(struct pairs *world, const struct message *message)
 {
     struct server *server = server_of(world, message->pair, message->side);
-    if (!server->up || server->life != message->life)
+    if (!server->up || server->incarnation != message->incarnation)
         return;
     switch (message->kind) {
     case MESSAGE_ROW:
         if (world->now < server->heard)
             return;
         server->word = message->answer.word;
-        server->next_ask = world->now;
-        learn(world, message->pair, message->side, &message->answer.row);
+        server->next_poll = world->now;
+        apply_row(world, message->pair, message->side, &message->answer.row);
         return;
-    case MESSAGE_RECORDS: take_records(world, message); return;
-    case MESSAGE_CONFIRM: confirmed(world, message); return;
+    case MESSAGE_RECORDS: receive_records(world, message); return;
+    case MESSAGE_CONFIRM: receive_confirm(world, message); return;
     case MESSAGE_ASK:
     case MESSAGE_REPLY: return;
     }
@@ -288,10 +288,10 @@ void pair_step(struct pairs *world, uint32_t pair, enum council_side side)
 {
     struct server *server = server_of(world, pair, side);
     if (pair_serves(world, pair, side)) {
-        lead(world, pair, side);
-        answer_clients(world, pair, side);
+        step_primary(world, pair, side);
+        release_replies(world, pair, side);
     } else if (server->knows && server->row.has_backup && ++server->silence > MISSED) {
         server->wish = COUNCIL_OUT; /* the leader must ignore this */
     }
-    ask(world, pair, side);
+    poll_leader(world, pair, side);
 }

@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 
-RELEASE = "bookworm"  # of the image
+RELEASE = "bookworm"  # Debian release of the image
 CONTROL = """Package: {name}
 Version: 0
 Architecture: {architecture}
@@ -33,15 +33,15 @@ def needs(files):
     return ", ".join(sorted({line.split(":")[0] for line in found.splitlines()}))
 
 
-def make_package(folder, name, place, files):
+def make_package(folder, name, destination, files):
     root = os.path.join(folder, name)
-    os.makedirs(os.path.join(root, place))
+    os.makedirs(os.path.join(root, destination))
     os.mkdir(os.path.join(root, "DEBIAN"))
     os.makedirs(os.path.join(root, "etc", "mcomp"))
     for path in files:
-        shutil.copy2(path, os.path.join(root, place), follow_symlinks=False)
+        shutil.copy2(path, os.path.join(root, destination), follow_symlinks=False)
     programs = [path for path in files if not os.path.islink(path)]
-    output("strip", "--strip-unneeded", *(os.path.join(root, place, os.path.basename(path)) for path in programs))
+    output("strip", "--strip-unneeded", *(os.path.join(root, destination, os.path.basename(path)) for path in programs))
     architecture = output("dpkg", "--print-architecture")
     with open(os.path.join(root, "DEBIAN", "control"), "w", encoding="utf-8") as file:
         file.write(CONTROL.format(name=name, architecture=architecture, needs=needs(programs)))

@@ -42,8 +42,8 @@ class Writer(threading.Thread):
             self.error = error
 
     def wait_for_more(self):
-        wanted = self.rounds + WRITES
-        wait_until(lambda: self.error or self.rounds >= wanted, what=f"{WRITES} more rounds of writes")
+        target = self.rounds + WRITES
+        wait_until(lambda: self.error or self.rounds >= target, what=f"{WRITES} more rounds of writes")
         if self.error:
             raise self.error
 
@@ -64,7 +64,7 @@ class Copies(unittest.TestCase):
         found = json.loads(self.cluster.mcomp("copies", "--json", "--timeout", "10s", check=False).stdout or "[]")
         return [process["role"] for process in found]
 
-    def wait_whole(self):
+    def wait_for_two_copies(self):
         wait_until(lambda: sorted(self.roles()) == ["backup"] * NODES + ["primary"] * NODES, what="two copies of all nodes")
 
     def lose(self, i):
@@ -74,9 +74,9 @@ class Copies(unittest.TestCase):
         docker("rm", *lost)
         docker("volume", "rm", f"{self.cluster.name}_memory-{i}")
 
-    def test_the_loss_of_any_machine_is_no_error(self):
+    def test_clients_survive_the_loss_of_any_machine(self):
         data = os.urandom(2 * MIB * NODES)
-        self.wait_whole()
+        self.wait_for_two_copies()
         for node in range(NODES):
             self.cluster.mcomp("load", "-", node * K + MIB, stdin=data[node * 2 * MIB:(node + 1) * 2 * MIB])
         writer = Writer(self.cluster)
@@ -90,7 +90,7 @@ class Copies(unittest.TestCase):
                 self.assertEqual(doctor.returncode, 1, doctor.stdout)
                 self.assertIn(f"node {i} has only one copy of its data".encode(), doctor.stdout)
                 self.cluster.up()
-                self.wait_whole()
+                self.wait_for_two_copies()
                 writer.wait_for_more()
         finally:
             writer.end()
@@ -98,12 +98,12 @@ class Copies(unittest.TestCase):
         self.assertTrue(found == data)
         self.assertEqual(self.cluster.mcomp("doctor").returncode, 0)
 
-    def test_a_snapshot_brings_back_what_went_down(self):
+    def test_snapshot_restores_the_grid_after_shutdown(self):
         data = os.urandom(MIB)
-        self.wait_whole()
+        self.wait_for_two_copies()
         self.cluster.mcomp("load", "-", 2 * K - MIB // 2, stdin=data)
         self.cluster.snapshot()
         self.cluster.down()
         self.cluster.up()
         self.assertTrue(self.cluster.mcomp("save", 2 * K - MIB // 2, MIB, "-").stdout == data)
-        self.wait_whole()
+        self.wait_for_two_copies()

@@ -33,7 +33,8 @@ def proxy(port: int) -> Iterator[str]:
             if not self.path.startswith("/grid/"):
                 self.send_error(404)
                 return
-            headers = {name: value for name, value in self.headers.items() if name.lower() not in ("host", "sec-fetch-site")}  # as for a plain http site
+            # browsers send no Sec-Fetch-Site to a plain HTTP site
+            headers = {name: value for name, value in self.headers.items() if name.lower() not in ("host", "sec-fetch-site")}
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as upstream, contextlib.suppress(OSError):
                 upstream.request(self.command, self.path.removeprefix("/grid"), headers=headers)
                 response = upstream.getresponse()
@@ -168,7 +169,7 @@ class Page(unittest.TestCase):
         page = self.open()
         page.wait("document.getElementById('hint').textContent.includes('Click the line')", "the journal")
         then = page.run("Date.now()") / 1000
-        idle(3)  # the minimum gap between the two
+        idle(3)  # keeps the two writes at least 3 s apart
         self.grid.mcomp("write", "0x1000", "--text", "behind")
         self.search(page, "0x1000")
         page.wait(f"{BODY}.includes('behind')", "the bytes of now")
@@ -201,7 +202,7 @@ class Page(unittest.TestCase):
         self.assertIn("outside of regions8 B", page.run("document.querySelector('dialog').textContent"))
 
     def press(self, page, name):
-        """Find a button in the panel."""
+        """Click the panel button with this label."""
         page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)
         page.run(f"[...document.querySelectorAll('#body button')].find((one) => one.textContent === {name!r}).click()")
 

@@ -2,8 +2,8 @@
 
 // usage: one mcomp|redis KIND CALLS SECONDS
 //
-// What calls of a client cost; test/bench/languages says what each KIND does. CALLS: so many are under way all the time, each in a goroutine. Prints a JSON
-// object: median latency in ns, calls a second, and the client's processor time for one in ns.
+// Measures the cost of client calls. test/bench/languages describes each KIND. CALLS is the number kept in flight, each in a goroutine. Prints a JSON object:
+// median latency in ns, calls per second, and client CPU time per call in ns.
 package main
 
 import (
@@ -26,20 +26,20 @@ import (
 )
 
 const (
-	warm    = 3000 // calls that do not count
+	warm    = 3000 // warm-up calls, which are not counted
 	entries = 100000
-	places  = 1000
+	slots   = 1000
 )
 
 var entry, value = bytes.Repeat([]byte("x"), 100), bytes.Repeat([]byte("x"), 64)
 
-type calls map[string]func(ctx context.Context, any *rand.Rand) error
+type calls map[string]func(ctx context.Context, rng *rand.Rand) error
 
-func key(any *rand.Rand) string { return fmt.Sprintf("key:%012d", any.Intn(entries)) }
+func key(rng *rand.Rand) string { return fmt.Sprintf("key:%012d", rng.Intn(entries)) }
 
-func twoPlaces(any *rand.Rand) (uint64, uint64) {
-	one := any.Intn(places)
-	return uint64(one), uint64((one + 1 + any.Intn(places-1)) % places)
+func twoSlots(rng *rand.Rand) (uint64, uint64) {
+	first := rng.Intn(slots)
+	return uint64(first), uint64((first + 1 + rng.Intn(slots-1)) % slots)
 }
 
 func mcompCalls(ctx context.Context) calls {
@@ -57,46 +57,46 @@ func mcompCalls(ctx context.Context) calls {
 		log.Fatal(err)
 	}
 	return calls{
-		"get": func(ctx context.Context, any *rand.Rand) error {
+		"get": func(ctx context.Context, rng *rand.Rand) error {
 			var found []byte
-			_, err := texts.Get(ctx, key(any), &found)
+			_, err := texts.Get(ctx, key(rng), &found)
 			return err
 		},
-		"put": func(ctx context.Context, any *rand.Rand) error { return texts.Put(ctx, key(any), entry) },
-		"read": func(ctx context.Context, any *rand.Rand) error {
-			return values.Read(ctx, uint64(64*any.Intn(places)), make([]byte, 64))
+		"put": func(ctx context.Context, rng *rand.Rand) error { return texts.Put(ctx, key(rng), entry) },
+		"read": func(ctx context.Context, rng *rand.Rand) error {
+			return values.Read(ctx, uint64(64*rng.Intn(slots)), make([]byte, 64))
 		},
-		"write": func(ctx context.Context, any *rand.Rand) error {
-			return values.Write(ctx, uint64(64*any.Intn(places)), value)
+		"write": func(ctx context.Context, rng *rand.Rand) error {
+			return values.Write(ctx, uint64(64*rng.Intn(slots)), value)
 		},
-		"add": func(ctx context.Context, any *rand.Rand) error {
-			_, err := numbers.FetchAdd(ctx, uint64(8*any.Intn(places)), 1)
+		"add": func(ctx context.Context, rng *rand.Rand) error {
+			_, err := numbers.FetchAdd(ctx, uint64(8*rng.Intn(slots)), 1)
 			return err
 		},
-		"transaction": func(ctx context.Context, any *rand.Rand) error {
-			one, other := twoPlaces(any)
-			return numbers.Transact(ctx, mcomp.Add(8*one, ^uint64(0), nil), mcomp.Add(8*other, 1, nil))
+		"transaction": func(ctx context.Context, rng *rand.Rand) error {
+			first, other := twoSlots(rng)
+			return numbers.Transact(ctx, mcomp.Add(8*first, ^uint64(0), nil), mcomp.Add(8*other, 1, nil))
 		},
 	}
 }
 
 func redisCalls() calls {
 	server := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Getenv("REDIS_PORT")})
-	name := func(kind string, any *rand.Rand) string { return kind + strconv.Itoa(any.Intn(places)) }
+	name := func(kind string, rng *rand.Rand) string { return kind + strconv.Itoa(rng.Intn(slots)) }
 	return calls{
-		"get":  func(ctx context.Context, any *rand.Rand) error { return server.Get(ctx, key(any)).Err() },
-		"put":  func(ctx context.Context, any *rand.Rand) error { return server.Set(ctx, key(any), entry, 0).Err() },
-		"read": func(ctx context.Context, any *rand.Rand) error { return server.Get(ctx, name("value:", any)).Err() },
-		"write": func(ctx context.Context, any *rand.Rand) error {
-			return server.Set(ctx, name("value:", any), value, 0).Err()
+		"get":  func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, key(rng)).Err() },
+		"put":  func(ctx context.Context, rng *rand.Rand) error { return server.Set(ctx, key(rng), entry, 0).Err() },
+		"read": func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, name("value:", rng)).Err() },
+		"write": func(ctx context.Context, rng *rand.Rand) error {
+			return server.Set(ctx, name("value:", rng), value, 0).Err()
 		},
-		"add": func(ctx context.Context, any *rand.Rand) error {
-			return server.IncrBy(ctx, name("number:", any), 1).Err()
+		"add": func(ctx context.Context, rng *rand.Rand) error {
+			return server.IncrBy(ctx, name("number:", rng), 1).Err()
 		},
-		"transaction": func(ctx context.Context, any *rand.Rand) error {
-			one, other := twoPlaces(any)
+		"transaction": func(ctx context.Context, rng *rand.Rand) error {
+			first, other := twoSlots(rng)
 			_, err := server.TxPipelined(ctx, func(p redis.Pipeliner) error {
-				p.IncrBy(ctx, "number:"+strconv.FormatUint(one, 10), -1)
+				p.IncrBy(ctx, "number:"+strconv.FormatUint(first, 10), -1)
 				p.IncrBy(ctx, "number:"+strconv.FormatUint(other, 10), 1)
 				return nil
 			})
@@ -105,7 +105,7 @@ func redisCalls() calls {
 	}
 }
 
-func processorTime() time.Duration {
+func cpuTime() time.Duration {
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 		log.Fatal(err)
@@ -120,7 +120,7 @@ func main() {
 		known = mcompCalls(ctx)
 	}
 	call := known[os.Args[2]]
-	together, err := strconv.Atoi(os.Args[3])
+	concurrency, err := strconv.Atoi(os.Args[3])
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -129,40 +129,40 @@ func main() {
 		log.Fatal(err)
 	}
 	var number, end atomic.Int64
-	var begun time.Time
-	var processor time.Duration
+	var start time.Time
+	var cpuStart time.Duration
 	var all sync.WaitGroup
-	took := make([][]time.Duration, together)
+	latencies := make([][]time.Duration, concurrency)
 	repeat := func(i int) {
 		defer all.Done()
-		any := rand.New(rand.NewSource(int64(i)))
+		rng := rand.New(rand.NewSource(int64(i)))
 		for more := true; more; {
 			called := time.Now()
-			if err := call(ctx, any); err != nil {
+			if err := call(ctx, rng); err != nil {
 				log.Fatal(err)
 			}
 			now := time.Now()
 			n := number.Add(1)
 			if n > warm {
-				took[i] = append(took[i], now.Sub(called))
+				latencies[i] = append(latencies[i], now.Sub(called))
 			} else if n == warm {
-				begun, processor = now, processorTime()
+				start, cpuStart = now, cpuTime()
 				end.Store(now.Add(time.Duration(seconds * float64(time.Second))).UnixNano())
 			}
 			more = n < warm || now.UnixNano() < end.Load() || end.Load() == 0
 		}
 	}
-	all.Add(together)
-	for i := range took {
+	all.Add(concurrency)
+	for i := range latencies {
 		go repeat(i)
 	}
 	all.Wait()
-	lasted, used := time.Since(begun), processorTime()-processor
-	var each []time.Duration
-	for _, some := range took {
-		each = append(each, some...)
+	elapsed, used := time.Since(start), cpuTime()-cpuStart
+	var samples []time.Duration
+	for _, batch := range latencies {
+		samples = append(samples, batch...)
 	}
-	sort.Slice(each, func(i, j int) bool { return each[i] < each[j] })
-	json.NewEncoder(os.Stdout).Encode(map[string]float64{"p50_ns": float64(each[len(each)/2]), "per_second": float64(len(each)) / lasted.Seconds(),
-		"processor_ns": float64(used) / float64(len(each))})
+	sort.Slice(samples, func(i, j int) bool { return samples[i] < samples[j] })
+	json.NewEncoder(os.Stdout).Encode(map[string]float64{"p50_ns": float64(samples[len(samples)/2]), "per_second": float64(len(samples)) / elapsed.Seconds(),
+		"processor_ns": float64(used) / float64(len(samples))})
 }

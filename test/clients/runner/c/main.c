@@ -10,19 +10,19 @@
 #include "mcomp_log.h"
 #include "mcomp_txn.h"
 
-#define PATIENCE_MS 300000u
+#define TIMEOUT_MS 300000u
 #define GRIDS 3u
 #define HANDLES_MAX 32u
-#define LAST_ARGUMENTS PATIENCE_MS, &error
+#define LAST_ARGUMENTS TIMEOUT_MS, &error
 
-/** The structures of one name, each opened when it is first used. */
+/** The dictionary, cache, queue and log of one name, each opened on first use. */
 struct handle {
     uint64_t grid;
     char name[100];
     struct mcomp_dict *dict[2]; /* the dictionary, and the cache */
     struct mcomp_jobs *jobs;
     struct mcomp_log *log;
-    struct mcomp_job job; /* the one last taken */
+    struct mcomp_job job; /* the job most recently taken from the queue */
 };
 
 /** A step, with its arguments decoded. */
@@ -177,7 +177,7 @@ static enum mcomp_status run_push(struct call *call)
 static enum mcomp_status run_take(struct call *call)
 {
     struct mcomp_job *job = &call->handle->job;
-    enum mcomp_status status = mcomp_jobs_take(call->handle->jobs, 0, PATIENCE_MS, job, LAST_ARGUMENTS);
+    enum mcomp_status status = mcomp_jobs_take(call->handle->jobs, 0, TIMEOUT_MS, job, LAST_ARGUMENTS);
     call->result = json_pack("[oo]", tag(job->value), tag_count(job->attempts));
     return status;
 }
@@ -257,7 +257,7 @@ static enum mcomp_status run_transaction(struct call *call)
     for (size_t i = 0; status == MCOMP_OK && i < json_array_size(steps); i++)
         status = run_step(json_array_get(steps, i), txn, NULL);
     if (status == MCOMP_OK)
-        status = mcomp_txn_commit(txn, PATIENCE_MS, NULL, &error);
+        status = mcomp_txn_commit(txn, TIMEOUT_MS, NULL, &error);
     bool was_refused = status == MCOMP_ABORTED && mcomp_txn_refused(txn, &refused) != MCOMP_OK;
     call->result = was_refused ? tag_count(refused) : json_true();
     mcomp_txn_end(txn);

@@ -14,7 +14,7 @@ static struct mcomp_value found;
 static char key[100], text[2100];
 
 /** Returns true if the key was found. Exits on any other error. */
-static bool did(enum mcomp_status status)
+static bool succeeded(enum mcomp_status status)
 {
     if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) {
         fprintf(stderr, "%s\n", error.text);
@@ -31,7 +31,7 @@ static void check(bool holds)
     exit(1);
 }
 
-static size_t name_key(const char *name, int number)
+static size_t format_key(const char *name, int number)
 {
     return (size_t)snprintf(key, sizeof key, "%s%d", name, number);
 }
@@ -40,13 +40,13 @@ static void cache(struct mcomp *grid, const char *name, int count)
 {
     struct mcomp_dict *pages;
     (void)name;
-    did(mcomp_dict_open(grid, "pages", &(struct mcomp_dict_options){.cache = 1, .bytes = 1 << 20}, &pages, T, &error));
+    succeeded(mcomp_dict_open(grid, "pages", &(struct mcomp_dict_options){.cache = 1, .bytes = 1 << 20}, &pages, T, &error));
     for (int i = 0; i < count; i++) {
         snprintf(text, sizeof text, "page %d %02000d", i, 0);
-        if (did(mcomp_dict_get(pages, key, name_key("/", i), &found, T, &error)))
+        if (succeeded(mcomp_dict_get(pages, key, format_key("/", i), &found, T, &error)))
             check(strncmp(found.data, text, strcspn(text + 5, " ") + 6) == 0);
         else
-            did(mcomp_dict_put(pages, key, strlen(key), mcomp_text(text), 3600000, MCOMP_PUT_ALWAYS, NULL, T, &error));
+            succeeded(mcomp_dict_put(pages, key, strlen(key), mcomp_text(text), 3600000, MCOMP_PUT_ALWAYS, NULL, T, &error));
     }
     mcomp_dict_close(pages);
 }
@@ -56,9 +56,9 @@ static void limiter(struct mcomp *grid, const char *name, int count)
     struct mcomp_dict *logins;
     struct mcomp_allowance answer;
     (void)name;
-    did(mcomp_dict_open(grid, "logins", NULL, &logins, T, &error));
+    succeeded(mcomp_dict_open(grid, "logins", NULL, &logins, T, &error));
     for (int i = 0; i < count; i++) {
-        did(mcomp_dict_allow(logins, "ana", 3, (struct mcomp_limit){1, 100, 3600000000}, &answer, T, &error));
+        succeeded(mcomp_dict_allow(logins, "ana", 3, (struct mcomp_limit){1, 100, 3600000000}, &answer, T, &error));
         if (answer.allowed)
             puts("allowed");
     }
@@ -68,12 +68,12 @@ static void limiter(struct mcomp *grid, const char *name, int count)
 static void sessions(struct mcomp *grid, const char *name, int count)
 {
     struct mcomp_dict *sessions;
-    did(mcomp_dict_open(grid, "sessions", NULL, &sessions, T, &error));
+    succeeded(mcomp_dict_open(grid, "sessions", NULL, &sessions, T, &error));
     for (int i = 0; i < count; i++) {
         snprintf(text, sizeof text, "{\"number\":%d}", i);
-        did(mcomp_dict_put(sessions, name, strlen(name), mcomp_json(text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
-        did(mcomp_dict_add(sessions, "visits", 6, mcomp_integer(1), 0, NULL, T, &error));
-        check(did(mcomp_dict_get(sessions, name, strlen(name), &found, T, &error)) && strcmp(found.data, text) == 0);
+        succeeded(mcomp_dict_put(sessions, name, strlen(name), mcomp_json(text), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
+        succeeded(mcomp_dict_add(sessions, "visits", 6, mcomp_integer(1), 0, NULL, T, &error));
+        check(succeeded(mcomp_dict_get(sessions, name, strlen(name), &found, T, &error)) && strcmp(found.data, text) == 0);
     }
     mcomp_dict_close(sessions);
 }
@@ -81,10 +81,10 @@ static void sessions(struct mcomp *grid, const char *name, int count)
 static void events(struct mcomp *grid, const char *name, int count)
 {
     struct mcomp_log *orders;
-    did(mcomp_log_open(grid, "orders", NULL, &orders, T, &error));
+    succeeded(mcomp_log_open(grid, "orders", NULL, &orders, T, &error));
     for (int i = 0; i < count; i++) {
         snprintf(text, sizeof text, "%s %d", name, i);
-        did(mcomp_log_append(orders, mcomp_text(text), NULL, T, &error));
+        succeeded(mcomp_log_append(orders, mcomp_text(text), NULL, T, &error));
     }
     mcomp_log_close(orders);
 }
@@ -92,10 +92,10 @@ static void events(struct mcomp *grid, const char *name, int count)
 static void put(struct mcomp *grid, const char *name, int count)
 {
     struct mcomp_jobs *mails;
-    did(mcomp_jobs_open(grid, "mails", &(struct mcomp_jobs_options){.attempts = 10000}, &mails, T, &error));
+    succeeded(mcomp_jobs_open(grid, "mails", &(struct mcomp_jobs_options){.attempts = 10000}, &mails, T, &error));
     for (int i = 0; i < count; i++) {
         snprintf(text, sizeof text, "%s %d", name, i);
-        did(mcomp_jobs_put(mails, mcomp_text(text), 0, NULL, T, &error));
+        succeeded(mcomp_jobs_put(mails, mcomp_text(text), 0, NULL, T, &error));
     }
     mcomp_jobs_close(mails);
 }
@@ -106,11 +106,11 @@ static void work(struct mcomp *grid, const char *name, int count)
     struct mcomp_dict *sent;
     struct mcomp_job job = {0};
     (void)name, (void)count;
-    did(mcomp_jobs_open(grid, "mails", NULL, &mails, T, &error));
-    did(mcomp_dict_open(grid, "sent", NULL, &sent, T, &error));
-    while (did(mcomp_jobs_take(mails, MCOMP_NO_TIMEOUT, 2000, &job, T, &error))) {
-        did(mcomp_dict_add(sent, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, T, &error));
-        if (did(mcomp_jobs_done(mails, &job, T, &error)))
+    succeeded(mcomp_jobs_open(grid, "mails", NULL, &mails, T, &error));
+    succeeded(mcomp_dict_open(grid, "sent", NULL, &sent, T, &error));
+    while (succeeded(mcomp_jobs_take(mails, MCOMP_NO_TIMEOUT, 2000, &job, T, &error))) {
+        succeeded(mcomp_dict_add(sent, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, T, &error));
+        if (succeeded(mcomp_jobs_done(mails, &job, T, &error)))
             printf("done %s\n", (const char *)job.value.data);
     }
 }
@@ -125,7 +125,7 @@ int main(int argc, char **argv)
     if (argc != 4)
         return 2;
     setvbuf(stdout, NULL, _IOLBF, 0);
-    did(mcomp_open(&grid, NULL, &(struct mcomp_options){.timeout_ms = 300000}, &error));
+    succeeded(mcomp_open(&grid, NULL, &(struct mcomp_options){.timeout_ms = 300000}, &error));
     for (size_t i = 0; i < sizeof tasks / sizeof *tasks; i++)
         if (strcmp(tasks[i].name, argv[1]) == 0)
             tasks[i].run(grid, argv[2], (int)strtol(argv[3], NULL, 10));

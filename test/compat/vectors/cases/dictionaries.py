@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""dictionaries.json: rows of name, parts and key, and the region that has the key."""
+"""dictionaries.json: maps a dictionary's name, its number of parts and a key to the region that holds the key."""
 ABOUT = "Which region of a dictionary on several nodes has a key: README.md tells the form."
 
 ROWS = [

@@ -27,13 +27,13 @@ def entry(one):
                        one["type"].encode(), len(one["shape"]), 0, one["name"].encode(), *shape)
 
 
-def tail(head, entries):
+def tail(header_page, entries):
     """Return the last bytes of the grid: the entries, last slot first, then the header page."""
-    return (b"".join(reversed(entries)) + head).hex() + f"+00*{PAGE - len(head)}"
+    return (b"".join(reversed(entries)) + header_page).hex() + f"+00*{PAGE - len(header_page)}"
 
 
-def shown(one):
-    """Format as clients do, with 64-bit numbers as strings."""
+def format_region(one):
+    """Format a region as clients do, with 64-bit numbers as strings."""
     out = {key: one[key] for key in ("name", "type", "in_place", "one_node")}
     out.update({key: str(one[key]) for key in ("address", "length", "id", "alignment", "created_ns")})
     return out | {"shape": [str(n) for n in one["shape"]]}
@@ -44,7 +44,7 @@ PRICES = region("prices", 0, 24, id=5, type="<f8", shape=[3], alignment=4096)
 ACROSS = region(LONG_NAME, K - 100, 200, id=2**64 - 2, one_node=False, alignment=4, in_place=True)
 CUBE = region("a/cube.of-8_dimensions", 8192, 2 * 6 * 8, id=1, type="<M8[25ns]", shape=[1, 2, 1, 3, 1, 1, 2, 1], one_node=True)
 SCALAR = region("Scalar", 64, 8, id=9, type=">u4", shape=[2])
-GONE = region("gone", 16384, 4096, id=4, state=DROPPED)
+DROPPED_REGION = region("gone", 16384, 4096, id=4, state=DROPPED)
 FREE = bytes(ENTRY)
 
 # name, header, entries by slot, regions in order of their addresses (or the error)
@@ -54,7 +54,7 @@ DIRECTORIES = [
     ("empty", header(), [], []),
     ("one", header(used=1, generation=7, next_id=4), [entry(JOBS)], [JOBS]),
     ("in_order_of_addresses", header(used=3, next_id=6), [entry(JOBS), FREE, entry(PRICES)], [PRICES, JOBS]),
-    ("dropped_has_no_name", header(used=2, next_id=6), [entry(GONE), entry(JOBS)], [JOBS]),
+    ("dropped_has_no_name", header(used=2, next_id=6), [entry(DROPPED_REGION), entry(JOBS)], [JOBS]),
     ("across_nodes_with_the_longest_name", header(used=1, next_id=2**64 - 1), [entry(ACROSS)], [ACROSS]),
     ("eight_dimensions", header(used=1, next_id=2), [entry(CUBE)], [CUBE]),
     ("all_places", header(places=16, used=16, next_id=17),
@@ -73,8 +73,8 @@ DIRECTORIES = [
     ("entry_with_another_length_than_its_array", header(used=1, next_id=4), [entry(region("array", 64, 25, type="<f8", shape=[3]))], "DATA_LOSS"),
 ]
 
-# name, k, nodes, places, taken as (address, length), wish as (length, alignment, node), address
-PLACES = [
+# name, segment size, nodes, directory slots, existing regions as (address, length), request as (length, alignment, node), expected address
+PLACEMENTS = [
     ("first_address", K, 3, 16, [], (10, 64, None), 0),
     ("behind_the_first", K, 3, 16, [(0, 10)], (10, 64, None), 64),
     ("into_a_hole", K, 3, 16, [(0, 64), (128, 64)], (64, 64, None), 64),
@@ -112,10 +112,10 @@ TYPE_NAMES = [
 
 def cases():
     out = []
-    for name, head, entries, wanted in DIRECTORIES:
-        case = {"name": f"read_{name}", "segment_size": str(K), "nodes": 3, "tail": tail(head, entries)}
-        out.append(case | ({"error": wanted} if isinstance(wanted, str) else {"regions": [shown(one) for one in wanted]}))
-    for name, k, nodes, places, taken, (length, alignment, node), address in PLACES:
+    for name, header_page, entries, expected in DIRECTORIES:
+        case = {"name": f"read_{name}", "segment_size": str(K), "nodes": 3, "tail": tail(header_page, entries)}
+        out.append(case | ({"error": expected} if isinstance(expected, str) else {"regions": [format_region(one) for one in expected]}))
+    for name, k, nodes, places, taken, (length, alignment, node), address in PLACEMENTS:
         out.append({"name": f"place_{name}", "segment_size": str(k), "nodes": nodes, "places": places,
                     "taken": [{"address": str(at), "length": str(size)} for at, size in taken], "length": str(length), "alignment": str(alignment),
                     "node": node, "address": None if address is None else str(address)})

@@ -17,7 +17,7 @@ MEANT = 'unknown option "{}": did you mean {}?'
 NODE = "mcomp://10.0.0.1:7100"
 
 # name, text, parsed values other than the address 10.0.0.1:7100
-SOUND = [
+VALID = [
     ("address", NODE, {}),
     ("slash", NODE + "/", {}),
     ("grid", NODE + "/production", {"grid": "production"}),
@@ -116,5 +116,5 @@ REFUSED = [
 
 
 def cases():
-    sound = [{"name": name, "url": url, "ok": {"addresses": ["10.0.0.1:7100"], **says}} for name, url, says in SOUND]
-    return sound + [{"name": name, "url": url, "error": error} for name, url, error in REFUSED]
+    valid = [{"name": name, "url": url, "ok": {"addresses": ["10.0.0.1:7100"], **fields}} for name, url, fields in VALID]
+    return valid + [{"name": name, "url": url, "error": error} for name, url, error in REFUSED]

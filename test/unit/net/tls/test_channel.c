@@ -31,7 +31,7 @@ struct pair {
     struct err server_err, client_err;
 };
 
-static struct context *context_in(const char *grid, const char *name, const char *uri, const struct certificate_odd *odd)
+static struct context *context_in(const char *grid, const char *name, const char *uri, const struct certificate_defects *odd)
 {
     struct context_files files;
     struct context *context;
@@ -42,7 +42,7 @@ static struct context *context_in(const char *grid, const char *name, const char
     return context;
 }
 
-static struct context *context_of(const char *name, const char *uri, const struct certificate_odd *odd)
+static struct context *context_of(const char *name, const char *uri, const struct certificate_defects *odd)
 {
     return context_in("main", name, uri, odd);
 }
@@ -479,7 +479,7 @@ static void clients_are_refused(void **state)
 {
     (void)state;
     const struct {
-        struct certificate_odd odd;
+        struct certificate_defects odd;
         const char *words;
     } table[] = {
         {{.from_days = -9, .to_days = -2}, "user ana| expired at |the clock of node 1 says|mcomp cert user ana"},
@@ -568,7 +568,7 @@ static void nodes_are_refused(void **state)
     (void)state;
     const struct {
         const char *uri;
-        struct certificate_odd odd;
+        struct certificate_defects odd;
         const char *client, *server;
     } table[] = {
         {"mcomp://main/node/1", {.from_days = -9, .to_days = -2}, "node 1| expired at |this machine says|mcomp cert node 1", "certificate has expired"},
@@ -645,7 +645,7 @@ static void invalid_files_are_rejected(void **state)
     expect_words(&err, "one.crt.not|No such file|mcomp cert");
     assert_int_equal(context_open(&context, &fine, "other", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "one.crt|for grid \"main\", and this is grid \"other\"");
-    const struct certificate_odd nobody = {.uri = ""}, two = {.uri = "mcomp://main/user/a,URI:mcomp://main/user/b"}, wrong = {.uri = "mcomp://main/boss/a"};
+    const struct certificate_defects nobody = {.uri = ""}, two = {.uri = "mcomp://main/user/a,URI:mcomp://main/user/b"}, wrong = {.uri = "mcomp://main/boss/a"};
     authority_issue(authority, folder, "odd", "", &nobody, &files);
     assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "odd.crt|does not say who it is for");
@@ -679,7 +679,7 @@ static void files_are_reloaded(void **state)
     assert_string_equal(self.name, "later");
     assert_int_equal(context_check_dates(context, &err), MCOMP_OK);
     context_close(context);
-    const struct certificate_odd ended = {.from_days = -3, .to_days = -1};
+    const struct certificate_defects ended = {.from_days = -3, .to_days = -1};
     context = context_of("late", "mcomp://main/user/late", &ended);
     assert_int_equal(context_check_dates(context, &err), MCOMP_UNAUTHENTICATED);
     expect_words(&err, "late.crt| expired at ");
@@ -689,8 +689,8 @@ static void files_are_reloaded(void **state)
 static int set_up(void **state)
 {
     (void)state;
-    authority = authority_make();
-    stranger = authority_make();
+    authority = authority_create();
+    stranger = authority_create();
     return mkdtemp(folder) ? 0 : -1;
 }
 

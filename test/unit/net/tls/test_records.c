@@ -335,7 +335,7 @@ static void short_records_are_left_to_openssl(void **state)
 static int set_up(void **state)
 {
     (void)state;
-    struct authority *authority = authority_make();
+    struct authority *authority = authority_create();
     if (!mkdtemp(folder))
         return -1;
     authority_issue(authority, folder, "node-0", "mcomp://main/node/0", NULL, &files);
