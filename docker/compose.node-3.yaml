@@ -3,7 +3,7 @@
 #
 #     sed s/3/4/g docker/compose.node-3.yaml >docker/compose.node-4.yaml
 #
-# docs/run/containers.md, "More nodes", tells the rest.
+# docs/run/containers.md, "Sizes", tells the rest.
 services:
   memory-3:
     image: ${MCOMP_BASE:-debian:bookworm-slim}

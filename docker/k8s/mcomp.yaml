@@ -155,7 +155,7 @@ spec:
         - { name: memory, emptyDir: { medium: Memory, sizeLimit: 128Mi } }
         # Files that `mcomp snapshot restore newest` and its like get from other nodes.
         - { name: fetched, emptyDir: {} }
-        # With the certificates, if there are any: docs/run/security.md, "Kubernetes".
+        # With the certificates, if there are any: docs/run/containers.md, "TLS".
         - name: config
           projected:
             defaultMode: 0440
@@ -180,7 +180,7 @@ spec:
         resources: { requests: { storage: 2Gi } }
 ---
 # There is one copy of each byte, so no pod may be evicted. This holds up `kubectl drain`, upgrades of machines and autoscalers until somebody deletes the
-# pod by hand: docs/run/containers.md, "To drain a machine". Where the bytes may be lost, as those of a cache, write 1.
+# pod by hand: docs/run/containers.md, "What keeps a pod". Where the bytes may be lost, as those of a cache, write 1.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

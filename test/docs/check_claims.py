@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the pages say of the code, as far as a program can tell:
 
-* each message in the tables of docs/run/troubleshooting.md is one that the code can print, `…` standing for what varies;
+* each message in the tables of messages in docs/run is one that the code can print, `…` standing for what varies;
 * each NAME_IN_CAPITALS is defined somewhere in the code;
 * the value that stands behind such a name in a table of limits, `| … | value | `NAME` … |`, is its value;
 * each status of mcomp.proto stands in docs/reference/protocol.md;
@@ -49,12 +49,22 @@ def strings_of(code):
         yield literal.replace('\\"', '"').replace("\\n", "\n")
 
 
-def check_messages(page, text):
+def messages(text):
+    """Yields the quoted texts in the first column of each table whose first heading is "message"."""
+    for table in re.findall(r"^\| message \|.*\n((?:\|.*\n)+)", text, re.M):
+        for row in table.splitlines():
+            yield from re.findall(r"`(.+?)`", row.split(" | ")[0])
+
+
+def check_messages():
     known = "\n".join(string for path in tree(["src", "scripts"], (".c", ".h")) for string in strings_of(read(path)))
-    for row in re.findall(r"^\| `(.+?)` \|", text, re.M):
-        for fragment in (part.strip(" :;,") for part in row.split("…")):
-            if len(fragment) >= FRAGMENT_BYTES_MIN and fragment not in known:
-                yield f'{page}: no code prints "{fragment}", of the message "{row}"'
+    if not any(messages(read("docs/run/troubleshooting.md"))):
+        yield "docs/run/troubleshooting.md: no table of messages found"
+    for page in tree(["docs/run"], (".md",)):
+        for message in messages(read(page)):
+            for fragment in (part.strip(" :;,") for part in message.split("…")):
+                if len(fragment) >= FRAGMENT_BYTES_MIN and fragment not in known:
+                    yield f'{page}: no code prints "{fragment}", of the message "{message}"'
 
 
 def definitions():
@@ -104,7 +114,7 @@ def faults():
     known = definitions()
     for page in pages():
         yield from check_names(page, read(page), known)
-    yield from check_messages("docs/run/troubleshooting.md", read("docs/run/troubleshooting.md"))
+    yield from check_messages()
     yield from check_statuses(read("docs/reference/protocol.md"))
     yield from check_program(read("docs/start/guide.md"))
 

@@ -20,7 +20,9 @@ The limit is `PIECES_MAX`.
 
 ## Troubleshooting
 
-| `cannot open … for reading` | … |
+| message | remedy |
+| --- | --- |
+| `cannot open …`, `cannot open … for reading` | `not a message` |
 """
 MAIN = r"""
 #define PIECES_MAX (64u << 10) /* docs/reference/protocol.md says why */

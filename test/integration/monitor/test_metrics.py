@@ -233,7 +233,7 @@ class Snapshots(Scraped):
         wait_until(lambda: self.value("last_bytes"), what="metrics of a snapshot")
         there = {name for name, _ in self.samples()}
         there |= {name.removesuffix("_bucket") for name in there}
-        for path in ("prometheus/alerts.yaml", "grafana/mcomp.json", "run/monitoring.md"):
+        for path in ("prometheus/alerts.yaml", "grafana/mcomp.json", "reference/metrics.md"):
             with open(os.path.join(DOCS, path), encoding="utf-8") as file:
                 named = set(re.findall(r"\bmcomp_[a-z_]+[a-z]", file.read()))
             self.assertGreater(len(named), 10, path)
