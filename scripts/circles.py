@@ -12,7 +12,7 @@ PART = re.compile(rf"\b(?:conn|probe|main|from)->({'|'.join(PARTS)})\b")
 
 ATTRIBUTE = re.compile(r"__attribute__\(\(.*?\)\)|PRINTF_LIKE\(.*?\)")
 FUNCTION = re.compile(r"^([A-Za-z_][^;{}=#()]*?)\b(\w+)\([^;{}]*\)\s*\{", re.M)
-WORD = re.compile(r"(?<![\w.>])[A-Za-z_]\w*")  # excludes struct members
+WORD = re.compile(r"(?<![\w.>])(?<!struct )[A-Za-z_]\w*")  # excludes struct members and tags
 
 
 def module(path):

@@ -551,6 +551,11 @@ void recording_free(struct changes *changes)
 
 /* ---- consuming ---- */
 
+uint32_t segment_stripes(const struct segment *segment)
+{
+    return (uint32_t)((segment->size - 1) / STRIPE_BYTES + 1);
+}
+
 uint64_t segment_changes_end(const struct segment *segment)
 {
     return atomic_load(&segment->recorder->end);

@@ -93,11 +93,6 @@ uint32_t segment_pop_mismatches(struct segment *segment, uint32_t *stripes, uint
 
 /* ---- recording side ---- */
 
-uint32_t segment_stripes(const struct segment *segment)
-{
-    return (uint32_t)((segment->size - 1) / STRIPE_BYTES + 1);
-}
-
 void segment_fill_begin(struct segment *segment)
 {
     for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
