@@ -2,6 +2,7 @@
 #include "cli/commands.h"
 
 const struct command *const cli_commands[] = {
+    &command_dev,
     &command_status,
     &command_doctor,
     &command_recover,

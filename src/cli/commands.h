@@ -15,6 +15,6 @@ extern const struct command command_status, command_read, command_write, command
     command_lock, command_lock_list, command_clients, command_clients_end,
     command_dict_create, command_dict_get, command_dict_put, command_dict_add, command_dict_remove, command_dict_list, command_dict_status,
     command_dict_check, command_dict_load, command_dict_save, command_jobs_put, command_jobs_take, command_jobs_list, command_jobs_retry, command_jobs_status,
-    command_log_append, command_log_read, command_log_list, command_log_status, command_web;
+    command_log_append, command_log_read, command_log_list, command_log_status, command_web, command_dev;
 
 #endif

@@ -25,7 +25,7 @@ SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-000
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # these quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
-ENDLESS = r"mcomp (--json )?(watch|web|top(?!.* -n)|log .*--follow)"  # these may run until Ctrl-C
+ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow)"  # these may run until Ctrl-C
 
 
 def help_examples(command: str) -> list[str]:
@@ -190,6 +190,7 @@ class Examples(unittest.TestCase):
                 continue
             line = re.sub(r"(serve \S+)( --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[0].number}", line)
             line = re.sub(r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line)
+            line = re.sub(r"mcomp dev(?! --free-ports)", "mcomp dev --free-ports", line)
             with self.subTest(where=where, example=line):
                 if "serve" not in line:
                     self.run_example(line)

@@ -14,7 +14,7 @@ from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
-NOT_COVERED = {"dump", "completion", "lock", "serve", "web"}  # these print no JSON of their own, or run until a signal
+NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web"}  # these print no JSON of their own, or run until a signal
 # Members whose values always fit into 32 bits.
 SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
          "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",

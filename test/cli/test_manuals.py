@@ -19,7 +19,7 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
          "mcomp-stats.1": ("stats", "--help"), "mcomp-clients.1": ("clients", "--help"), "mcomp-top.1": ("top", "--help"),
          "mcomp-dump.1": ("dump", "--help"), "mcomp-completion.1": ("completion", "--help"), "mcomp-init.1": ("init", "--help"),
          "mcomp-doctor.1": ("doctor", "--help"), "mcomp-recover.1": ("recover", "--help"), "mcomp-copies.1": ("copies", "--help"),
-         "mcomp-web.1": ("web", "--help"), "mcomp-config.1": ("config", "check", "--help")}
+         "mcomp-web.1": ("web", "--help"), "mcomp-dev.1": ("dev", "--help"), "mcomp-config.1": ("config", "check", "--help")}
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "list", "load", "save", "status", "check")),
           "mcomp-jobs.1": ("jobs", ("put", "take", "list", "retry", "status")),

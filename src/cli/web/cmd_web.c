@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The `mcomp web` command, which shows the grid in a browser. */
+#include "cli/web/cmd_web.h"
+
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +17,6 @@
 #include "cli/output/output.h"
 #include "cli/snapshot/ask_all_nodes.h"
 #include "cli/snapshot/snapshot.h"
-#include "cli/web/web.h"
 
 #define PROGRAM "/proc/self/exe"
 #define PEM_BYTES_MAX 65536u
@@ -111,6 +112,8 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
     if (n < 0 || snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
     program[n] = '\0';
+    options->where[0] = cli->connect ? "--connect" : "--config";
+    options->where[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
     options->grid = grid;
     options->grid_name = config.grid;
     options->program = program;
@@ -125,6 +128,16 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
         interrupt_close(&interrupt);
     }
     config_free(&config);
+    return code;
+}
+
+enum cli_exit web_serve_until_stopped(const struct cli *cli, struct web_options *options)
+{
+    struct mcomp *grid;
+    if (cli_open(cli, SESSIONS, &grid) != MCOMP_OK)
+        return CLI_FAILED;
+    enum cli_exit code = serve(cli, grid, options);
+    mcomp_close(grid);
     return code;
 }
 
@@ -144,8 +157,6 @@ static enum cli_exit run_web(const struct cli *cli, struct mcomp *grid, const vo
     }
     options.certificate = certificate;
     options.key = key;
-    options.where[0] = cli->connect ? "--connect" : "--config";
-    options.where[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
     enum cli_exit code = serve(cli, grid, &options);
     free(certificate);
     free(key);

@@ -31,7 +31,7 @@
 #define CONNECTIONS_MAX 128u /* a browser opens up to six */
 #define LISTEN_BACKLOG 64
 #define IDLE_S 120u
-#define TOKEN_BYTES 16u
+#define TOKEN_BYTES (WEB_TOKEN_TEXT_BYTES / 2)
 #define TOKEN_HEADER "X-Mcomp-Token"
 #define WATCH_MS 15000u /* long-poll timeout of /api/seconds */
 #define ROWS_FRESH_MS 1000u
@@ -59,7 +59,7 @@ struct web {
     int fd; /* listening socket */
     bool has_moments, has_watcher;
     bool is_loopback, is_wildcard;
-    char token[2 * TOKEN_BYTES + 1];
+    char token[WEB_TOKEN_TEXT_BYTES];
     char address[2 * ACCESS_URL_BYTES + 64];
 };
 
@@ -531,12 +531,12 @@ static enum mcomp_status start_daemon(struct web *web, struct err *err)
     return err_sys(err, errno ? errno : ENOMEM, "cannot start to serve pages");
 }
 
-static void generate_token(struct web *web)
+void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES])
 {
     uint8_t random[TOKEN_BYTES];
     MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random); /* short requests cannot fail once the entropy pool is ready */
     for (size_t i = 0; i < TOKEN_BYTES; i++)
-        snprintf(web->token + 2 * i, 3, "%02x", random[i]);
+        snprintf(token + 2 * i, 3, "%02x", random[i]);
 }
 
 static void format_address(struct web *web)
@@ -558,7 +558,7 @@ static enum mcomp_status start_components(struct web *web, struct err *err)
     if (!tiles_open(&web->tiles, options->grid))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = options->url ? access_parse_url(&web->url, options->url, err) : MCOMP_OK;
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK && web->fd < 0)
         code = open_listener(web, &web->fd, err);
     if (code == MCOMP_OK)
         code = moments_open(&web->moments, options->program, web->options.where, err);
@@ -599,8 +599,11 @@ enum mcomp_status web_open(struct web **out, const struct web_options *options, 
     if (!web)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     web->options = *options;
-    web->fd = -1;
-    generate_token(web);
+    web->fd = options->socket_fd ? options->socket_fd : -1;
+    if (options->token)
+        memcpy(web->token, options->token, sizeof web->token);
+    else
+        web_generate_token(web->token);
     response_cache_open(&web->responses);
     history_open(&web->history);
     pthread_mutex_init(&web->tickets.lock, NULL);

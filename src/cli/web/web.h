@@ -13,6 +13,8 @@
 #include "config/endpoint.h"
 #include "mcomp.h"
 
+#define WEB_TOKEN_TEXT_BYTES 33u /* hexadecimal digits and a NUL */
+
 struct web;
 
 /** Finds the oldest time that the journals of all nodes cover, in nanoseconds since 1970, or 0 if there is none. Blocks; thread-safe. Errors: those of the
@@ -25,12 +27,16 @@ struct web_options {
     const char *where[2];          /* arguments that select the grid: "--config" and a path, or "--connect" and addresses */
     const char *grid_name;
     struct config_endpoint listen;
+    int socket_fd;                 /* listening socket to take over instead of opening `listen`, or 0. It may be public without TLS */
+    const char *token;             /* from web_generate_token(), or NULL for a new one */
     const char *certificate, *key; /* PEM text for TLS, or NULL */
     const char *url;               /* public URL behind a reverse proxy, or NULL */
     web_find_journal_start *find_journal_start;
     const void *journal_arg;       /* for find_journal_start; borrowed */
     bool write;                    /* allow requests that modify the grid */
 };
+
+void web_generate_token(char token[WEB_TOKEN_TEXT_BYTES]);
 
 /** Starts the server. On success, the caller must call web_close(). Errors: INVALID_ARGUMENT if the URL is malformed; ALREADY_EXISTS if the port is in use;
  *  system errors. */

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Everything that `mcomp dev` prepares before it starts any process. */
+#ifndef CLI_DEV_LOCAL_GRID_H
+#define CLI_DEV_LOCAL_GRID_H
+
+#include "cli/cli.h"
+#include "cli/dev/data_dir.h"
+#include "cli/dev/plan.h"
+#include "cli/dev/ports.h"
+#include "cli/dev/workspace.h"
+#include "cli/web/web.h"
+
+struct local_grid {
+    const struct cli *cli; /* borrowed */
+    struct plan plan;
+    struct ports ports;
+    struct workspace workspace;
+    struct data_dir data;
+    char config_path[PATH_MAX + 16];
+    char server_path[PATH_MAX], snapd_path[PATH_MAX]; /* the executables */
+    char web_token[WEB_TOKEN_TEXT_BYTES];
+    bool is_size_reduced; /* the default size did not fit into /dev/shm */
+};
+
+#endif

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/dev/plan.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
+#include <sys/statvfs.h>
+
+#include "base/durable_file.h"
+#include "base/units.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define SMALLEST_SIZE MIB
+#define SERVER_THREADS 3u /* the defaults of io_threads and workers */
+
+uint32_t plan_count_processes(const struct plan *plan)
+{
+    return 2 * plan->copies * plan->nodes + plan->web;
+}
+
+struct plan_process plan_get_process(const struct plan *plan, uint32_t index)
+{
+    uint32_t group = index / plan->nodes;
+    if (group >= 2 * plan->copies)
+        return (struct plan_process){.program = PLAN_WEB};
+    return (struct plan_process){.program = group % 2 ? PLAN_SNAPD : PLAN_SERVER, .node = index % plan->nodes, .second = group >= 2};
+}
+
+void plan_generate_name(struct plan *plan)
+{
+    uint32_t random;
+    MC_ASSERT(getrandom(&random, sizeof random, 0) == (ssize_t)sizeof random); /* short requests cannot fail once the entropy pool is ready */
+    snprintf(plan->grid, sizeof plan->grid, PLAN_GRID_PREFIX "%08" PRIx32, random);
+}
+
+/** Returns max_message for a segment size. Each server thread reserves that much shared memory, so small segments get less than the usual 4 MiB. */
+static uint64_t choose_max_message(uint64_t segment_size)
+{
+    return segment_size >= 32 * MIB ? 4 * MIB : segment_size >= 8 * MIB ? MIB : MIB / 2;
+}
+
+/** Returns an upper bound of the shared memory that the grid needs, even during a snapshot under full write load. */
+static uint64_t estimate_shared_memory(const struct plan *plan)
+{
+    uint64_t size = plan->segment_size, metadata = size / 8 + 2 * MIB, preserved = size / 2;
+    return (size + metadata + preserved + SERVER_THREADS * choose_max_message(size)) * plan->nodes * plan->copies;
+}
+
+enum mcomp_status plan_choose_size(struct plan *plan, struct err *err)
+{
+    char available[UNITS_TEXT_BYTES], needed[UNITS_TEXT_BYTES];
+    struct statvfs shm;
+    if (statvfs("/dev/shm", &shm) != 0)
+        return err_sys(err, errno, "cannot examine /dev/shm");
+    uint64_t free_bytes = shm.f_blocks ? (uint64_t)shm.f_bavail * shm.f_frsize : UINT64_MAX; /* a tmpfs without a limit reports no blocks */
+    plan->segment_size = PLAN_DEFAULT_SIZE;
+    while (estimate_shared_memory(plan) > free_bytes && plan->segment_size > SMALLEST_SIZE)
+        plan->segment_size /= 2;
+    if (estimate_shared_memory(plan) <= free_bytes)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "/dev/shm has %s free, and this grid needs at least %s: use fewer --nodes, or enlarge /dev/shm "
+                   "(docker run --shm-size=512m)", units_format_bytes(free_bytes, available), units_format_bytes(estimate_shared_memory(plan), needed));
+}
+
+static void print_config(const struct plan *plan, FILE *out)
+{
+    static const char *const keys[] = {"address", "snapshot_address", "second_address", "second_snapshot_address"};
+    fprintf(out, PLAN_CONFIG_HEADER "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\ncopies = %" PRIu32 "\nstate = \"state\"\n", plan->grid,
+            plan->segment_size, plan->nodes, plan->copies);
+    if (plan->journal)
+        fputs("journal = \"always\"\njournal_directory = \"journal\"\n", out);
+    for (uint32_t node = 0; node < plan->nodes; node++) {
+        fprintf(out, "node %" PRIu32 " {", node);
+        for (uint32_t group = 0; group < 2 * plan->copies; group++)
+            fprintf(out, " %s = \"%s:%u\" ", keys[group], plan->host, plan->port[group * plan->nodes + node]);
+        fputs("}\n", out);
+    }
+    fprintf(out, "server { max_message = %" PRIu64 " }\nsnapshot { directory = \"snapshots\"  copies = 1 }\n", choose_max_message(plan->segment_size));
+}
+
+enum mcomp_status plan_write_config(const struct plan *plan, const char *directory, struct err *err)
+{
+    char *text = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&text, &bytes);
+    if (!out)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    print_config(plan, out);
+    enum mcomp_status code = fclose(out) == 0 ? durable_file_write(directory, PLAN_CONFIG_FILE, text, bytes, err)
+                                              : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    free(text);
+    return code;
+}

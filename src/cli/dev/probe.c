@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/dev/probe.h"
+
+#include <inttypes.h>
+#include <poll.h>
+
+#include "base/clock.h"
+#include "cli/snapshot/exchange.h"
+#include "mcomp.h"
+#include "mcomp_look.h"
+
+#define READY_WAIT_NS UINT64_C(600000000000) /* allows time to replay large journals */
+#define CALL_TIMEOUT_MS 2000u
+#define RETRY_MS 10
+
+static enum mcomp_status check_server(struct mcomp *grid, const struct config *config, uint32_t node, struct err *err)
+{
+    struct mcomp_error error = {0};
+    struct mcomp_copy_state copy = {.copies = 1};
+    struct mcomp_journal journal = {.state = MCOMP_JOURNAL_STATE_WHOLE};
+    struct mcomp_node_status status;
+    enum mcomp_status code = mcomp_node_status(grid, node, &status, CALL_TIMEOUT_MS, &error);
+    if (code == MCOMP_OK && config->copies > 1)
+        code = mcomp_node_copy(grid, node, &copy, CALL_TIMEOUT_MS, &error);
+    if (code == MCOMP_OK && config->journal.mode != CONFIG_JOURNAL_OFF)
+        code = mcomp_node_journal(grid, node, &journal, CALL_TIMEOUT_MS, &error);
+    if (code != MCOMP_OK)
+        return err_set(err, code, "%s", error.text);
+    if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'", node);
+    if (copy.copies < config->copies)
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
+    if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
+        return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node, journal.text);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status check_snapd(const struct config *config, uint32_t node, struct err *err)
+{
+    struct exchange exchange = {0};
+    exchange_response *round = NULL;
+    uint64_t deadline_ns = exchange_deadline(CALL_TIMEOUT_MS * UINT64_C(1000000));
+    enum mcomp_status code = exchange_open(&exchange, config, node, deadline_ns, err);
+    if (code == MCOMP_OK)
+        code = exchange_ask_round(&exchange, false, deadline_ns, &round, err);
+    mcomp__snapshot__v1__response__free_unpacked(round, NULL);
+    exchange_close(&exchange);
+    return code;
+}
+
+static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, struct err *err)
+{
+    uint64_t deadline_ns = clock_mono_ns() + READY_WAIT_NS;
+    for (uint32_t node = 0; node < config->nodes;) {
+        if (check_server(grid, config, node, err) == MCOMP_OK && check_snapd(config, node, err) == MCOMP_OK)
+            node++;
+        else if (clock_mono_ns() < deadline_ns)
+            (void)poll(NULL, 0, RETRY_MS);
+        else
+            return err->code;
+    }
+    return MCOMP_OK;
+}
+
+enum mcomp_status probe_wait_until_ready(const char *config_path, struct err *err)
+{
+    struct mcomp_error error = {0};
+    struct config config;
+    struct mcomp *grid;
+    enum mcomp_status code = config_load(&config, config_path, NULL, err);
+    if (code != MCOMP_OK)
+        return code;
+    if (mcomp_open(&grid, config_path, &(struct mcomp_options){.client_name = "mcomp dev", .remote_only = 1}, &error) == MCOMP_OK) {
+        code = wait_for_nodes(grid, &config, err);
+        mcomp_close(grid);
+    } else {
+        code = err_set(err, error.status, "%s", error.text);
+    }
+    config_free(&config);
+    return code;
+}

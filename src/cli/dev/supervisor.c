@@ -1,0 +1,243 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/dev/supervisor.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "cli/dev/banner.h"
+#include "cli/dev/child.h"
+#include "cli/output/out.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+#define STOP_GRACE_NS UINT64_C(10000000000) /* between SIGTERM and SIGKILL */
+#define STABLE_NS UINT64_C(60000000000)     /* a process that has run for this long starts with no failures */
+#define FAILURES_MAX 5u                     /* in a row, after which the grid stops */
+
+struct supervisor {
+    struct local_grid *grid; /* borrowed */
+    int signal_fd;           /* borrowed */
+    int command_fd;          /* borrowed; a pipe that the command closes to stop the grid, and the kernel if the command dies */
+    uint32_t count;          /* processes of the grid; the arrays are indexed like plan_get_process() */
+    pid_t pids[PLAN_PROCESSES_MAX]; /* 0 if not running */
+    uint64_t started_ns[PLAN_PROCESSES_MAX];
+    unsigned failures[PLAN_PROCESSES_MAX];
+    pid_t probe_pid; /* 0 if not running */
+    bool is_ready, is_stopping;
+    enum cli_exit code;
+};
+
+/** Returns a descriptor for SIGCHLD and the signals that stop the grid, and blocks them. A SIGHUP that is ignored, as by nohup, stays ignored. */
+static int open_signals(void)
+{
+    struct sigaction hangup;
+    sigset_t set;
+    sigemptyset(&set);
+    sigaddset(&set, SIGCHLD);
+    sigaddset(&set, SIGINT);
+    sigaddset(&set, SIGTERM);
+    if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
+        sigaddset(&set, SIGHUP);
+    signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
+    sigprocmask(SIG_BLOCK, &set, NULL);
+    return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+}
+
+/** Consumes the pending signals. Returns true if one of them stops the grid. */
+static bool read_signals(int signal_fd)
+{
+    struct signalfd_siginfo info;
+    bool stop = false;
+    while (read(signal_fd, &info, sizeof info) == (ssize_t)sizeof info)
+        stop |= info.ssi_signo != SIGCHLD;
+    return stop;
+}
+
+/* ---- the supervisor process ---- */
+
+static void fail(struct supervisor *self, const struct err *err)
+{
+    (void)cli_fail_err(self->grid->cli, err);
+    (void)fflush(stdout);
+    self->code = CLI_FAILED;
+    self->is_stopping = true;
+}
+
+static void start_process(struct supervisor *self, uint32_t index)
+{
+    struct err err;
+    self->started_ns[index] = clock_mono_ns();
+    if (child_start(self->grid, index, &self->pids[index], &err) != MCOMP_OK)
+        fail(self, &err);
+}
+
+static void handle_probe_exit(struct supervisor *self, int status)
+{
+    struct err err;
+    if (status != 0) {
+        child_describe_exit(self->grid, CHILD_PROBE, status, &err);
+        fail(self, &err);
+        return;
+    }
+    self->is_ready = true;
+    if (!banner_print(self->grid, self->pids) && !out_says_gone(errno)) { /* the main loop notices a reader that has exited */
+        err_sys(&err, errno, "cannot write to standard output");
+        fail(self, &err);
+    }
+}
+
+/** Restarts a process, unless the grid is still starting or the process keeps failing. Being stopped or killed from outside is not a failure. */
+static void handle_process_exit(struct supervisor *self, uint32_t index, int status)
+{
+    struct err err;
+    child_describe_exit(self->grid, index, status, &err);
+    if (clock_mono_ns() - self->started_ns[index] >= STABLE_NS)
+        self->failures[index] = 0;
+    self->failures[index] += WIFSIGNALED(status) ? WTERMSIG(status) != SIGKILL && WTERMSIG(status) != SIGTERM : WEXITSTATUS(status) != 0;
+    if (!self->is_ready) {
+        fail(self, &err);
+    } else if (self->failures[index] >= FAILURES_MAX) {
+        (void)err_wrap(&err, err.code, "stopping the grid after %u failures in a row", FAILURES_MAX);
+        fail(self, &err);
+    } else {
+        cli_message(self->grid->cli, "%s; restarting it", err.text);
+        start_process(self, index);
+    }
+}
+
+/** Collects the children that have exited. Returns false if no child is left. */
+static bool reap_children(struct supervisor *self)
+{
+    int status;
+    pid_t pid;
+    while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
+        if (pid == self->probe_pid) {
+            self->probe_pid = 0;
+            if (!self->is_stopping)
+                handle_probe_exit(self, status);
+        }
+        for (uint32_t i = 0; i < self->count; i++) {
+            if (self->pids[i] != pid)
+                continue;
+            self->pids[i] = 0;
+            if (!self->is_stopping)
+                handle_process_exit(self, i, status);
+        }
+    }
+    return pid == 0;
+}
+
+static void signal_children(const struct supervisor *self, int daemon_signal, int web_signal)
+{
+    for (uint32_t i = 0; i < self->count; i++)
+        if (self->pids[i])
+            kill(self->pids[i], plan_get_process(&self->grid->plan, i).program == PLAN_WEB ? web_signal : daemon_signal);
+    if (self->probe_pid)
+        kill(self->probe_pid, SIGKILL);
+}
+
+/** Stops all children and waits for them. Daemons whose data is about to be deleted need no orderly shutdown. The web page stops its own children. */
+static void stop_children(struct supervisor *self)
+{
+    uint64_t deadline_ns = clock_mono_ns() + STOP_GRACE_NS;
+    signal_children(self, self->grid->plan.journal ? SIGTERM : SIGKILL, SIGTERM);
+    while (reap_children(self)) {
+        uint64_t now_ns = clock_mono_ns();
+        if (now_ns >= deadline_ns)
+            signal_children(self, SIGKILL, SIGKILL);
+        (void)poll(&(struct pollfd){.fd = self->signal_fd, .events = POLLIN}, 1, now_ns >= deadline_ns ? -1 : (int)((deadline_ns - now_ns) / NS_PER_MS) + 1);
+        (void)read_signals(self->signal_fd);
+    }
+}
+
+static void run_until_stopped(struct supervisor *self)
+{
+    struct pollfd fds[] = {{.fd = self->signal_fd, .events = POLLIN}, {.fd = self->command_fd, .events = POLLIN}, {.fd = STDOUT_FILENO}};
+    while (!self->is_stopping) {
+        (void)poll(fds, sizeof fds / sizeof *fds, -1);
+        self->is_stopping = read_signals(self->signal_fd) || fds[1].revents;
+        if (!self->is_stopping && fds[2].revents & OUT_GONE) {
+            cli_message(self->grid->cli, "standard output was closed: stopping the grid");
+            self->is_stopping = true;
+        }
+        (void)reap_children(self);
+    }
+}
+
+static enum cli_exit supervise(struct local_grid *grid, int signal_fd, int command_fd)
+{
+    struct supervisor self = {.grid = grid, .signal_fd = signal_fd, .command_fd = command_fd, .count = plan_count_processes(&grid->plan)};
+    struct err err;
+    for (uint32_t i = 0; i < self.count && !self.is_stopping; i++)
+        start_process(&self, i);
+    if (!self.is_stopping && child_start(grid, CHILD_PROBE, &self.probe_pid, &err) != MCOMP_OK)
+        fail(&self, &err);
+    run_until_stopped(&self);
+    ports_close(&grid->ports);
+    stop_children(&self);
+    if (self.code != CLI_DONE && !self.is_ready)
+        data_dir_discard_new(&grid->data);
+    data_dir_close(&grid->data);
+    workspace_remove(&grid->workspace);
+    return self.code;
+}
+
+/* ---- the command's process ---- */
+
+/** Waits for the supervisor and returns its status as waitpid(2) does. Closes `command_fd`, early if a signal stops the grid. */
+static int wait_for_supervisor(pid_t supervisor, int signal_fd, int command_fd)
+{
+    int status = 0;
+    pid_t pid;
+    /* As process 1 of a container, the command also inherits orphans. */
+    while ((pid = waitpid(-1, &status, WNOHANG)) != supervisor && pid >= 0) {
+        if (pid > 0)
+            continue;
+        (void)poll(&(struct pollfd){.fd = signal_fd, .events = POLLIN}, 1, -1);
+        if (read_signals(signal_fd) && command_fd >= 0) {
+            close(command_fd);
+            command_fd = -1;
+        }
+    }
+    if (command_fd >= 0)
+        close(command_fd);
+    return status;
+}
+
+enum cli_exit supervisor_run(struct local_grid *grid)
+{
+    struct err err;
+    int pipe_fds[2] = {-1, -1}, signal_fd = open_signals(), status = 0;
+    pid_t supervisor = signal_fd >= 0 && pipe2(pipe_fds, O_CLOEXEC) == 0 ? fork() : -1;
+    if (supervisor == 0) {
+        (void)setsid();
+        close(pipe_fds[1]);
+        close(grid->workspace.command_lock_fd);
+        _exit((int)supervise(grid, signal_fd, pipe_fds[0]));
+    }
+    if (supervisor < 0) {
+        err_sys(&err, errno, "cannot start the supervisor process");
+        data_dir_discard_new(&grid->data);
+    }
+    ports_close(&grid->ports);
+    data_dir_close(&grid->data);
+    close(grid->workspace.grid_lock_fd);
+    if (supervisor > 0)
+        status = wait_for_supervisor(supervisor, signal_fd, pipe_fds[1]);
+    close(grid->workspace.command_lock_fd);
+    if (supervisor > 0 && WIFEXITED(status))
+        return (enum cli_exit)WEXITSTATUS(status);
+    if (supervisor > 0)
+        err_set(&err, MCOMP_ABORTED, "the supervisor process was killed by signal %d (%s), and the grid with it", WTERMSIG(status),
+                strsignal(WTERMSIG(status)));
+    workspace_remove_abandoned();
+    (void)cli_fail_err(grid->cli, &err);
+    return CLI_FAILED;
+}
