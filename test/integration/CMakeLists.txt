@@ -47,7 +47,7 @@ endforeach()
 # mcomp_integration_test(NAME SECONDS [address] [thread]): test_NAME.py below this directory, run by ctest as integration-NAME. It cleans up shortly before its
 # timeout. It runs in the release build, and under the listed sanitizers. List one if the test exercises code for it that no other test does:
 #   address  AddressSanitizer and UBSan: unusual requests, responses, files, settings and errors
-#   thread   ThreadSanitizer: many clients at once, connections that close at any time, and each thread of docs/internals/overview.md
+#   thread   ThreadSanitizer: many clients at once, connections that close at any time, and each thread of docs/internals/server.md
 # Tests of stalls, partitions and clock steps need neither: they reach the same code as the errors above.
 function(mcomp_integration_test name seconds)
   set(sanitizer address)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Dictionaries: keys and values stored in a region, in blocks of 64 KiB. docs/reference/protocol.md describes how nodes use them.
+/** Dictionaries: keys and values stored in a region, in blocks of 64 KiB. docs/internals/structures.md describes how nodes use them.
  *
  *  These functions take bytes and return the changes to store. They do no I/O, read no clock and allocate no memory. The input may be arbitrary, for example
  *  because a program overwrote it: they then return DICT_DAMAGED, and never read out of bounds. The input must not change during a call.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Why an image is right, in short (model-checked; docs/internals/segment.md has more).
+/* Why an image is right, in short (model-checked; docs/internals/snapshots.md has more).
  *
  * From the cut on no byte of a page changes until its page_epoch is the cut's round, or the capture is not live. A writer stores it after it has
  * published a copy, the snapshot process after it has made one; so if the latter's compare-and-swap succeeds, no writer was there while it
