@@ -18,7 +18,7 @@
 #include "server/standalone.h"
 #include "storage/segment/segment.h"
 
-#define OTHER_DESCRIPTORS (64u + TENANTS_RESERVED + TENANTS_LEAVING_MAX) /* besides max_connections; 64: listening sockets, loops, logs, the segment */
+#define OTHER_DESCRIPTORS (64u + TENANTS_RESERVED + TENANTS_EVICTING_MAX) /* besides max_connections; 64: listening sockets, loops, logs, the segment */
 
 struct own_options {
     bool reset;

@@ -8,46 +8,46 @@
 
 static void stop_cb(void *arg)
 {
-    struct process *running = arg;
-    running->stop(running->arg);
+    struct process *process = arg;
+    process->stop(process->arg);
 }
 
 static void reopen_cb(void *arg)
 {
-    struct process *running = arg;
-    if (running->server && running->server->node.oplog)
-        oplog_reopen(running->server->node.oplog);
+    struct process *process = arg;
+    if (process->server && process->server->node.oplog)
+        oplog_reopen(process->server->node.oplog);
     if (!rights_reload())
         return;
-    if (running->server)
-        server_renew_rights(running->server);
-    metrics_renew_rights(running->metrics);
+    if (process->server)
+        server_renew_rights(process->server);
+    metrics_renew_rights(process->metrics);
 }
 
 /** Pings the watchdog unless the server is stuck. This also proves that the main loop is running. */
 static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
-    const struct process *running = watcher->data;
+    const struct process *process = watcher->data;
     char text[SERVER_STUCK_BYTES];
-    if (running->server && server_is_stuck(running->server, text))
+    if (process->server && server_is_stuck(process->server, text))
         log_line(LOG_ERROR, "main", "watchdog", "", "%s: the service manager will end this process", text);
     else
         notify_send("WATCHDOG=1");
 }
 
-void process_start(struct process *running)
+void process_start(struct process *process)
 {
     double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
-    running->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = running};
-    daemon_signals_start(&running->signals, running->loop);
-    ev_timer_init(&running->watchdog, watchdog_cb, period_s, period_s);
-    running->watchdog.data = running;
+    process->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = process};
+    daemon_signals_start(&process->signals, process->loop);
+    ev_timer_init(&process->watchdog, watchdog_cb, period_s, period_s);
+    process->watchdog.data = process;
     if (period_s > 0)
-        ev_timer_start(running->loop, &running->watchdog);
+        ev_timer_start(process->loop, &process->watchdog);
 }
 
-void process_stop(struct process *running)
+void process_stop(struct process *process)
 {
-    ev_timer_stop(running->loop, &running->watchdog);
+    ev_timer_stop(process->loop, &process->watchdog);
     notify_send("STOPPING=1");
 }

@@ -21,8 +21,8 @@ struct process {
 };
 
 /** Starts handling signals and sending watchdog pings. Set the fields before `signals` first. */
-void process_start(struct process *running);
+void process_start(struct process *process);
 /** Stops the watchdog, and tells the service manager that the process is stopping. */
-void process_stop(struct process *running);
+void process_stop(struct process *process);
 
 #endif

@@ -90,7 +90,7 @@ static void see_rounds(struct server *server)
     struct snapshot_entry *entries;
     size_t count;
     struct err err;
-    segment_raise_max_round(server->node.segment, (uint32_t)node_state_rollback(&server->node.lost->note).round);
+    segment_raise_max_round(server->node.segment, (uint32_t)node_state_rollback(&server->node.lost->state).round);
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK) {
         log_err(LOG_WARN, "segment", "create", "", &err);
         return;
@@ -107,10 +107,10 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     const struct config *config = &server->config;
     struct node *node = &server->node;
     struct segment_options options = server_segment_options(config, node->number, server->side);
-    options.lost = server->had_bytes = node_state_had_data(&server->node.lost->note) || server->row.had_backup;
+    options.lost = server->had_bytes = node_state_had_data(&server->node.lost->state) || server->row.had_backup;
     options.restore = server->restore_path != NULL;
     options.restore_file = restore_file;
-    options.restored_before = restore_file && node_state_knows_file(&server->node.lost->note, restore_file);
+    options.restored_before = restore_file && node_state_started_with_file(&server->node.lost->state, restore_file);
     options.journal = config->copies == 1;
     options.preserve_limit = config->snapshot.preserve_limit;
     options.preserve_keep_s = config->snapshot.interval_ns <= PRESERVE_KEEP_S * UINT64_C(1000000000) ? PRESERVE_KEEP_S : 0;
@@ -119,7 +119,7 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
         return code;
     if (config->copies > 1)
         segment_bump_generation(server->node.segment);
-    if (server->journal.ends)
+    if (server->journal.is_switched_off)
         segment_journal_detach(server->node.segment);
     node->config = config;
     node->base = (uint64_t)node->number * config->segment_size;
@@ -130,7 +130,7 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     node->waiting = &server->waiting;
     const struct segment_info info = segment_info(server->node.segment);
     log_segment(server, &info);
-    if (info.created || server->journal.came_back) /* a salvaged journal may lack the last rounds */
+    if (info.created || server->journal.was_replayed) /* a salvaged journal may lack the last rounds */
         see_rounds(server);
     *restore = info.restoring;
     if (server->restore_path && !info.restoring)
@@ -146,7 +146,7 @@ static enum mcomp_status open_restoring(struct server *server, struct err *err)
     char text[RESTORE_REASON_BYTES];
     enum mcomp_status code = restore_gate_open(&server->node.gate, server->node.segment, actor_count(&server->config), err);
     if (code == MCOMP_OK && segment_restore_get(server->node.segment, &last) != SEGMENT_RESTORE_NONE)
-        log_line(LOG_WARN, "segment", "restore", "", "%s", restore_gate_reason(server->node.gate, text));
+        log_line(LOG_WARN, "segment", "restore", "", "%s", restore_gate_format_reason(server->node.gate, text));
     return code;
 }
 
@@ -174,7 +174,7 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
     if (code == MCOMP_OK)
         code = waiting_start(&server->waiting, server->node.segment, server->workers, config->server.max_buffers / WAITING_SHARE, err);
     if (code == MCOMP_OK) {
-        segment_set_unlocked(server->node.segment, waiting_unlocked, &server->waiting); /* before any transaction ends */
+        segment_set_unlocked(server->node.segment, waiting_notify_unlock, &server->waiting); /* before any transaction ends */
         code = txn_cleanup_start(&server->cleanup, &server->node, server->workers, actor_count(&server->config) - 1, err);
     }
     if (code == MCOMP_OK)
@@ -202,7 +202,7 @@ static enum mcomp_status check_state_file(const struct server *server, struct er
     if (!decides_alone && !server->restore_path)
         return MCOMP_OK;
     enum mcomp_status code = segment_find(config->grid, server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
-    return code == MCOMP_OK && !found.exists ? node_state_check_intact(&server->node.lost->note, err) : code;
+    return code == MCOMP_OK && !found.exists ? node_state_check_intact(&server->node.lost->state, err) : code;
 }
 
 /** Returns false only for a node that is new or was reset, which a failed restore cannot harm. */
@@ -210,7 +210,7 @@ static bool may_have_data(const struct server *server)
 {
     struct segment_found found;
     struct err ignored; /* opening the segment reports the same */
-    if (node_state_had_data(&server->node.lost->note) || server->row.had_backup || server->config.journal.mode != CONFIG_JOURNAL_OFF)
+    if (node_state_had_data(&server->node.lost->state) || server->row.had_backup || server->config.journal.mode != CONFIG_JOURNAL_OFF)
         return true;
     uint32_t number = server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0);
     return segment_find(server->config.grid, number, &found, &ignored) != MCOMP_OK || found.exists;
@@ -224,18 +224,18 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     bool restore = false;
     enum mcomp_status code = path ? snapshot_reader_open_fitting(&reader, path, config_grid_bytes(&server->config), err) : MCOMP_OK;
     uint64_t file = code == MCOMP_OK && path ? snapshot_identity_of_copies(snapshot_reader_identity(reader)) : 0;
-    if (code == MCOMP_NOT_FOUND && node_state_knows_path(&server->node.lost->note, path)) {
+    if (code == MCOMP_NOT_FOUND && node_state_started_with_path(&server->node.lost->state, path)) {
         log_line(LOG_WARN, "segment", "restore", "", "%s: the node was already started with this snapshot, and continues without it", err->text);
         server->restore_path = NULL;
         code = MCOMP_OK;
     }
-    if (file && !node_state_knows_file(&server->node.lost->note, file) && may_have_data(server))
+    if (file && !node_state_started_with_file(&server->node.lost->state, file) && may_have_data(server))
         code = load_snapshot_verify(reader, path, err);
     if (code == MCOMP_OK && server->config.copies == 1) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);
-        if (file && !node_state_knows_file(&server->node.lost->note, file)) /* the journal's data is to be replaced anyway */
+        if (file && !node_state_started_with_file(&server->node.lost->state, file)) /* the journal's data is to be replaced anyway */
             server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
-        code = node_journal_prepare(&server->journal, &server->config, &options, &server->node.lost->note, &server->node.lost->journal, err);
+        code = node_journal_prepare(&server->journal, &server->config, &options, &server->node.lost->state, &server->node.lost->journal, err);
     }
     if (code == MCOMP_OK)
         code = check_state_file(server, err);
@@ -251,10 +251,10 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
         snapshot_reader_close(reader);
     if (code != MCOMP_OK || !file)
         return code;
-    if (restore || !node_state_knows_file(&server->node.lost->note, file)) /* only the segment does: the note was lost, or not written */
-        node_state_add_start(&server->node.lost->note, file, path);
+    if (restore || !node_state_started_with_file(&server->node.lost->state, file)) /* only the segment does: the note was lost, or not written */
+        node_state_add_start_snapshot(&server->node.lost->state, file, path);
     if (restore)
-        node_state_set_rollback(&server->node.lost->note, file, segment_max_round(server->node.segment));
+        node_state_set_rollback(&server->node.lost->state, file, segment_max_round(server->node.segment));
     return code;
 }
 
@@ -263,22 +263,22 @@ static void keep_note(struct server *server)
 {
     const struct segment_info info = segment_info(server->node.segment);
     bool lost = segment_lost_s(server->node.segment) != 0, empty = lost && info.created && !info.restoring && server->config.on_loss == CONFIG_ON_LOSS_EMPTY &&
-                 !server->node.lost->journal.waits;
+                 !server->node.lost->journal.is_waiting;
     if (empty)
         log_line(LOG_WARN, "segment", "create", "", "on_loss = \"empty\": the node begins with zeros");
     if (lost && !empty)
         return;
     if (info.created)
         segment_restored(server->node.segment); /* all of it is zero, and is to be, or is that of a snapshot */
-    node_state_sync_rollback(&server->node.lost->note, server->node.segment);
-    node_state_save(&server->node.lost->note, info.id);
+    node_state_sync_rollback(&server->node.lost->state, server->node.segment);
+    node_state_save(&server->node.lost->state, info.id);
 }
 
 static void confirmed_cb(void *arg)
 {
     struct server *server = arg;
     for (uint32_t i = 0; i < server->config.server.io_threads; i++)
-        io_thread_confirmed(server->io[i]);
+        io_thread_notify_confirmed(server->io[i]);
 }
 
 static void wish_cb(void *arg, enum council_kind wish, uint64_t seen)
@@ -296,7 +296,7 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
         return MCOMP_OK;
     enum mcomp_status code = feed_open(&server->node.feed, &feed, err);
     if (code == MCOMP_OK && server->journal.file) {
-        code = node_journal_open(&server->journal, &server->config, server->node.segment, server->node.feed, &server->node.lost->note, err);
+        code = node_journal_open(&server->journal, &server->config, server->node.segment, server->node.feed, &server->node.lost->state, err);
         server->node.journal = server->journal.writer;
     }
     if (code != MCOMP_OK || server->config.copies == 1)
@@ -305,10 +305,10 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
                                             .node = server->node.number,
                                             .side = server->side,
                                             .row = server->row,
-                                            .ended = server->copies_ended,
+                                            .copies_disabled = server->copies_ended,
                                             .segment = server->node.segment,
                                             .feed = server->node.feed,
-                                            .wish = wish_cb,
+                                            .propose = wish_cb,
                                             .arg = server};
     return primary_open(&server->node.primary, &options, err);
 }
@@ -316,7 +316,7 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
 static void displace_cb(void *arg, uint32_t io)
 {
     struct server *server = arg;
-    io_thread_displace(server->io[io]);
+    io_thread_request_eviction(server->io[io]);
 }
 
 enum mcomp_status server_start(struct server *server, struct err *err)
@@ -324,7 +324,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     server->started_ns = clock_mono_ns();
     server->buffers.max = server->config.server.max_buffers;
     server->tenants = (struct tenants){.io_threads = server->config.server.io_threads, .max_connections = server->config.server.max_connections,
-                                       .displace = displace_cb, .arg = server, .lock = PTHREAD_MUTEX_INITIALIZER};
+                                       .request_eviction = displace_cb, .arg = server, .lock = PTHREAD_MUTEX_INITIALIZER};
     enum mcomp_status code = bring_memory(server, err);
     if (code == MCOMP_OK)
         code = open_receivers(server, err);
@@ -343,7 +343,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     if (code != MCOMP_OK)
         return code;
     const struct recovery_server own = {
-        .is_closed = restore_gate_is_closed, .say = restore_gate_set_status, .lose = restore_gate_report_loss, .gate = server->node.gate};
+        .is_closed = restore_gate_is_closed, .set_status = restore_gate_set_status, .report_loss = restore_gate_report_loss, .gate = server->node.gate};
     recovery_set_server(server->node.lost->recovery, &own);
     return code;
 }
@@ -382,7 +382,8 @@ void server_stop(struct server *server)
     structure_table_close(server->node.structures);
     free(server->node.cache_reads);
     restore_gate_close(server->node.gate);
-    server->primary_is_equal = server->node.primary && primary_is_equal(server->node.primary); /* not before: all threads that change the segment have ended */
+    /* not before: all threads that change the segment have ended */
+    server->primary_partner_is_identical = server->node.primary && primary_partner_is_identical(server->node.primary);
     server->copies_ended = server->node.primary && primary_copies_disabled(server->node.primary);
     primary_free(server->node.primary);
     node_journal_close(&server->journal);
@@ -435,7 +436,7 @@ void server_refuse(void *arg, struct channel *channel, enum mcomp_status code, c
     if (server->node.oplog) {
         struct oplog_client client;
         oplog_client_set(&client, channel->fd);
-        client.who = channel_peer(channel) ? connected_users_number(channel_peer(channel)) : 0;
+        client.who = channel_peer(channel) ? connected_users_assign_number(channel_peer(channel)) : 0;
         oplog_event(server->node.oplog, OPLOG_REFUSE, &client, code);
     }
     atomic_fetch_add(&server->refused, 1);
@@ -448,7 +449,7 @@ static bool has_room(struct server *server, const struct tenant *tenant, bool mo
     if (!tenants_are_full(&server->tenants, tenant, 0))
         return true;
     if (more > 0)
-        return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.leaving);
+        return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.evicting);
     return tenants_evict_for(&server->tenants, tenant);
 }
 
@@ -470,7 +471,7 @@ const struct listener_refusal *server_serve(void *arg, struct channel *channel)
     conn->channel = *channel;
     conn->caller.tenant = tenant;
     atomic_fetch_add(&server->tenants.connections, 1);
-    atomic_fetch_add(&tenant->part[io].connections, 1);
+    atomic_fetch_add(&tenant->usage[io].connections, 1);
     atomic_fetch_add(&server->accepted, !moving);
     io_thread_adopt(server->io[io], conn);
     return NULL;
@@ -585,14 +586,14 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     for (uint32_t i = 0; i < config->server.workers; i++)
         add_stats(result, workers_stats(server->workers, i));
     result->jobs_waiting =
-        workers_waiting(server->workers) + atomic_load(&server->waiting.count[WAIT_THAW]) + atomic_load(&server->waiting.count[WAIT_LINE]);
+        workers_queue_length(server->workers) + atomic_load(&server->waiting.count[WAIT_THAW]) + atomic_load(&server->waiting.count[WAIT_LINE]);
     result->delay_ns = worst_delay_ns(server);
     result->buffered_in = buffers_get(&server->buffers.in);
     result->buffered_out = buffers_get(&server->buffers.out);
     oplog_counts(server->node.oplog, &result->oplog_lines, &result->oplog_dropped);
     restore_gate_fill_status(server->node.gate, result);
     char problem[ERR_TEXT_BYTES];
-    result->state_unsafe = node_state_problem(&server->node.lost->note, problem)[0] != 0;
+    result->state_unsafe = node_state_problem(&server->node.lost->state, problem)[0] != 0;
     result->exposed = atomic_load(&server->exposed);
     if (context_get_default()) {
         struct identity self;
@@ -608,7 +609,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
         result->journal_warning = (char *)server->journal.warning;
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
-    const struct owners_counts locks = lock_service_count(server->node.locks);
+    const struct owners_counts locks = lock_service_get_counts(server->node.locks);
     result->locks_held = locks.held;
     result->locks_waited_for = locks.waiting;
 }

@@ -40,11 +40,11 @@ struct server {
     const struct config_endpoint *listen_at; /* borrowed */
     uint32_t next_io;        /* main thread's: which I/O thread gets the next connection */
 
-    _Atomic bool is_deposed;        /* another process serves the node: its clients are cut off without another word */
-    bool had_bytes;                 /* the node has served bytes before, though perhaps not those of this memory */
-    bool primary_is_equal;          /* after server_stop(): the other copy has exactly the same bytes */
-    bool copies_ended;              /* before server_start(), and after server_stop(): two copies were switched off in this process */
-    _Atomic bool exposed;           /* there is no TLS, and other machines can connect */
+    _Atomic bool is_deposed;           /* another process serves the node: its clients are cut off without another word */
+    bool had_bytes;                    /* the node has served bytes before, though perhaps not those of this memory */
+    bool primary_partner_is_identical; /* after server_stop(): the other copy has exactly the same bytes */
+    bool copies_ended;                 /* before server_start(), and after server_stop(): two copies were switched off in this process */
+    _Atomic bool exposed;              /* there is no TLS, and other machines can connect */
     struct tenants tenants;
     _Atomic uint64_t accepted, refused;
     struct buffers buffers;

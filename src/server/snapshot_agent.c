@@ -20,7 +20,7 @@
 
 #define HOLD_MS_MAX 1000u
 
-/** State of a hold, which pauses writers while a mark is written to the journal. */
+/** State of a hold: a short pause of all writers, during which a mark (a point in time shared by all nodes) is written to the journal. */
 struct hold {
     uint64_t mark; /* ID of the mark, or 0 if writers are not held. */
     bool drained;  /* No write is in progress, and the leader has been told. */
@@ -46,7 +46,7 @@ static void send_answer(struct snapshot_agent *agent, const struct segment_comma
     if (effects->answer == FREEZE_ANSWER_NONE || command->kind == SEGMENT_COMMAND_END)
         return;
     struct segment_answer reply = {.result = effects->answer, .max_round = agent->freeze.max_round, .pause_ns = effects->pause_ns};
-    if (feed_wait(agent->node->feed)) /* the snapshot process passes the answer on */
+    if (feed_wait(agent->node->feed)) /* wait for the backup or journal, because the snapshot process forwards the answer to other nodes */
         segment_mailbox_answer(agent->node->segment, command, &reply);
 }
 
@@ -63,7 +63,7 @@ static void apply_effects(struct snapshot_agent *agent, const struct segment_com
         segment_cut(agent->node->segment, agent->freeze.cut_round);
     if (effects->open_gate) {
         segment_thaw(agent->node->segment);
-        waiting_thawed(agent->node->waiting);
+        waiting_notify_thaw(agent->node->waiting);
     }
     send_answer(agent, command, effects);
 }
@@ -94,7 +94,7 @@ static void release_hold(struct snapshot_agent *agent)
 {
     agent->hold = (struct hold){.gap_end_ns = clock_mono_ns() + FREEZE_GAP_NS};
     segment_thaw(agent->node->segment);
-    waiting_thawed(agent->node->waiting);
+    waiting_notify_thaw(agent->node->waiting);
 }
 
 static void begin_hold(struct snapshot_agent *agent, const struct segment_command *command)
@@ -125,7 +125,7 @@ static bool handle_mark_command(struct snapshot_agent *agent, const struct segme
         begin_hold(agent, command);
         return true;
     case SEGMENT_COMMAND_MARK:
-        if (held && hold->drained && journal_writer_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
+        if (held && hold->drained && journal_writer_add_mark(agent->node->journal, command->time_ns, command->shift_ns, command->measured))
             send_mark_answer(agent, command, SEGMENT_ANSWER_CUT, pause_ns);
         else
             send_mark_answer(agent, command, SEGMENT_ANSWER_REFUSED, pause_ns);
@@ -235,13 +235,13 @@ static void *snapshot_agent_main(void *arg)
         check_drained(agent);
         if (pending)
             handle_command(agent, &command);
-        check_drained(agent); /* no writer will signal us if none was active at the freeze */
+        check_drained(agent); /* if no writer was active at the freeze, none will signal this thread */
         check_timeouts(agent);
         check_hold(agent);
     }
     if (agent->freeze.mode != FREEZE_NORMAL || agent->hold.mark) {
         segment_thaw(agent->node->segment);
-        waiting_thawed(agent->node->waiting);
+        waiting_notify_thaw(agent->node->waiting);
     }
     return NULL;
 }

@@ -18,8 +18,8 @@
 struct standalone {
     struct standalone_options options;
     struct node stub_node;     /* Minimal node for encoding refusals while there is no server. */
-    struct listeners ports;
-    struct process running;
+    struct listeners listeners;
+    struct process process;
     struct ev_loop *loop;   /* borrowed */
     struct lost_memory lost;
     pthread_mutex_t lock;   /* Guards `server`, since refusals may be sent on another thread. */
@@ -54,7 +54,7 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 static void set_server(struct standalone *self, struct server *server)
 {
     LOCK_GUARD(&self->lock);
-    self->server = self->running.server = server;
+    self->server = self->process.server = server;
 }
 
 static enum mcomp_status start_server(struct standalone *self, struct err *err)
@@ -64,7 +64,8 @@ static enum mcomp_status start_server(struct standalone *self, struct err *err)
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
     *server = (struct server){.config = *options->config, .listen_at = options->listen_at, .restore_path = options->restore_path, .exposed = self->exposed};
-    server->node = (struct node){.number = options->node, .unix_socket = self->ports.unix_socket, .unix_key = self->ports.unix_key, .lost = &self->lost};
+    server->node = (struct node){.number = options->node, .unix_socket = self->listeners.unix_socket, .unix_key = self->listeners.unix_key,
+                                 .lost = &self->lost};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
@@ -72,7 +73,7 @@ static enum mcomp_status start_server(struct standalone *self, struct err *err)
         return code;
     }
     set_server(self, server);
-    metrics_set_server(self->ports.metrics, server);
+    metrics_set_server(self->listeners.metrics, server);
     return MCOMP_OK;
 }
 
@@ -81,7 +82,7 @@ static void stop_server(struct standalone *self)
     struct server *server = self->server;
     if (!server)
         return;
-    metrics_set_server(self->ports.metrics, NULL);
+    metrics_set_server(self->listeners.metrics, NULL);
     set_server(self, NULL);
     server_stop(server);
     free(server);
@@ -95,7 +96,7 @@ static void restart_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int event
     log_line(LOG_INFO, "main", "again", "", "it is decided what the node's data is: the server starts anew");
     signals_block(&before);
     notify_long_work(true);
-    metrics_expect_long_work(self->ports.metrics);
+    metrics_expect_long_work(self->listeners.metrics);
     stop_server(self);
     enum mcomp_status code = start_server(self, self->err);
     notify_long_work(false);
@@ -124,29 +125,30 @@ static void stop_cb(void *arg)
 static void run_loop(struct standalone *self)
 {
     const struct standalone_options *options = &self->options;
-    process_start(&self->running);
+    process_start(&self->process);
     log_line(LOG_INFO, "main", "ready", "", "serving node %u of grid \"%s\" on %s", options->node, options->config->grid, options->listen_at->text);
-    self->exposed = listeners_are_exposed(&self->ports, options->config);
+    self->exposed = listeners_are_exposed(&self->listeners, options->config);
     atomic_store(&self->server->exposed, self->exposed);
     notify_ready();
     ev_run(self->loop, 0);
-    process_stop(&self->running);
+    process_stop(&self->process);
     if (self->server)
         segment_close_soon(self->server->node.segment);
-    listener_close(&self->ports.listener);
+    listener_close(&self->listeners.listener);
 }
 
 static enum mcomp_status start_components(struct standalone *self, struct err *err)
 {
     const struct standalone_options *options = &self->options;
     const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .arg = self};
-    bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF; /* then /alive must answer early; else an open port means ready */
-    enum mcomp_status code = may_replay ? metrics_start(self->ports.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
+    /* a journal replay is slow, so /alive must answer early; without one, an open port means that the node is ready */
+    bool may_replay = options->config->journal.mode != CONFIG_JOURNAL_OFF;
+    enum mcomp_status code = may_replay ? metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = start_server(self, err);
     if (code == MCOMP_OK && !may_replay)
-        code = metrics_start(self->ports.metrics, options->config, options->node, self->loop, err);
-    return code == MCOMP_OK ? listener_start(&self->ports.listener, &calls, self->loop, err) : code;
+        code = metrics_start(self->listeners.metrics, options->config, options->node, self->loop, err);
+    return code == MCOMP_OK ? listener_start(&self->listeners.listener, &calls, self->loop, err) : code;
 }
 
 enum mcomp_status standalone_run(const struct standalone_options *options, struct err *err)
@@ -155,30 +157,30 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
                               .lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
     if (!self.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
-    enum mcomp_status code = listeners_bind(&self.ports, options->listen_at, options->metrics_port, err);
+    enum mcomp_status code = listeners_bind(&self.listeners, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    self.running = (struct process){.metrics = self.ports.metrics, .loop = self.loop, .stop = stop_cb, .arg = self.loop};
+    self.process = (struct process){.metrics = self.listeners.metrics, .loop = self.loop, .stop = stop_cb, .arg = self.loop};
     ev_async_init(&self.restart, restart_cb);
     self.restart.data = &self;
     ev_async_start(self.loop, &self.restart);
     code = lost_memory_open(&self.lost, options->config, options->node, false, options->listen_at, err);
     if (code != MCOMP_OK) {
-        listeners_close(&self.ports);
+        listeners_close(&self.listeners);
         return code;
     }
-    self.lost.journal.begin = request_restart;
+    self.lost.journal.request_restart = request_restart;
     self.lost.journal.arg = &self;
     code = start_components(&self, err);
     if (code == MCOMP_OK) {
         run_loop(&self);
         code = self.code;
     }
-    listeners_close(&self.ports);
-    lost_memory_stop(&self.lost); /* it uses the server */
+    listeners_close(&self.listeners);
+    lost_memory_stop(&self.lost); /* stop the recovery thread first, since it uses the server */
     stop_server(&self);
     lost_memory_close(&self.lost);
-    listeners_release(&self.ports);
+    listeners_release(&self.listeners);
     return code;
 }

@@ -105,9 +105,9 @@ static void fuzz_messages(const uint8_t *bytes, size_t count)
     struct err err;
     snprintf(folder, sizeof folder, "/dev/shm/mcomp-fuzz-%d", (int)getpid());
     snprintf(file, sizeof file, "%s/log", folder);
-    const struct consensus_options options = {.config = &config, .self = 0, .folder = folder, .entry = entry_cb, .save = save_cb, .load = load_cb,
+    const struct consensus_options options = {.config = &config, .self = 0, .directory = folder, .entry = entry_cb, .save = save_cb, .load = load_cb,
                                               .leader = leader_cb};
-    struct engine engine = {.options = &options, .send = send_cb, .store = {.folder_fd = -1, .fd = -1}};
+    struct engine engine = {.options = &options, .send = send_cb, .store = {.directory_fd = -1, .fd = -1}};
     MC_ASSERT(engine_open(&engine, &err) == MCOMP_OK);
     engine.store.id = 1;
     engine_start(&engine);

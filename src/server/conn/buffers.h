@@ -29,7 +29,7 @@ static inline uint64_t buffers_get(const _Atomic uint64_t *part)
     return atomic_load_explicit(part, memory_order_relaxed);
 }
 
-#define BUFFERS_RESERVE_DIVISOR 4u /* A tenant's own usage counts 1/4 extra, so one tenant leaves a fifth free and the next always finds space. */
+#define BUFFERS_RESERVE_DIVISOR 4u /* A tenant's own usage is weighted by an extra 1/4, so a single tenant stops at 80 % and leaves space for others. */
 
 /** Returns true if a tenant may not use more buffer memory. `own` is its share of `in` and `out`. */
 static inline bool buffers_are_full(const struct buffers *buffers, const _Atomic uint64_t *own)

@@ -155,7 +155,7 @@ void conn_resume(struct conn *conn);
 
 static inline void conn_note_unusual(struct conn *conn)
 {
-    conn->unusual = !conn->caller.greeted || conn->unproven || conn->excess || conn->stopping || conn->discard_left || conn->vote.generation;
+    conn->unusual = !conn->caller.hello_done || conn->unproven || conn->excess || conn->stopping || conn->discard_left || conn->vote.generation;
 }
 
 /** Others need the room that half a frame takes. If its client is silent, give the frame up: its rest is thrown away, and the request refused. Returns whether

@@ -58,19 +58,19 @@ bool conn_admit(struct conn *conn, const struct request *request)
 {
     if (conn->unproven && !check_unix_key(conn, request))
         return false;
-    if (conn->excess && !is_for_council(request)) /* a client connection, subject to the normal limit */
+    if (conn->excess && !is_for_council(request)) /* an ordinary client, so max_connections applies */
         conn->excess = !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_for_council(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
         return close_with_error(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
     }
-    if (conn->refusing && request->is_valid && !(server_operations[request->message.op].is & OP_ALWAYS)) {
+    if (conn->refusing && request->is_valid && !(server_operations[request->message.op].flags & OP_DURING_SHUTDOWN)) {
         conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;
         conn->refused_ns = conn->received_ns;
         conn_answer_error(conn, &request->message, MCOMP_UNAVAILABLE, conn_stopping_text(conn));
         return false;
     }
-    return conn->caller.greeted || admit_first_request(conn, request);
+    return conn->caller.hello_done || admit_first_request(conn, request);
 }
 
 /* ---- rights ---- */

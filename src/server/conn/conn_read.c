@@ -24,7 +24,7 @@
 /** Returns the maximum frame size, which is small until the client has sent Hello. */
 static uint64_t frame_limit(const struct conn *conn)
 {
-    return FRAME_OVERHEAD_BYTES + (conn->caller.greeted ? conn->io->server->node.max_message : 0);
+    return FRAME_OVERHEAD_BYTES + (conn->caller.hello_done ? conn->io->server->node.max_message : 0);
 }
 
 bool conn_may_execute(const struct conn *conn)
@@ -52,8 +52,7 @@ void conn_drop_pending(struct conn *conn)
     conn->pending_capacity = 0;
 }
 
-/** Inspects the start of a partial frame. If it is a vote request, registers it, because the transaction's outcome may be queried before
- *  the rest arrives. */
+/** If a partly received frame is a Prepare request, announces its transaction. Another node may query the outcome before the rest of the frame arrives. */
 static void register_partial_vote(struct conn *conn, const uint8_t *body, size_t available)
 {
     struct wire_beginning beginning;
@@ -98,10 +97,10 @@ struct decoded_batch {
 };
 
 /** Slow path of decode_frame(), for anything but short reads and writes. Not inlined, to keep the fast path small. */
-static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit,
-                                                             struct decoded_batch *window, struct request *request)
+static __attribute__((noinline)) const uint8_t *decode_general_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit,
+                                                                     struct decoded_batch *batch, struct request *request)
 {
-    struct wire_key_request *key = &window->key[request - window->request];
+    struct wire_key_request *key = &batch->key[request - batch->request];
     size_t header;
     uint64_t body;
     if (wire_frame_peek(bytes, count, limit, &header, &body) != WIRE_FRAME_WHOLE)
@@ -121,14 +120,14 @@ static __attribute__((noinline)) const uint8_t *decode_other(struct conn *conn, 
 
 /** Decodes the frame at `bytes` and prefetches the memory that it will access. Returns the end of the frame, or NULL if it is incomplete or
  *  invalid. */
-static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct decoded_batch *window,
+static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_t *bytes, size_t count, uint64_t limit, struct decoded_batch *batch,
                                                  struct request *request)
 {
     request->id_bytes = *bytes < count ? wire_decode_short_request(bytes, &request->message) : 0;
     request->is_valid = true;
     request->has_key = false;
     if (!request->id_bytes)
-        return decode_other(conn, bytes, count, limit, window, request);
+        return decode_general_frame(conn, bytes, count, limit, batch, request);
     request->body = bytes + 1;
     request->end = request->body + *bytes;
     execute_prefetch(&conn->io->server->node, &request->message);
@@ -136,13 +135,13 @@ static ALWAYS_INLINE const uint8_t *decode_frame(struct conn *conn, const uint8_
 }
 
 /** Decodes up to `space` frames from [bytes + at, bytes + count). Returns the number decoded. */
-static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct decoded_batch *window, unsigned space)
+static unsigned decode_ahead(struct conn *conn, const uint8_t *bytes, size_t count, size_t at, struct decoded_batch *batch, unsigned space)
 {
     const uint8_t *next = bytes + at, *end = bytes + count;
     uint64_t limit = frame_limit(conn);
-    struct request *request = window->request;
+    struct request *request = batch->request;
     unsigned found = 0;
-    for (; found < space && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, window, request)); found++)
+    for (; found < space && next < end && (next = decode_frame(conn, next, (size_t)(end - next), limit, batch, request)); found++)
         request++;
     return found;
 }
@@ -158,7 +157,7 @@ static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t cou
         return;
     if (announced)
         snprintf(text, sizeof text, "a frame of %" PRIu64 " bytes exceeds the limit of %" PRIu64 "%s; closing", announced, limit,
-                 conn->caller.greeted ? "" : " before Hello");
+                 conn->caller.hello_done ? "" : " before Hello");
     else
         snprintf(text, sizeof text, "the length of a frame is not a 64-bit varint; closing");
     conn_answer_error(conn, &none, MCOMP_INVALID_ARGUMENT, text);
@@ -168,31 +167,31 @@ static void reject_bad_frame(struct conn *conn, const uint8_t *bytes, size_t cou
 }
 
 /** Executes short requests and appends their replies to the output batch. Returns the number executed. */
-static ALWAYS_INLINE unsigned run_plain(struct conn *conn, const struct request *requests, unsigned count)
+static ALWAYS_INLINE unsigned run_plain_requests(struct conn *conn, const struct request *requests, unsigned count)
 {
     struct io_thread *io = conn->io;
-    struct reply reply; /* the other fields are unused */
+    struct reply reply; /* the other fields of the reply are unused on this path */
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = execute_short(&io->with, requests, count, &reply);
+    unsigned done = execute_short(&io->executor, requests, count, &reply);
     io->out_used = (size_t)(reply.at - io->out);
     return done;
 }
 
-/** Like run_plain(), for a node with a journal. While the journal is failing, leaves the requests to execute(), which may reject them.
+/** Like run_plain_requests(), for a node with a journal. While the journal is failing, leaves the requests to execute(), which may reject them.
  *  Reads wait only for writes to the bytes that they read. Not inlined, to keep the fast path small. */
-static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const struct request *requests, unsigned count)
+static __attribute__((noinline)) unsigned run_journaled_requests(struct conn *conn, const struct request *requests, unsigned count)
 {
-    const struct node *node = conn->io->with.node;
+    const struct node *node = conn->io->executor.node;
     size_t before = conn->io->out_used;
     uint64_t position = 0;
     unsigned reads = 0;
-    if (journal_writer_refuses(node->journal))
+    if (journal_writer_refuses_changes(node->journal))
         return 0;
     while (reads < count && requests[reads].message.op == WIRE_OP_READ)
         reads++;
-    unsigned done = run_plain(conn, requests, count);
+    unsigned done = run_plain_requests(conn, requests, count);
     for (unsigned i = 0; i < done && position != UINT64_MAX; i++) {
         const struct wire_request *message = &requests[i].message;
         uint64_t seen = i < reads ? segment_journal_horizon(node->segment, message->address - node->base, message->length) : UINT64_MAX;
@@ -203,26 +202,26 @@ static __attribute__((noinline)) unsigned run_journaled(struct conn *conn, const
 }
 
 /** Executes the short reads and writes at the front of `requests`. Returns the number executed. */
-static unsigned run_short(struct conn *conn, const struct request *requests, unsigned count)
+static unsigned run_short_requests(struct conn *conn, const struct request *requests, unsigned count)
 {
-    if (!is_plain(conn->io->with.node, requests) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
+    if (!is_plain(conn->io->executor.node, requests) || conn->unusual || (conn->rights && rights_are_stale(conn->rights)))
         return 0;
-    if (__builtin_expect(conn->io->with.node->journal != NULL, 0))
-        return run_journaled(conn, requests, count);
-    return run_plain(conn, requests, count);
+    if (__builtin_expect(conn->io->executor.node->journal != NULL, 0))
+        return run_journaled_requests(conn, requests, count);
+    return run_plain_requests(conn, requests, count);
 }
 
 /** Executes the leading dictionary gets, puts and adds that qualify for the fast path. Returns the number executed. */
-static unsigned run_keys(struct conn *conn, const struct request *requests, const struct wire_key_request *keys, unsigned count)
+static unsigned run_key_requests(struct conn *conn, const struct request *requests, const struct wire_key_request *keys, unsigned count)
 {
     struct io_thread *io = conn->io;
-    struct reply reply; /* the other fields are unused */
+    struct reply reply; /* the other fields of the reply are unused on this path */
     if (conn->unusual || (conn->rights && rights_are_stale(conn->rights)) || time_slice_is_over(io))
         return 0;
     reply.caller = &conn->caller;
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
-    unsigned done = dict_fast_path_execute(&io->with, requests, keys, count, &reply);
+    unsigned done = dict_fast_path_execute(&io->executor, requests, keys, count, &reply);
     time_slice_charge(io, (uint64_t)done * TIME_SLICE_REQUEST_BYTES);
     io->out_used = (size_t)(reply.at - io->out);
     conn->has_sessions |= done > 0;
@@ -230,7 +229,7 @@ static unsigned run_keys(struct conn *conn, const struct request *requests, cons
 }
 
 /** Fully decodes and executes a request of any kind. Returns false if it must be retried later. */
-static bool run_any(struct conn *conn, struct request *request)
+static bool run_general_request(struct conn *conn, struct request *request)
 {
     if (request->id_bytes || request->has_key)
         request->is_valid = wire_request_decode(&request->message, request->body, (size_t)(request->end - request->body), &conn->io->arena);
@@ -241,24 +240,24 @@ static bool run_any(struct conn *conn, struct request *request)
  *  that their memory is prefetched, because cache misses dominate the cost at random addresses. */
 static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t count)
 {
-    struct decoded_batch window;
+    struct decoded_batch batch;
     size_t done = 0;
     while (done < count && conn_may_execute(conn)) {
         /* Hello changes the size limit for the next frame. */
-        unsigned found = decode_ahead(conn, bytes, count, done, &window, conn->caller.greeted ? DECODE_AHEAD : 1);
+        unsigned found = decode_ahead(conn, bytes, count, done, &batch, conn->caller.hello_done ? DECODE_AHEAD : 1);
         if (found == 0) {
             reject_bad_frame(conn, bytes + done, count - done);
             break;
         }
-        struct request *request = window.request, *end = request + found;
+        struct request *request = batch.request, *end = request + found;
         bool keys_declined = false; /* the dictionary fast path declined a request, and would do so again */
         do {
-            unsigned executed = run_short(conn, request, (unsigned)(end - request));
+            unsigned executed = run_short_requests(conn, request, (unsigned)(end - request));
             if (!executed && request->has_key && !keys_declined) {
-                executed = run_keys(conn, request, window.key + (request - window.request), (unsigned)(end - request));
+                executed = run_key_requests(conn, request, batch.key + (request - batch.request), (unsigned)(end - request));
                 keys_declined = !executed;
             }
-            if (!executed && !run_any(conn, request))
+            if (!executed && !run_general_request(conn, request))
                 return done;
             request += executed ? executed : 1;
             done = (size_t)(request[-1].end - bytes);
@@ -268,11 +267,11 @@ static size_t consume_batch(struct conn *conn, const uint8_t *bytes, size_t coun
 }
 
 /** Records the latency of the replies in this batch. Reuses the timestamp of the send, if there was one. */
-static void count_latency(struct conn *conn)
+static void record_latency(struct conn *conn)
 {
     if (!conn->io->stats.batch_operations)
         return;
-    waiting_changed(&conn->io->server->waiting);
+    waiting_notify_change(&conn->io->server->waiting);
     uint64_t now_ns = conn->active_ns > conn->received_ns ? conn->active_ns : clock_mono_ns();
     stats_batch(&conn->io->stats, now_ns - conn->received_ns);
 }
@@ -282,12 +281,12 @@ static void count_latency(struct conn *conn)
 static bool flush_batch(struct conn *conn, size_t done, size_t count)
 {
     conn_flush(conn);
-    count_latency(conn);
+    record_latency(conn);
     return done > 0 && done < count && conn_may_execute(conn);
 }
 
 /** Executes and answers as much input as possible. Returns the number of bytes consumed. */
-static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
+static size_t consume_input(struct conn *conn, const uint8_t *bytes, size_t count)
 {
     size_t at = 0, done;
     do {
@@ -298,7 +297,7 @@ static size_t consume(struct conn *conn, const uint8_t *bytes, size_t count)
 }
 
 /** Executes a complete large frame. If the request is retained, it takes over the buffer instead of copying it. */
-static void consume_large(struct conn *conn)
+static void consume_large_frame(struct conn *conn)
 {
     size_t header;
     uint64_t body;
@@ -310,12 +309,12 @@ static void consume_large(struct conn *conn)
     request.is_valid = wire_request_decode(&request.message, request.body, body, &conn->io->arena);
     bool done = conn_execute(conn, &request, &conn->pending);
     conn_flush(conn);
-    count_latency(conn);
+    record_latency(conn);
     if (done)
         conn_drop_pending(conn);
 }
 
-static bool is_large_complete(const struct conn *conn)
+static bool is_large_frame_complete(const struct conn *conn)
 {
     return conn->large && conn->pending_used == conn->pending_capacity;
 }
@@ -336,19 +335,19 @@ static size_t receive_some(struct conn *conn, uint8_t *to, size_t space)
     return 0;
 }
 
-static void receive_large(struct conn *conn)
+static void receive_large_frame(struct conn *conn)
 {
     const struct io_thread *io = conn->io;
     bool is_full = buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered);
-    if (is_full && TAILQ_FIRST(&io->large) != conn) { /* the oldest large frame always continues, to guarantee progress */
+    if (is_full && TAILQ_FIRST(&io->large_frame_conns) != conn) { /* the connection with the oldest large frame keeps reading, to guarantee progress */
         throttle_park(conn, false);
         return;
     }
     size_t left = conn->pending_capacity - conn->pending_used;
     size_t n = receive_some(conn, conn->pending + conn->pending_used, left < TIME_SLICE_BYTES ? left : TIME_SLICE_BYTES);
     set_pending_used(conn, conn->pending_used + n);
-    if (is_large_complete(conn))
-        consume_large(conn);
+    if (is_large_frame_complete(conn))
+        consume_large_frame(conn);
 }
 
 bool conn_reclaim_buffer(struct conn *conn)
@@ -371,7 +370,7 @@ bool conn_reclaim_buffer(struct conn *conn)
 }
 
 /** Handles input during shutdown, and discards the remainder of a dropped frame. Returns true if there is nothing more to do. */
-static bool receive_unusual(struct conn *conn)
+static bool handle_shutdown_or_discard(struct conn *conn)
 {
     struct io_thread *io = conn->io;
     const struct wire_request request = {.op = WIRE_OP_NONE, .id = conn->discard_id};
@@ -405,10 +404,10 @@ static size_t receive_remainder(struct conn *conn, uint8_t *part, size_t count, 
 void conn_receive(struct conn *conn)
 {
     struct io_thread *io = conn->io;
-    if (conn->unusual && receive_unusual(conn))
+    if (conn->unusual && handle_shutdown_or_discard(conn))
         return;
-    if (conn->large && !is_large_complete(conn)) {
-        receive_large(conn);
+    if (conn->large && !is_large_frame_complete(conn)) {
+        receive_large_frame(conn);
         return;
     }
     size_t used = conn->pending_used;
@@ -426,7 +425,7 @@ void conn_receive(struct conn *conn)
     if (more > 0)
         done += consume_batch(conn, io->in + done, n - done);
     if (flush_batch(conn, done, n))
-        done += consume(conn, io->in + done, n - done);
+        done += consume_input(conn, io->in + done, n - done);
     save_pending(conn, io->in + done, n - done);
 }
 
@@ -435,12 +434,12 @@ void conn_resume(struct conn *conn)
     if (!conn->pending || !conn_may_execute(conn))
         return;
     if (conn->large) {
-        if (is_large_complete(conn))
-            consume_large(conn);
+        if (is_large_frame_complete(conn))
+            consume_large_frame(conn);
         return;
     }
     size_t count = conn->pending_used;
-    size_t done = consume(conn, conn->pending, count);
+    size_t done = consume_input(conn, conn->pending, count);
     if (done == 0)
         return;
     uint8_t *old = conn->pending;

@@ -13,17 +13,17 @@
 
 bool conn_may_announce(const struct conn *conn, const struct lane_id *vote)
 {
-    return !conn->rights || txn_sessions_seems_owned(conn->io->server->node.sessions, vote->session, conn->rights->owner);
+    return !conn->rights || txn_sessions_is_owner_unlocked(conn->io->server->node.sessions, vote->session, conn->rights->owner);
 }
 
 void conn_expect_vote(struct conn *conn, const struct lane_id *vote)
 {
     struct txn_sessions *sessions = conn->io->server->node.sessions;
     if (conn->vote.generation)
-        txn_sessions_expect(sessions, &conn->vote, false);
+        txn_sessions_announce_prepare(sessions, &conn->vote, false);
     conn->vote = vote ? *vote : (struct lane_id){0};
     if (conn->vote.generation)
-        txn_sessions_expect(sessions, vote, true);
+        txn_sessions_announce_prepare(sessions, vote, true);
     conn_note_unusual(conn);
 }
 
@@ -32,17 +32,17 @@ void conn_wait(struct conn *conn, struct retained_request *kept)
     struct server *server = conn->io->server;
     if (kept->waiter.wait.kind != WAIT_THAW)
         request_end_in_flight(kept);
-    if (waiting_is_watching(kept->waiter.wait.kind) && conn->state != CONN_OPEN) {
+    if (wait_kind_polls_pages(kept->waiter.wait.kind) && conn->state != CONN_OPEN) {
         kept->refusal = MCOMP_UNAVAILABLE;
         kept->refusal_text = conn_stopping_text(conn);
-        workers_put(server->workers, &kept->task);
+        workers_submit(server->workers, &kept->task);
     } else {
-        waiting_put(&server->waiting, kept);
+        waiting_add(&server->waiting, kept);
     }
 }
 
 /** Keep the request for a worker, or until what it waits for has come; wait: NULL, or that. False: there is no room, and it must come again. */
-static bool keep(struct conn *conn, const struct request *request, const struct wait_for *wait, uint8_t **frame)
+static bool keep(struct conn *conn, const struct request *request, const struct wait_condition *wait, uint8_t **frame)
 {
     struct server *server = conn->io->server;
     const struct wire_request *message = &request->message;
@@ -58,14 +58,14 @@ static bool keep(struct conn *conn, const struct request *request, const struct 
     }
     if ((message->op == WIRE_OP_PREPARE || message->op == WIRE_OP_PREPARE_STEPS) && conn_may_announce(conn, &message->txn->id)) {
         kept->vote = message->txn->id; /* what comes behind it may be executed before it */
-        txn_sessions_expect(server->node.sessions, &kept->vote, true);
+        txn_sessions_announce_prepare(server->node.sessions, &kept->vote, true);
     }
     stat_add(&conn->io->stats.jobs, 1);
     if (wait) {
         kept->waiter.wait = *wait;
         conn_wait(conn, kept);
     } else {
-        workers_put(server->workers, &kept->task);
+        workers_submit(server->workers, &kept->task);
     }
     return true;
 }
@@ -73,7 +73,7 @@ static bool keep(struct conn *conn, const struct request *request, const struct 
 /** Out of line, so that other requests do not pay for the texts on the stack. */
 static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__Hello *hello)
 {
-    conn->caller.greeted = true;
+    conn->caller.hello_done = true;
     conn->takes_farewell |= hello->takes_farewell;
     connected_users_set_hello(&conn->user, hello);
     conn_note_unusual(conn);
@@ -105,7 +105,7 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
     conn_commit(conn, reply->at);
     if (reply->data) {
         conn_send_direct(conn, reply->data, reply->data_bytes);
-        execute_sent(&conn->io->with, message, reply);
+        execute_finish_direct_read(&conn->io->executor, message, reply);
     }
     if (message->op == WIRE_OP_HELLO && reply->status == MCOMP_OK)
         greet(conn, message->full->hello);
@@ -115,7 +115,7 @@ static void take_reply(struct conn *conn, const struct wire_request *message, co
 
 static bool execute_one(struct conn *conn, const struct request *request, uint8_t **frame)
 {
-    const struct executor *with = &conn->io->with;
+    const struct executor *with = &conn->io->executor;
     const struct wire_request *message = &request->message;
     struct reply reply;
     if (!request->is_valid) {
@@ -132,14 +132,14 @@ static bool execute_one(struct conn *conn, const struct request *request, uint8_
     if (!begin_reply(conn, &reply))
         return false;
     if (!conn->has_sessions)
-        conn->has_sessions = server_operations[message->op].is & OP_CLIENT;
+        conn->has_sessions = server_operations[message->op].flags & OP_CLIENT;
     const uint8_t *begin = reply.at;
     enum execute_result executed = execute(with, message, &reply);
     if (executed == EXECUTED_DONE) {
         take_reply(conn, message, &reply, begin);
         return true;
     }
-    if (executed == EXECUTED_KEPT)
+    if (executed == EXECUTED_RETAINED)
         return true;
     return keep(conn, request, executed == EXECUTED_WAIT ? &reply.wait : NULL, frame);
 }

@@ -98,7 +98,7 @@ static void schedule_tls_read(struct conn *conn)
 }
 
 /** Accounts for the connection's TLS buffers, and releases them if TLS is over its share. */
-static void count_tls(struct conn *conn)
+static void account_tls_buffers(struct conn *conn)
 {
     struct buffers *buffers = &conn->io->server->buffers;
     size_t now = channel_buffer_bytes(&conn->channel);
@@ -114,14 +114,14 @@ static void count_tls(struct conn *conn)
 }
 
 /** Releases a tenant's connection slot. A connection that closes on its own also satisfies a pending eviction. */
-static void release_slot(struct io_thread *io, struct tenant *tenant, bool displaced)
+static void release_slot(struct io_thread *io, struct tenant *tenant, bool evicted)
 {
-    struct tenant_part *part = &tenant->part[io->index];
-    if (!displaced && atomic_load(&part->surplus) > 0) { /* only this thread decrements it */
-        atomic_fetch_sub(&part->surplus, 1);
-        displaced = true;
+    struct tenant_usage *part = &tenant->usage[io->index];
+    if (!evicted && atomic_load(&part->evictions_due) > 0) { /* no race: only this thread decrements the counter */
+        atomic_fetch_sub(&part->evictions_due, 1);
+        evicted = true;
     }
-    atomic_fetch_sub(displaced ? &io->server->tenants.leaving : &part->connections, 1);
+    atomic_fetch_sub(evicted ? &io->server->tenants.evicting : &part->connections, 1);
     atomic_fetch_sub(&io->server->tenants.connections, 1);
 }
 
@@ -151,7 +151,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
     conn_note_unusual(conn);
     if (conn->rights) {
-        conn->caller.client.who = connected_users_number(&conn->rights->who);
+        conn->caller.client.who = connected_users_assign_number(&conn->rights->who);
         if (io->server->node.oplog)
             oplog_event(io->server->node.oplog, OPLOG_LOG_IN, &conn->caller.client, MCOMP_OK);
     }
@@ -165,32 +165,32 @@ void conn_open(struct io_thread *io, struct conn *conn)
     ev_io_init(&conn->writer, writer_cb, fd, EV_WRITE);
     conn->reader.data = conn->writer.data = conn;
     ev_io_start(io->loop, &conn->reader);
-    count_tls(conn);
+    account_tls_buffers(conn);
     schedule_tls_read(conn);
 }
 
 /* ---- completed requests ---- */
 
-void conn_complete_request(struct conn *conn, struct retained_request *kept)
+void conn_complete_request(struct conn *conn, struct retained_request *retained)
 {
-    if (kept->waits) {
-        conn_wait(conn, kept);
+    if (retained->must_wait) {
+        conn_wait(conn, retained);
         return;
     }
-    if (kept->vote.generation)
-        txn_sessions_expect(conn->io->server->node.sessions, &kept->vote, false);
-    if (!kept->is_counted && conn->state != CONN_DEAD)
-        conn_count(conn, &kept->request.message, kept->status, 0);
-    connected_users_count(&conn->user, &kept->traffic);
-    if (!kept->reply) {
+    if (retained->vote.generation)
+        txn_sessions_announce_prepare(conn->io->server->node.sessions, &retained->vote, false);
+    if (!retained->is_counted && conn->state != CONN_DEAD)
+        conn_count(conn, &retained->request.message, retained->status, 0);
+    connected_users_add_traffic(&conn->user, &retained->traffic);
+    if (!retained->reply) {
         conn->broken = true; /* the client must not wait forever for the missing reply */
     } else if (conn->state != CONN_DEAD && !conn->broken) {
-        conn_set_reply_position(conn, kept->reply_bytes, kept->position);
-        conn_note_reply(conn, kept->request.message.op);
-        conn_append(conn, kept->reply, kept->reply_bytes);
-        kept->reply = NULL;
+        conn_set_reply_position(conn, retained->reply_bytes, retained->position);
+        conn_note_reply(conn, retained->request.message.op);
+        conn_append(conn, retained->reply, retained->reply_bytes);
+        retained->reply = NULL;
     }
-    request_free(kept);
+    request_free(retained);
 }
 
 /* ---- output that waits for the backup ---- */
@@ -226,7 +226,7 @@ bool conn_send_confirmed(struct conn *conn)
 
 /* ---- state changes and closing ---- */
 
-static void free_dead(struct conn *conn)
+static void free_closed_conn(struct conn *conn)
 {
     struct io_thread *io = conn->io;
     MC_ASSERT(conn->state == CONN_DEAD && conn->kept == 0 && !(conn->held & HELD_QUEUED));
@@ -247,18 +247,18 @@ static void close_socket(struct conn *conn)
     ev_io_stop(io->loop, &conn->reader);
     ev_io_stop(io->loop, &conn->writer);
     channel_close(&conn->channel);
-    count_tls(conn);
+    account_tls_buffers(conn);
     connected_users_remove(&conn->user);
     conn->state = CONN_DEAD;
     restore_gate_unclaim(io->server->node.gate, &conn->claim);
     if (conn->has_sessions)
         txn_cleanup_disconnect(io->server->cleanup, conn->caller.connection);
-    conn->has_sessions &= conn->kept > 0; /* retained requests may touch the sessions again */
+    conn->has_sessions &= conn->kept > 0; /* retained requests may still use the connection's transaction sessions */
     throttle_unpark(conn);
     conn_drop_pending(conn);
     conn_expect_vote(conn, NULL);
     conn_drop_out(conn);
-    watch_drop(conn);
+    watch_free_all(conn);
     lock_service_disconnect(conn);
     waiting_disconnect(&io->server->waiting, conn, &conn->caller.tenant->waiting);
     release_slot(io, conn->caller.tenant, conn->displaced);
@@ -361,14 +361,14 @@ void conn_settle(struct conn *conn)
         if (conn->state == CONN_LEAVING)
             hand_to_council(conn);
         if (conn->kept == 0 && !(conn->held & HELD_QUEUED))
-            free_dead(conn);
+            free_closed_conn(conn);
         return;
     }
     bool reads = conn_may_execute(conn) || conn->state == CONN_LINGER;
-    if (reads || !conn->awaiting.waits) /* otherwise leave it: input rarely arrives before the reply is sent */
+    if (reads || !conn->awaiting.waits) /* keep the watcher running while a reply awaits confirmation, since input rarely arrives meanwhile */
         set_watcher(conn, &conn->reader, reads);
     set_watcher(conn, &conn->writer, conn_has_unsent(conn) && !conn->awaiting.waits && !(conn->held & HELD_QUEUED));
-    count_tls(conn);
+    account_tls_buffers(conn);
     schedule_tls_read(conn);
 }
 
@@ -386,7 +386,7 @@ void conn_renew_rights(struct conn *conn)
 
 void conn_close_if_requested(struct conn *conn)
 {
-    if (!atomic_load_explicit(&conn->user.must_end, memory_order_relaxed) || conn->state == CONN_DEAD)
+    if (!atomic_load_explicit(&conn->user.must_close, memory_order_relaxed) || conn->state == CONN_DEAD)
         return;
     conn_log(conn, MCOMP_CANCELLED, "close", "an administrator ended the connection");
     conn_cut(conn);
@@ -405,11 +405,11 @@ void conn_try_unpark(struct conn *conn)
     if (!throttle_can_resume(conn))
         return;
     struct io_thread *io = conn->io;
-    io->turn = conn;
+    io->resuming = conn;
     throttle_unpark(conn);
     conn_resume(conn);
     conn_settle(conn);
-    io->turn = NULL;
+    io->resuming = NULL;
 }
 
 /** Returns the reason why the connection must be closed now ("" to close it without logging), or NULL. */
@@ -424,7 +424,7 @@ static const char *timeout_reason(const struct conn *conn, uint64_t now_ns)
     if (inactive_ns > TRIM_NS && channel_has_partial_record(&conn->channel) && conn_may_execute(conn) &&
         buffers_get(&server->buffers.tls) > 2 * buffers_tls_share(&server->buffers))
         return "the client sent half a record of TLS, then nothing, and the node needs its memory";
-    if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses(server->node.journal))
+    if (inactive_ns > JOURNAL_STALL_NS && conn->awaiting.waits && !conn->contact.number && journal_writer_refuses_changes(server->node.journal))
         return "the node cannot write its journal: what became of the client's last requests is unknown";
     uint64_t stall_ns = server->config.server.stall_timeout_ns;
     if (stall_ns && inactive_ns > stall_ns) {
@@ -442,7 +442,7 @@ static bool is_idle(const struct conn *conn, uint64_t now_ns)
     uint64_t idle_ns = conn->io->server->config.server.idle_timeout_ns;
     if (conn->state != CONN_OPEN || conn->kept > 0 || conn->watches || conn->held || now_ns < conn->active_ns + QUIET_NS)
         return false;
-    enum owners_need need = conn->contact.number ? lock_service_needs(conn) : OWNERS_NEED_NOTHING;
+    enum owners_need need = conn->contact.number ? lock_service_conn_need(conn) : OWNERS_NEED_NOTHING;
     return need == OWNERS_NEED_END || (idle_ns && now_ns - conn->active_ns > idle_ns && need == OWNERS_NEED_NOTHING);
 }
 
@@ -476,7 +476,7 @@ void conn_tick(struct conn *conn)
     if (conn->state == CONN_DEAD)
         return;
     stat_set(&conn->user.requests, conn->kept + conn->watch_count);
-    traffic_measure(&conn->user.meter, &conn->user.traffic, now_ns);
+    traffic_update_rates(&conn->user.meter, &conn->user.traffic, now_ns);
     if (conn->rights)
         check_certificate_expiry(conn);
     if (conn->channel.tls && now_ns > conn->active_ns + TRIM_NS)
@@ -521,12 +521,12 @@ static bool is_less_active(const struct conn *conn, const struct conn *other)
     return in_use == other_in_use ? conn->active_ns < other->active_ns : other_in_use;
 }
 
-/** Returns the least active connection of a tenant that has to give one up, or NULL. */
-static struct conn *find_surplus(const struct io_thread *io)
+/** Returns the least active connection of a tenant that has an eviction pending, or NULL. */
+static struct conn *find_eviction_victim(const struct io_thread *io)
 {
     struct conn *conn, *found = NULL;
     TAILQ_FOREACH(conn, &io->conns, link) {
-        if (conn->state == CONN_DEAD || conn->displaced || atomic_load(&conn->caller.tenant->part[io->index].surplus) == 0)
+        if (conn->state == CONN_DEAD || conn->displaced || atomic_load(&conn->caller.tenant->usage[io->index].evictions_due) == 0)
             continue;
         if (!found || (conn->caller.tenant == found->caller.tenant && is_less_active(conn, found)))
             found = conn;
@@ -536,8 +536,8 @@ static struct conn *find_surplus(const struct io_thread *io)
 
 void conn_displace_surplus(struct io_thread *io)
 {
-    for (struct conn *conn; (conn = find_surplus(io)) != NULL;) {
-        atomic_fetch_sub(&conn->caller.tenant->part[io->index].surplus, 1);
+    for (struct conn *conn; (conn = find_eviction_victim(io)) != NULL;) {
+        atomic_fetch_sub(&conn->caller.tenant->usage[io->index].evictions_due, 1);
         conn->displaced = true;
         conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "close", "max_connections is reached, and this user has the most: another one gets this connection");
         conn_drain(conn);

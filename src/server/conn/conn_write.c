@@ -16,7 +16,7 @@
 #define OUT_KEEP_BYTES 4096u /* A drained buffer larger than this is freed. */
 
 /** Updates the buffer accounting. Call it after each change to the unsent output. */
-static void count_unsent(struct conn *conn)
+static void account_unsent_output(struct conn *conn)
 {
     size_t now = conn->out_end - conn->out_at + channel_unsent_bytes(&conn->channel);
     if (now == conn->unsent)
@@ -58,7 +58,7 @@ static bool is_output_confirmed(struct conn *conn, size_t bytes)
 {
     struct awaiting *awaiting = &conn->awaiting;
     struct feed *feed = conn->io->server->node.feed;
-    if (!conn->caller.greeted || bytes <= awaiting->confirmed)
+    if (!conn->caller.hello_done || bytes <= awaiting->confirmed)
         return true;
     if (!awaiting->waits || bytes != awaiting->asked) { /* more output was added since the last request */
         uint64_t position = bytes - awaiting->confirmed == awaiting->known ? awaiting->position : feed_position(feed);
@@ -82,11 +82,11 @@ void conn_drop_out(struct conn *conn)
     free(conn->out);
     conn->out = NULL;
     conn->out_at = conn->out_end = conn->out_capacity = 0;
-    count_unsent(conn);
+    account_unsent_output(conn);
 }
 
 /** Ensures that there is space for `bytes` after out_end. */
-static bool grow_out(struct conn *conn, size_t bytes)
+static bool grow_output_buffer(struct conn *conn, size_t bytes)
 {
     if (conn->out_capacity - conn->out_end >= bytes)
         return true;
@@ -113,12 +113,12 @@ static bool grow_out(struct conn *conn, size_t bytes)
 
 static void buffer_unsent(struct conn *conn, const void *bytes, size_t count)
 {
-    if (count == 0 || conn->broken || !grow_out(conn, count))
+    if (count == 0 || conn->broken || !grow_output_buffer(conn, count))
         return;
     memcpy(conn->out + conn->out_end, bytes, count);
     time_slice_charge(conn->io, count);
     conn->out_end += count;
-    count_unsent(conn);
+    account_unsent_output(conn);
 }
 
 uint8_t *conn_reserve(struct conn *conn, size_t bytes)
@@ -129,7 +129,7 @@ uint8_t *conn_reserve(struct conn *conn, size_t bytes)
         conn_flush(conn);
     if (!conn_has_unsent(conn))
         return io->out + io->out_used;
-    return grow_out(conn, bytes) ? conn->out + conn->out_end : NULL;
+    return grow_output_buffer(conn, bytes) ? conn->out + conn->out_end : NULL;
 }
 
 void conn_commit(struct conn *conn, const uint8_t *end)
@@ -140,7 +140,7 @@ void conn_commit(struct conn *conn, const uint8_t *end)
         return;
     }
     conn->out_end = (size_t)(end - conn->out);
-    count_unsent(conn);
+    account_unsent_output(conn);
 }
 
 static size_t iovec_bytes(const struct iovec *parts, size_t count)
@@ -159,7 +159,7 @@ static size_t send_some(struct conn *conn, struct iovec *parts, size_t count)
         return 0;
     ssize_t n = channel_send(&conn->channel, parts, count);
     if (conn->channel.tls)
-        count_unsent(conn);
+        account_unsent_output(conn);
     if (n < 0) {
         if (errno != EAGAIN && errno != EWOULDBLOCK)
             conn->broken = true;
@@ -178,7 +178,7 @@ static void send_buffered(struct conn *conn)
 {
     struct iovec part = {conn->out + conn->out_at, conn->out_end - conn->out_at};
     conn->out_at += send_some(conn, &part, 1);
-    count_unsent(conn);
+    account_unsent_output(conn);
     if (conn_has_unsent(conn))
         return;
     conn->out_at = conn->out_end = 0;
@@ -223,12 +223,12 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
 
 void conn_append(struct conn *conn, uint8_t *bytes, size_t count)
 {
-    if (conn->out_end == conn->out_at) { /* take over the buffer */
+    if (conn->out_end == conn->out_at) { /* nothing is buffered, so adopt the caller's buffer instead of copying */
         free(conn->out);
         conn->out = bytes;
         conn->out_at = 0;
         conn->out_end = conn->out_capacity = count;
-        count_unsent(conn);
+        account_unsent_output(conn);
         return;
     }
     buffer_unsent(conn, bytes, count);
@@ -240,7 +240,7 @@ void conn_append(struct conn *conn, uint8_t *bytes, size_t count)
 void conn_count(struct conn *conn, const struct wire_request *request, enum mcomp_status status, uint64_t payload_bytes)
 {
     const struct reply reply = {.caller = &conn->caller, .status = status};
-    execute_count(&conn->io->with, request, &reply, payload_bytes);
+    execute_record_stats(&conn->io->executor, request, &reply, payload_bytes);
 }
 
 void conn_answer_error(struct conn *conn, const struct wire_request *request, enum mcomp_status status, const char *text)

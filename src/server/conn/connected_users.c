@@ -8,7 +8,7 @@
 #include "base/lock_guard.h"
 #include "base/text.h"
 
-/* Fixed indices in the output of connected_users_sum(). */
+/* Indices of the fixed entries in the output of connected_users_get_totals(). */
 enum { SUM_NODES, SUM_OTHERS, SUM_OWN };
 
 /** A user identified by a certificate. */
@@ -29,29 +29,29 @@ _Atomic uint32_t connected_users_close_requests;
 
 /* ---- names ---- */
 
-static struct known_user *create_known_user(const struct identity *who, const char *name)
+static struct known_user *create_known_user(const struct identity *identity, const char *name)
 {
     size_t bytes = strlen(name) + 1;
     struct known_user *known = calloc(1, sizeof *known + bytes);
     if (!known)
         return NULL;
     memcpy(known->name, name, bytes);
-    if (who->role == IDENTITY_NODE)
+    if (identity->role == IDENTITY_NODE)
         known->sum = SUM_NODES;
     else
         known->sum = sum_count < SUM_OWN + USERS_COUNTED_MAX ? sum_count++ : SUM_OTHERS;
     return known;
 }
 
-uint16_t connected_users_number(const struct identity *who)
+uint16_t connected_users_assign_number(const struct identity *identity)
 {
     char text[IDENTITY_TEXT_BYTES];
-    identity_text(who, text);
+    identity_text(identity, text);
     LOCK_GUARD(&lock);
     for (uint32_t number = 1; number < known_count; number++)
         if (strcmp(known_users[number]->name, text) == 0)
             return (uint16_t)number;
-    struct known_user *known = known_count < UINT16_MAX ? create_known_user(who, text) : NULL;
+    struct known_user *known = known_count < UINT16_MAX ? create_known_user(identity, text) : NULL;
     if (!known)
         return 0;
     known_users[known_count] = known;
@@ -69,7 +69,7 @@ void connected_users_add(struct connected_user *user, const struct oplog_client 
 {
     user->client = *client;
     user->since_ns = clock_mono_ns();
-    traffic_measure(&user->meter, &user->traffic, user->since_ns);
+    traffic_update_rates(&user->meter, &user->traffic, user->since_ns);
     LOCK_GUARD(&lock);
     user->connection = ++last_connection;
     TAILQ_INSERT_HEAD(&connections, user, link);
@@ -102,9 +102,9 @@ void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hel
     user->process_id = hello->process_id;
 }
 
-void connected_users_count(struct connected_user *user, const struct traffic *traffic)
+void connected_users_add_traffic(struct connected_user *user, const struct traffic *traffic)
 {
-    if (user->connection) { /* only the calling thread can unregister it */
+    if (user->connection) { /* no lock needed: only the calling thread can unregister the connection */
         traffic_add(&user->traffic, traffic);
         return;
     }
@@ -121,22 +121,22 @@ void connected_users_for_each(uint64_t after, bool (*visit)(struct connected_use
             return;
 }
 
-size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2])
+size_t connected_users_get_totals(struct user_totals sums[USERS_COUNTED_MAX + 2])
 {
     const struct connected_user *user;
     LOCK_GUARD(&lock);
     size_t count = known_count > 1 ? sum_count : 0;
     for (size_t i = 0; i < count; i++)
-        sums[i] = (struct user_sum){.name = i == SUM_NODES ? "nodes" : "others"};
+        sums[i] = (struct user_totals){.name = i == SUM_NODES ? "nodes" : "others"};
     for (uint32_t number = 1; number < known_count; number++) {
         const struct known_user *known = known_users[number];
-        struct user_sum *sum = &sums[known->sum];
+        struct user_totals *sum = &sums[known->sum];
         sum->name = known->sum < SUM_OWN ? sum->name : known->name;
         for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)
             sum->count[i] += known->closed[i];
     }
     TAILQ_FOREACH(user, &connections, link) {
-        struct user_sum *sum = user->client.who ? &sums[known_users[user->client.who]->sum] : NULL;
+        struct user_totals *sum = user->client.who ? &sums[known_users[user->client.who]->sum] : NULL;
         for (uint32_t i = 0; sum && i < TRAFFIC_KINDS; i++)
             sum->count[i] += stat_get(&user->traffic.count[i]);
         if (sum)
@@ -145,7 +145,7 @@ size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2])
     return count;
 }
 
-void connected_users_fill(struct arena *arena, Mcomp__V1__StatusResult *result)
+void connected_users_fill_status(struct arena *arena, Mcomp__V1__StatusResult *result)
 {
     Mcomp__V1__ConnectedUser *users = arena_alloc(arena, STATUS_USERS_MAX * sizeof *users), **list = arena_alloc(arena, STATUS_USERS_MAX * sizeof(void *));
     char(*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, STATUS_USERS_MAX * sizeof *addresses);

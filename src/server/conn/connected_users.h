@@ -30,7 +30,7 @@ struct connected_user {
     stat_counter requests; /* Requests waiting or in progress. Updated once a second. */
     struct traffic traffic;
     struct traffic_meter meter; /* Used only by the connection's thread. */
-    _Atomic bool must_end; /* An administrator has asked to close the connection. */
+    _Atomic bool must_close; /* An administrator has asked to close the connection. */
 };
 
 /** Registers a connection and assigns its number. */
@@ -41,19 +41,19 @@ void connected_users_remove(struct connected_user *user); /* Safe on a zeroed en
 void connected_users_set_hello(struct connected_user *user, const Mcomp__V1__Hello *hello);
 
 /** Adds the traffic of a completed request. The connection may already be unregistered. */
-void connected_users_count(struct connected_user *user, const struct traffic *traffic);
+void connected_users_add_traffic(struct connected_user *user, const struct traffic *traffic);
 
 /** Calls `visit` for each connection numbered above `after`, in order, until it returns false. The registry is locked meanwhile. */
 void connected_users_for_each(uint64_t after, bool (*visit)(struct connected_user *user, void *arg), void *arg);
 
-/** Incremented when connections are marked with `must_end`. I/O threads scan their connections when it changes. */
+/** Incremented when connections are marked with `must_close`. I/O threads scan their connections when it changes. */
 extern _Atomic uint32_t connected_users_close_requests;
 
 /** Fills `result->users` with the newest connections, allocating from `arena`. Leaves it empty if out of memory. */
-void connected_users_fill(struct arena *arena, Mcomp__V1__StatusResult *result);
+void connected_users_fill_status(struct arena *arena, Mcomp__V1__StatusResult *result);
 
 /** Returns a number for the identity that is stable for the life of the process, or 0 if the table is full or memory runs out. */
-uint16_t connected_users_number(const struct identity *who);
+uint16_t connected_users_assign_number(const struct identity *identity);
 
 /** Returns the name for a user number, such as "user ana", or "" for 0. */
 const char *connected_users_name(uint16_t number);
@@ -61,13 +61,13 @@ const char *connected_users_name(uint16_t number);
 #define USERS_COUNTED_MAX 256u /* Users with their own totals. Further users share one. */
 
 /** Traffic totals of one user over all connections since the process started. */
-struct user_sum {
+struct user_totals {
     const char *name; /* Such as "user ana"; "nodes" for all nodes; "others" for users beyond the limit. */
     uint32_t connections; /* Currently open. */
     uint64_t count[TRAFFIC_KINDS];
 };
 
 /** Gets the totals of all users that have ever connected. Returns their number. */
-size_t connected_users_sum(struct user_sum sums[USERS_COUNTED_MAX + 2]);
+size_t connected_users_get_totals(struct user_totals sums[USERS_COUNTED_MAX + 2]);
 
 #endif

@@ -15,7 +15,7 @@
 #define DRAIN_NS 5000000000u /* Time that a stopping server gives clients to read their replies. */
 #define DRAIN_TICK_S 0.02    /* Tick interval while stopping. */
 #define TICK_S 1.
-#define BEAT_S 0.1            /* Sampling interval for the scheduling delay. */
+#define DELAY_SAMPLE_S 0.1            /* Sampling interval for the scheduling delay. */
 #define RECLAIM_S 0.05         /* Interval for reclaiming buffers. */
 
 /* ---- called by other threads ---- */
@@ -23,7 +23,7 @@
 void io_thread_adopt(struct io_thread *io, struct conn *conn)
 {
     LOCK_GUARD(&io->inbox_lock);
-    TAILQ_INSERT_TAIL(&io->arrivals, conn, link);
+    TAILQ_INSERT_TAIL(&io->new_conns, conn, link);
     ev_async_send(io->loop, &io->wake);
 }
 
@@ -31,15 +31,15 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn)
  *  Returns false if the thread must be woken. */
 static bool reply_for_sleeping_thread(struct io_thread *io)
 {
-    if (pthread_mutex_trylock(&io->awake) != 0)
+    if (pthread_mutex_trylock(&io->awake_lock) != 0)
         return false;
     struct conn *first = LIST_FIRST(&io->awaiting);
     bool done = !first || (!LIST_NEXT(first, awaiting.link) && !io->draining && conn_send_confirmed(first));
-    pthread_mutex_unlock(&io->awake);
+    pthread_mutex_unlock(&io->awake_lock);
     return done;
 }
 
-void io_thread_confirmed(struct io_thread *io)
+void io_thread_notify_confirmed(struct io_thread *io)
 {
     if (!atomic_load(&io->spin_for_backup.on) && !reply_for_sleeping_thread(io))
         ev_async_send(io->loop, &io->wake);
@@ -113,16 +113,16 @@ static void reclaim_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSE
         for_each_conn(io, reclaim_buffer);
     resume_parked(io);
     if (TAILQ_EMPTY(&io->parked))
-        ev_timer_stop(loop, watcher); /* parking a connection restarts it */
+        ev_timer_stop(loop, watcher); /* parking a connection restarts the timer */
 }
 
 static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    bool stop = atomic_load(&io->stop); /* read before the arrivals, since none are added once it is set */
+    bool stop = atomic_load(&io->stop); /* read the flag before new_conns, since no connection is added once it is set */
     pthread_mutex_lock(&io->inbox_lock);
-    struct conn *arrival = TAILQ_FIRST(&io->arrivals);
-    TAILQ_INIT(&io->arrivals);
+    struct conn *arrival = TAILQ_FIRST(&io->new_conns);
+    TAILQ_INIT(&io->new_conns);
     struct task *back = io->completed_first;
     io->completed_first = NULL;
     pthread_mutex_unlock(&io->inbox_lock);
@@ -135,7 +135,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         conn_displace_surplus(io);
     deliver_completed(back);
     if (back) {
-        waiting_changed(&io->server->waiting);
+        waiting_notify_change(&io->server->waiting);
         resume_parked(io);
     }
     flush_confirmed(io);
@@ -143,8 +143,8 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         io->rights_version = atomic_load(&rights_version);
         for_each_conn(io, conn_renew_rights);
     }
-    if (io->endings != atomic_load(&connected_users_close_requests)) {
-        io->endings = atomic_load(&connected_users_close_requests);
+    if (io->close_requests_seen != atomic_load(&connected_users_close_requests)) {
+        io->close_requests_seen = atomic_load(&connected_users_close_requests);
         for_each_conn(io, conn_close_if_requested);
     }
     if (stop && !io->draining) {
@@ -158,11 +158,11 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         ev_break(loop, EVBREAK_ALL);
 }
 
-static void beat_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+static void delay_timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct io_thread *io = watcher->data;
-    delay_record(&io->delay, &io->beat_due_ns, clock_mono_ns(), (uint64_t)(BEAT_S * 1e9));
-    ev_timer_again(loop, watcher); /* restart from now, not from when it was due */
+    delay_record(&io->delay, &io->delay_due_ns, clock_mono_ns(), (uint64_t)(DELAY_SAMPLE_S * 1e9));
+    ev_timer_again(loop, watcher); /* restart the interval from now, not from when the timer was due */
 }
 
 /** Samples the scheduling delay. The faster timer runs only while requests arrive, when the thread is awake anyway. */
@@ -173,13 +173,13 @@ static void measure_delay(struct io_thread *io, uint64_t now_ns)
     io->seen_bytes = bytes;
     if (!io->draining)
         delay_record(&io->delay, &io->tick_due_ns, now_ns, (uint64_t)(TICK_S * 1e9));
-    if (has_requests == !!ev_is_active(&io->beat))
+    if (has_requests == !!ev_is_active(&io->delay_timer))
         return;
-    io->beat_due_ns = 0;
+    io->delay_due_ns = 0;
     if (has_requests)
-        ev_timer_again(io->loop, &io->beat);
+        ev_timer_again(io->loop, &io->delay_timer);
     else
-        ev_timer_stop(io->loop, &io->beat);
+        ev_timer_stop(io->loop, &io->delay_timer);
 }
 
 static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
@@ -193,31 +193,31 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     if (io->server->journal.writer)
         journal_writer_check_disk(io->server->journal.writer);
     if (io->index == 0 && !io->draining)
-        structure_clock_sync_all(&io->with);
+        structure_clock_sync_all(&io->executor);
     for_each_conn(io, conn_tick);
     resume_parked(io);
     if (io->draining && clock_mono_ns() > io->drain_end_ns)
         for_each_conn(io, conn_cut);
 }
 
-/** libev calls this and awake_cb() just before and after it blocks. */
-static void sleep_cb(struct ev_loop *loop)
+/** libev calls this and after_poll_cb() just before and after it blocks. */
+static void before_poll_cb(struct ev_loop *loop)
 {
     struct io_thread *io = ev_userdata(loop);
-    pthread_mutex_unlock(&io->awake);
+    pthread_mutex_unlock(&io->awake_lock);
 }
 
-static void awake_cb(struct ev_loop *loop)
+static void after_poll_cb(struct ev_loop *loop)
 {
     struct io_thread *io = ev_userdata(loop);
-    pthread_mutex_lock(&io->awake);
+    pthread_mutex_lock(&io->awake_lock);
 }
 
 static void *io_thread_main(void *arg)
 {
     struct io_thread *io = arg;
     (void)pthread_setname_np(pthread_self(), "io");
-    LOCK_GUARD(&io->awake);
+    LOCK_GUARD(&io->awake_lock);
     ev_run(io->loop, 0);
     return NULL;
 }
@@ -228,11 +228,11 @@ static void watch_cb(struct ev_loop *loop UNUSED, ev_timer *timer, int events UN
     struct restore_gate *gate = io->server->node.gate;
     char text[RESTORE_REASON_BYTES];
     uint32_t ticket = restore_gate_enter(gate, io->index);
-    const char *closed = ticket ? NULL : restore_gate_reason(gate, text);
+    const char *closed = ticket ? NULL : restore_gate_format_reason(gate, text);
     uint64_t now_ns = clock_mono_ns();
     io->watch_polls++;
     time_slice_start(io);
-    /* If the slice ends, the next pass gets further, because watches that were just answered are paused. */
+    /* If the time slice ends early, the next pass reaches the remaining connections, because watches that were just answered pause for a while. */
     for (struct conn *conn = TAILQ_FIRST(&io->conns), *next; conn && !time_slice_is_over(io); conn = next) {
         next = TAILQ_NEXT(conn, link);
         if (!conn->watches || conn_has_unsent(conn))
@@ -272,7 +272,7 @@ void io_thread_free(struct io_thread *io)
         ev_loop_destroy(io->loop);
     arena_close(&io->arena);
     pthread_mutex_destroy(&io->inbox_lock);
-    pthread_mutex_destroy(&io->awake);
+    pthread_mutex_destroy(&io->awake_lock);
     free_buffer(io->in);
     free_buffer(io->out);
     free(io);
@@ -285,10 +285,10 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for I/O thread %u", index);
     memset(io, 0, sizeof *io);
     pthread_mutex_init(&io->inbox_lock, NULL);
-    pthread_mutex_init(&io->awake, NULL);
+    pthread_mutex_init(&io->awake_lock, NULL);
     arena_init(&io->arena);
     io->server = server;
-    io->with = (struct executor){.node = &server->node, .writer = index, .arena = &io->arena, .stats = &io->stats};
+    io->executor = (struct executor){.node = &server->node, .writer = index, .arena = &io->arena, .stats = &io->stats};
     io->index = index;
     atomic_init(&io->ticked_ns, clock_mono_ns());
     io->loop = ev_loop_new(EVFLAG_AUTO);
@@ -300,20 +300,20 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     }
     if (server->node.feed) {
         ev_set_userdata(io->loop, io);
-        ev_set_loop_release_cb(io->loop, sleep_cb, awake_cb);
+        ev_set_loop_release_cb(io->loop, before_poll_cb, after_poll_cb);
         spin_for_backup_open(io, flush_confirmed);
     }
-    TAILQ_INIT(&io->arrivals);
+    TAILQ_INIT(&io->new_conns);
     TAILQ_INIT(&io->conns);
-    TAILQ_INIT(&io->large);
+    TAILQ_INIT(&io->large_frame_conns);
     TAILQ_INIT(&io->parked);
     time_slice_init(io, conn_run_slice);
     ev_async_init(&io->wake, wake_cb);
     ev_timer_init(&io->tick, tick_cb, TICK_S, TICK_S);
-    ev_timer_init(&io->beat, beat_cb, 0., BEAT_S);
+    ev_timer_init(&io->delay_timer, delay_timer_cb, 0., DELAY_SAMPLE_S);
     ev_timer_init(&io->reclaim_timer, reclaim_cb, 0., RECLAIM_S);
     ev_timer_init(&io->watch_timer, watch_cb, 0., WATCH_PERIOD_S);
-    io->wake.data = io->tick.data = io->beat.data = io->reclaim_timer.data = io->watch_timer.data = io;
+    io->wake.data = io->tick.data = io->delay_timer.data = io->reclaim_timer.data = io->watch_timer.data = io;
     ev_async_start(io->loop, &io->wake);
     ev_timer_start(io->loop, &io->tick);
     int rc = pthread_create(&io->thread, NULL, io_thread_main, io);
@@ -325,7 +325,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     return MCOMP_OK;
 }
 
-void io_thread_displace(struct io_thread *io)
+void io_thread_request_eviction(struct io_thread *io)
 {
     atomic_store(&io->has_surplus, true);
     ev_async_send(io->loop, &io->wake);
@@ -341,5 +341,5 @@ void io_thread_join(struct io_thread *io)
     if (!io)
         return;
     pthread_join(io->thread, NULL);
-    MC_ASSERT(TAILQ_EMPTY(&io->conns) && io->kept == 0);
+    MC_ASSERT(TAILQ_EMPTY(&io->conns) && io->retained == 0);
 }

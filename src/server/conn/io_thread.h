@@ -21,43 +21,43 @@
 /** Owned by the server. Fields are private to the thread unless noted otherwise. */
 struct io_thread {
     struct server *server; /* borrowed */
-    uint32_t index;        /* Also the index of its redo record and log ring. */
+    uint32_t index;        /* Thread number; also selects the thread's redo record and operation log ring. */
     struct ev_loop *loop;  /* owned */
     pthread_t thread;
-    ev_async wake;         /* Signalled by other threads after they change the inbox. */
+    ev_async wake;         /* Signalled by other threads after they queue a connection or a completed request. */
     ev_timer tick;         /* Checks timeouts once a second. */
     _Atomic uint64_t ticked_ns; /* Monotonic time of the last tick. Readable by any thread. */
-    struct delay delay;    /* Scheduling delay, sampled by `tick` and `beat`. */
-    ev_timer beat;         /* Samples the delay more often while requests are arriving. */
-    uint64_t tick_due_ns, beat_due_ns;
+    struct delay delay;    /* Scheduling delay, sampled by `tick` and `delay_timer`. */
+    ev_timer delay_timer;  /* Samples the delay more often while requests are arriving. */
+    uint64_t tick_due_ns, delay_due_ns;
     uint64_t seen_bytes;   /* stats.bytes_in at the last tick */
 
-    pthread_mutex_t inbox_lock; /* guards: arrivals, completed_first, completed_last */
-    TAILQ_HEAD(conn_list, conn) arrivals; /* Accepted connections that have not been opened yet. */
+    pthread_mutex_t inbox_lock; /* Guards new_conns, completed_first and completed_last. */
+    TAILQ_HEAD(conn_list, conn) new_conns; /* Accepted connections that have not been opened yet. */
     struct task *completed_first, *completed_last; /* Retained requests handed back by request_return(). */
     _Atomic bool stop;          /* Set by io_thread_drain(). */
-    pthread_mutex_t awake;      /* With two copies, held except while the thread sleeps. Another thread that acquires it may send its replies. */
+    pthread_mutex_t awake_lock; /* With two copies, held except while the thread sleeps. Another thread that acquires it may send its replies. */
 
     struct conn_list conns; /* all connections */
-    TAILQ_HEAD(, conn) large; /* Connections that are receiving a large frame, oldest first. */
+    TAILQ_HEAD(, conn) large_frame_conns; /* Connections that are receiving a large frame, oldest first. */
     TAILQ_HEAD(, conn) parked; /* Parked connections (throttle.h), oldest first. */
-    uint32_t parked_count, parked_requests; /* Parked connections, and those of them awaiting admission. The latter is 0 if nothing is in flight. */
+    uint32_t parked_count, parked_requests; /* Number of parked connections, and of those with a request awaiting admission (0 if nothing is in flight). */
     LIST_HEAD(, conn) awaiting; /* Connections whose output awaits confirmation by the backup or journal. */
-    struct spin_for_backup spin_for_backup; /* State for busy-polling that confirmation. */
-    struct conn *turn;     /* The parked connection that is currently being resumed. */
-    uint32_t kept, in_flight; /* Request counts over all connections. */
-    struct fair_queue turns; /* Connections waiting for a time slice (time_slices.h). */
+    struct spin_for_backup spin_for_backup; /* State for busy-polling the backup's confirmation. */
+    struct conn *resuming;     /* The parked connection that is currently being resumed. */
+    uint32_t retained, in_flight; /* Retained and in-flight requests of all connections. */
+    struct fair_queue slice_queue; /* Connections waiting for a time slice (time_slices.h). */
     void (*serve_queued)(struct conn *conn);
-    ev_prepare queue_watcher;  /* Serves that queue while it is not empty. */
-    ev_idle stay_awake;      /* Keeps the loop from sleeping meanwhile. */
+    ev_prepare queue_watcher;  /* Serves slice_queue while it is not empty. */
+    ev_idle stay_awake;      /* Keeps the loop from blocking while slice_queue is not empty. */
     uint64_t slice_end;       /* Value of time_slice_bytes_moved() at which the current time slice ends. */
     unsigned slice_iteration;      /* ev_iteration() at the start of the slice. */
     ev_timer reclaim_timer;        /* Reclaims buffers and retries while connections are parked. */
     ev_timer watch_timer;  /* Runs while there are watches (watch.h). */
-    uint32_t watched_pages; /* Total over all connections. */
+    uint32_t watched_pages; /* Pages watched by all connections of the thread. */
     uint64_t watch_polls;
-    _Atomic bool has_surplus; /* Set by io_thread_displace(). */
-    uint32_t endings;      /* Last value of connected_users_close_requests that was handled. */
+    _Atomic bool has_surplus; /* Set by io_thread_request_eviction(). */
+    uint32_t close_requests_seen;      /* Last value of connected_users_close_requests that was handled. */
     uint32_t rights_version; /* Version from which the connections' rights were computed. */
     bool draining;         /* The server is stopping. */
     uint64_t drain_end_ns; /* Deadline after which the remaining connections are aborted. */
@@ -66,7 +66,7 @@ struct io_thread {
     uint8_t *out;          /* owned, IO_OUT_BYTES: responses to the connection that is being served */
     size_t out_used;
     struct arena arena;    /* Allocations of the current batch. */
-    struct executor with;
+    struct executor executor;
     struct log_limit log_limit; /* Rate limit for log lines about individual connections. */
     struct stats stats;
 };
@@ -77,13 +77,13 @@ MUST_CHECK enum mcomp_status io_thread_start(struct io_thread **io, struct serve
 void io_thread_adopt(struct io_thread *io, struct conn *conn);
 
 /** Makes the thread evict the surplus connections of its tenants. Thread-safe. */
-void io_thread_displace(struct io_thread *io);
+void io_thread_request_eviction(struct io_thread *io);
 
 /** Wakes the thread after rights_reload() or a change of connected_users_close_requests. Thread-safe. */
 void io_thread_wake(struct io_thread *io);
 
 /** Notifies the thread that the backup or journal has confirmed more records (feed.h). Thread-safe. */
-void io_thread_confirmed(struct io_thread *io);
+void io_thread_notify_confirmed(struct io_thread *io);
 
 /** Asks the thread to finish its requests, close its connections and exit. Thread-safe; does not block. */
 void io_thread_drain(struct io_thread *io);

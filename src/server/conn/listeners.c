@@ -9,58 +9,58 @@
 #include "base/unix_socket.h"
 #include "net/tls/context.h"
 
-static void bind_unix_socket(struct listeners *ports)
+static void bind_unix_socket(struct listeners *listeners)
 {
     uint64_t random[2];
     struct sockaddr_un address;
     if (getrandom(random, sizeof random, 0) == (ssize_t)sizeof random)
-        ports->unix_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (ports->unix_fd >= 0 && bind(ports->unix_fd, (const struct sockaddr *)&address, unix_socket_address(&address, random[0] | 1u)) == 0) {
-        ports->unix_socket = random[0] | 1u;
-        ports->unix_key = random[1] | 1u;
-        listener_add(&ports->listener, ports->unix_fd);
+        listeners->unix_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (listeners->unix_fd >= 0 && bind(listeners->unix_fd, (const struct sockaddr *)&address, unix_socket_address(&address, random[0] | 1u)) == 0) {
+        listeners->unix_socket = random[0] | 1u;
+        listeners->unix_key = random[1] | 1u;
+        listener_add(&listeners->listener, listeners->unix_fd);
         return;
     }
     struct err err;
     err_sys(&err, errno, "no Unix socket for clients on this machine, which use TCP");
     log_err(LOG_INFO, "listener", "bind", "", &err);
-    listeners_release(ports);
+    listeners_release(listeners);
 }
 
-enum mcomp_status listeners_bind(struct listeners *ports, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err)
+enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err)
 {
-    *ports = (struct listeners){.unix_fd = -1};
-    enum mcomp_status code = listener_bind(&ports->listener, listen_at, err);
+    *listeners = (struct listeners){.unix_fd = -1};
+    enum mcomp_status code = listener_bind(&listeners->listener, listen_at, err);
     if (code != MCOMP_OK)
         return code;
-    code = metrics_bind(&ports->metrics, listen_at, metrics_port, err);
+    code = metrics_bind(&listeners->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
-        listener_close(&ports->listener);
-    else if (!context_get_default()) /* with TLS, local clients must use it too */
-        bind_unix_socket(ports);
+        listener_close(&listeners->listener);
+    else if (!context_get_default()) /* no Unix socket with TLS, so that local clients must use TLS too */
+        bind_unix_socket(listeners);
     return code;
 }
 
-bool listeners_are_exposed(const struct listeners *ports, const struct config *config)
+bool listeners_are_exposed(const struct listeners *listeners, const struct config *config)
 {
-    bool exposed = !context_get_default() && listener_is_public(&ports->listener);
+    bool exposed = !context_get_default() && listener_is_public(&listeners->listener);
     if (exposed)
         log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
                  "cert --help)",
-                 ports->listener.text, config->path);
+                 listeners->listener.text, config->path);
     return exposed;
 }
 
-void listeners_close(struct listeners *ports)
+void listeners_close(struct listeners *listeners)
 {
-    listener_close(&ports->listener);
-    metrics_stop(ports->metrics);
-    ports->metrics = NULL;
+    listener_close(&listeners->listener);
+    metrics_stop(listeners->metrics);
+    listeners->metrics = NULL;
 }
 
-void listeners_release(struct listeners *ports)
+void listeners_release(struct listeners *listeners)
 {
-    if (ports->unix_fd >= 0)
-        close(ports->unix_fd);
-    ports->unix_fd = -1;
+    if (listeners->unix_fd >= 0)
+        close(listeners->unix_fd);
+    listeners->unix_fd = -1;
 }

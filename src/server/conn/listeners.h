@@ -21,14 +21,14 @@ struct listeners {
 
 /** Binds all sockets. Call it before touching memory, so that a port conflict is reported first. On success, the caller must call
  *  listeners_close(). */
-MUST_CHECK enum mcomp_status listeners_bind(struct listeners *ports, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err);
+MUST_CHECK enum mcomp_status listeners_bind(struct listeners *listeners, const struct config_endpoint *listen_at, uint32_t metrics_port, struct err *err);
 
 /** Returns true, and logs a warning, if the node is reachable from other hosts without authentication. */
-bool listeners_are_exposed(const struct listeners *ports, const struct config *config);
+bool listeners_are_exposed(const struct listeners *listeners, const struct config *config);
 
 /** Stops listening. The Unix socket stays bound. May be called twice. */
-void listeners_close(struct listeners *ports);
+void listeners_close(struct listeners *listeners);
 /** Releases the Unix socket's name. Call it after the last connection has closed. */
-void listeners_release(struct listeners *ports);
+void listeners_release(struct listeners *listeners);
 
 #endif

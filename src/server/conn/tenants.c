@@ -45,12 +45,12 @@ static struct tenant *find_or_create(struct tenants *tenants, const char *text)
     struct tenant_bucket *bucket = &tenants->bucket[hash % TENANT_BUCKETS];
     struct tenant *tenant;
     LIST_FOREACH(tenant, bucket, link)
-        if (strcmp(tenant->text, text) == 0)
+        if (strcmp(tenant->name, text) == 0)
             return tenant;
-    tenant = calloc(1, sizeof *tenant + tenants->io_threads * sizeof tenant->part[0]);
+    tenant = calloc(1, sizeof *tenant + tenants->io_threads * sizeof tenant->usage[0]);
     if (!tenant)
         return NULL;
-    snprintf(tenant->text, sizeof tenant->text, "%s", text);
+    snprintf(tenant->name, sizeof tenant->name, "%s", text);
     tenant->number = UINT64_C(1) << 32 | hash;
     LIST_INSERT_HEAD(bucket, tenant, link);
     return tenant;
@@ -66,7 +66,7 @@ struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *ch
         address_text(channel->fd, text);
     LOCK_GUARD(&tenants->lock);
     struct tenant *tenant = find_or_create(tenants, text);
-    if (tenant && tenant->uses++ == 0) /* set only once, since it is read without the lock */
+    if (tenant && tenant->refs++ == 0) /* initialize only on first use, since the field is read without the lock */
         tenant->has_reserve = identity && (identity->role == IDENTITY_ADMIN || identity->role == IDENTITY_NODE);
     return tenant;
 }
@@ -74,7 +74,7 @@ struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *ch
 void tenants_release(struct tenants *tenants, struct tenant *tenant)
 {
     LOCK_GUARD(&tenants->lock);
-    if (--tenant->uses == 0) {
+    if (--tenant->refs == 0) {
         LIST_REMOVE(tenant, link);
         free(tenant);
     }
@@ -84,14 +84,14 @@ static uint32_t count_connections(const struct tenants *tenants, const struct te
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < tenants->io_threads; i++)
-        count += atomic_load(&tenant->part[i].connections);
+        count += atomic_load(&tenant->usage[i].connections);
     return count;
 }
 
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own)
 {
     uint32_t limit = tenants->max_connections + (tenant->has_reserve ? TENANTS_RESERVED : 0);
-    return atomic_load(&tenants->connections) >= limit + own + atomic_load(&tenants->leaving);
+    return atomic_load(&tenants->connections) >= limit + own + atomic_load(&tenants->evicting);
 }
 
 /** Returns the tenant with the most connections, or NULL if there is none. The caller holds tenants->lock. */
@@ -116,15 +116,15 @@ bool tenants_evict_for(struct tenants *tenants, const struct tenant *newcomer)
 {
     uint32_t most, from = 0;
     LOCK_GUARD(&tenants->lock);
-    struct tenant *largest = atomic_load(&tenants->leaving) < TENANTS_LEAVING_MAX ? find_largest_locked(tenants, &most) : NULL;
+    struct tenant *largest = atomic_load(&tenants->evicting) < TENANTS_EVICTING_MAX ? find_largest_locked(tenants, &most) : NULL;
     if (!largest || !tenant_must_yield(most, count_connections(tenants, newcomer)))
         return false;
     for (uint32_t i = 1; i < tenants->io_threads; i++)
-        if (atomic_load(&largest->part[i].connections) > atomic_load(&largest->part[from].connections))
+        if (atomic_load(&largest->usage[i].connections) > atomic_load(&largest->usage[from].connections))
             from = i;
-    atomic_fetch_add(&tenants->leaving, 1);
-    atomic_fetch_sub(&largest->part[from].connections, 1);
-    atomic_fetch_add(&largest->part[from].surplus, 1);
-    tenants->displace(tenants->arg, from);
+    atomic_fetch_add(&tenants->evicting, 1);
+    atomic_fetch_sub(&largest->usage[from].connections, 1);
+    atomic_fetch_add(&largest->usage[from].evictions_due, 1);
+    tenants->request_eviction(tenants->arg, from);
     return true;
 }

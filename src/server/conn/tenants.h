@@ -21,10 +21,10 @@ struct channel;
 #define TENANT_TEXT_BYTES IDENTITY_TEXT_BYTES
 
 /** A tenant's usage of one I/O thread. */
-struct tenant_part {
-    _Atomic uint32_t connections; /* Open connections, excluding those marked for eviction. */
-    _Atomic uint32_t surplus;     /* Number of connections to evict in favor of other tenants. */
-    struct fair_fifo turns;       /* This and the following fields are private to the I/O thread. */
+struct tenant_usage {
+    _Atomic uint32_t connections;   /* Open connections, excluding those marked for eviction. */
+    _Atomic uint32_t evictions_due; /* Number of connections to evict in favor of other tenants. */
+    struct fair_fifo slice_fifo;    /* Connections waiting for a time slice. This and the following fields are private to the I/O thread. */
     uint32_t in_flight, parked_requests; /* The tenant's share of the counts in struct io_thread. */
     uint32_t watched_pages;
 };
@@ -32,28 +32,28 @@ struct tenant_part {
 /** A tenant. It is freed with its last connection. */
 struct tenant {
     LIST_ENTRY(tenant) link; /* Link in its hash bucket. */
-    uint32_t uses;          /* Reference count, guarded by tenants->lock. */
+    uint32_t refs;          /* Reference count, guarded by tenants->lock. */
     bool has_reserve;       /* Administrators and nodes may use the reserved connections. */
-    char text[TENANT_TEXT_BYTES]; /* Name, such as "user ana" or "192.0.2.1". */
+    char name[TENANT_TEXT_BYTES]; /* Name, such as "user ana" or "192.0.2.1". */
     uint64_t number;        /* Nonzero hash of the name. Collisions are rare. */
     struct waiting_share waiting;
     _Atomic uint64_t buffered; /* The tenant's share of the bytes in server->buffers. */
-    struct fair_fifo jobs;  /* guarded by the workers' lock */
-    struct tenant_part part[];
+    struct fair_fifo worker_fifo;  /* The tenant's tasks in the worker queue. Guarded by the workers' lock. */
+    struct tenant_usage usage[];
 };
 
 #define TENANT_BUCKETS 1024u
 
-#define TENANTS_RESERVED 8u     /* Extra slots above max_connections for administrators and nodes. */
-#define TENANTS_LEAVING_MAX 64u /* Extra slots for evicted connections that are still closing. */
+#define TENANTS_RESERVED 8u      /* Extra slots above max_connections for administrators and nodes. */
+#define TENANTS_EVICTING_MAX 64u /* Extra slots for evicted connections that are still closing. */
 
 /** Table of all tenants. Thread-safe. Zero it and initialize the lock before threads start. */
 struct tenants {
     uint32_t io_threads, max_connections; /* These and the next two fields are set before threads start. */
-    void (*displace)(void *arg, uint32_t io); /* Asks an I/O thread to call conn_displace_surplus(). */
+    void (*request_eviction)(void *arg, uint32_t io); /* Asks an I/O thread to call conn_displace_surplus(). */
     void *arg;
     _Atomic uint32_t connections; /* Currently open. */
-    _Atomic uint32_t leaving;     /* Open connections that are being evicted. */
+    _Atomic uint32_t evicting;    /* Open connections that are being evicted. */
     pthread_mutex_t lock;   /* Guards the buckets. */
     LIST_HEAD(tenant_bucket, tenant) bucket[TENANT_BUCKETS];
 };
@@ -66,8 +66,8 @@ struct tenant *tenants_acquire(struct tenants *tenants, const struct channel *ch
 /** Drops the reference of a connection that is being freed. */
 void tenants_release(struct tenants *tenants, struct tenant *tenant);
 
-/** Returns true if a tenant with `most` units must yield one to a tenant with `less`. The transfer must not leave the receiver with more
- *  than the giver. */
+/** Returns true if a tenant that uses `most` units of a resource must give one to a tenant that uses `less`, which is so only if it still has at least as many
+ *  afterwards. */
 static inline bool tenant_must_yield(uint64_t most, uint64_t less)
 {
     return most > less + 1;

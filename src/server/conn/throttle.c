@@ -6,9 +6,9 @@
 
 #define IO_IN_FLIGHT_MAX 1024u /* Limit per I/O thread for a single tenant. Further tenants get half as many, a quarter, and so on. */
 
-static struct tenant_part *tenant_part_of(const struct conn *conn)
+static struct tenant_usage *tenant_usage_of(const struct conn *conn)
 {
-    return &conn->caller.tenant->part[conn->io->index];
+    return &conn->caller.tenant->usage[conn->io->index];
 }
 
 /* ---- parked connections ---- */
@@ -20,7 +20,7 @@ void throttle_park(struct conn *conn, bool has_request)
     conn->held |= HELD_PARKED;
     conn->parked_request = has_request;
     io->parked_requests += has_request;
-    tenant_part_of(conn)->parked_requests += has_request;
+    tenant_usage_of(conn)->parked_requests += has_request;
     TAILQ_INSERT_TAIL(&io->parked, conn, parked_link);
     io->parked_count++;
     throttle_start_reclaim_timer(io);
@@ -35,21 +35,21 @@ void throttle_unpark(struct conn *conn)
     TAILQ_REMOVE(&io->parked, conn, parked_link);
     io->parked_count--;
     io->parked_requests -= conn->parked_request;
-    tenant_part_of(conn)->parked_requests -= conn->parked_request;
+    tenant_usage_of(conn)->parked_requests -= conn->parked_request;
     conn->parked_request = false;
 }
 
 bool throttle_can_resume(const struct conn *conn)
 {
     const struct io_thread *io = conn->io;
-    return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) || TAILQ_FIRST(&io->large) == conn || io->in_flight == 0;
+    return !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered) || TAILQ_FIRST(&io->large_frame_conns) == conn || io->in_flight == 0;
 }
 
 bool throttle_can_admit(const struct conn *conn)
 {
     const struct io_thread *io = conn->io;
-    const struct tenant_part *part = tenant_part_of(conn);
-    if (part->parked_requests > 0 && io->turn != conn)
+    const struct tenant_usage *part = tenant_usage_of(conn);
+    if (part->parked_requests > 0 && io->resuming != conn)
         return false;
     return io->in_flight == 0 || (io->in_flight + part->in_flight < 2 * IO_IN_FLIGHT_MAX &&
                                   !buffers_are_full(&io->server->buffers, &conn->caller.tenant->buffered));
@@ -66,8 +66,8 @@ void throttle_start_reclaim_timer(struct io_thread *io)
 void throttle_set_large_frame(struct conn *conn, bool large)
 {
     if (large && !conn->large)
-        TAILQ_INSERT_TAIL(&conn->io->large, conn, large_link);
+        TAILQ_INSERT_TAIL(&conn->io->large_frame_conns, conn, large_link);
     else if (!large && conn->large)
-        TAILQ_REMOVE(&conn->io->large, conn, large_link);
+        TAILQ_REMOVE(&conn->io->large_frame_conns, conn, large_link);
     conn->large = large;
 }

@@ -25,11 +25,11 @@ static void serve_cb(struct ev_loop *loop, ev_prepare *watcher, int events UNUSE
     struct io_thread *io = watcher->data;
     struct fair_item *item = NULL;
     time_slice_start(io);
-    while (!time_slice_is_over(io) && (item = fair_queue_pop(&io->turns)) != NULL) {
+    while (!time_slice_is_over(io) && (item = fair_queue_pop(&io->slice_queue)) != NULL) {
         time_slice_charge(io, TIME_SLICE_EVENT_BYTES);
         io->serve_queued(CONN_OF(item));
     }
-    if (io->turns.first)
+    if (io->slice_queue.first)
         return;
     ev_prepare_stop(loop, &io->queue_watcher);
     ev_idle_stop(loop, &io->stay_awake);
@@ -53,12 +53,12 @@ void time_slice_enqueue(struct conn *conn)
     if (conn->held & HELD_QUEUED)
         return;
     conn->held |= HELD_QUEUED;
-    fair_queue_push(&io->turns, &conn->caller.tenant->part[io->index].turns, &conn->turn);
+    fair_queue_push(&io->slice_queue, &conn->caller.tenant->usage[io->index].slice_fifo, &conn->turn);
     ev_prepare_start(io->loop, &io->queue_watcher);
     ev_idle_start(io->loop, &io->stay_awake); /* keep polling, but without blocking */
 }
 
 bool time_slice_has_queued(const struct conn *conn)
 {
-    return conn->held & HELD_QUEUED || conn->caller.tenant->part[conn->io->index].turns.first;
+    return conn->held & HELD_QUEUED || conn->caller.tenant->usage[conn->io->index].slice_fifo.first;
 }

@@ -52,7 +52,7 @@ bool time_slice_has_queued(const struct conn *conn);
 static inline bool time_slice_defer(struct io_thread *io, struct conn *conn)
 {
     time_slice_charge(io, TIME_SLICE_EVENT_BYTES);
-    if (!time_slice_is_over(io) && __builtin_expect(!io->turns.first || !time_slice_has_queued(conn), 1))
+    if (!time_slice_is_over(io) && __builtin_expect(!io->slice_queue.first || !time_slice_has_queued(conn), 1))
         return false;
     time_slice_enqueue(conn);
     return true;

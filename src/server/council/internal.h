@@ -15,10 +15,10 @@
 #include "net/tls/channel.h"
 #include "server/council/raft/consensus.h"
 
-/* ---- council_poll: long-polls the leader for this node's row, and discovers the leader ----
+/* ---- council_poll: long-polls the council's leader for this node's row of the role table, and discovers the leader ----
  *
- * The leader replies when there is a newer row or after 100 ms, and the next poll follows at once. If the leader is unresponsive or
- * unknown, all voters are polled: the leader replies with a row, and the others with the leader's node number. */
+ * The leader replies when there is a newer row or after 100 ms, and the next poll follows at once. If the leader is unresponsive or unknown, all voters are
+ * polled: the leader replies with a row, and the others with the leader's node number. */
 
 struct council_poll {
     /* Set by the owner. */
@@ -26,9 +26,9 @@ struct council_poll {
     uint32_t node;
     enum council_side side;
     struct ev_loop *loop;        /* borrowed */
-    /** Fills in the next poll, except for its token (`word`). */
-    void (*fill)(void *arg, struct council_poll_request *ask);
-    /** Delivers a row from the leader. */
+    /** Fills in the next poll request, except for its token. */
+    void (*fill)(void *arg, struct council_poll_request *request);
+    /** Called with this node's row of the council's table, as sent by the leader. */
     void (*row)(void *arg, const struct council_row *row);
     void *arg;
     /* Private. */
@@ -39,10 +39,10 @@ struct council_poll {
         uint64_t sent_ns;
     } voter[CONSENSUS_VOTERS_MAX];
     uint32_t leader;   /* The voter that last replied with a row, or UINT32_MAX. */
-    uint64_t last_id, word;
+    uint64_t last_id, token;
     bool paused;
     ev_timer tick;
-    char waits[ERR_TEXT_BYTES]; /* Why no row has arrived. */
+    char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why the leader has not sent a row. */
 };
 
 /** Errors: those of dialler_open(). */
@@ -67,10 +67,10 @@ struct council_service {
     struct ev_loop *loop;         /* borrowed */
     struct council_voter *voter;  /* borrowed; NULL if this process is not a voter */
     uint32_t leader;              /* The leader's node, or UINT32_MAX if unknown. Voters get it from Raft. */
-    struct council_caller *callers; /* owned; at most one for each process */
+    struct council_poller *pollers; /* owned; at most one for each process */
 };
 
-/** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `ask` Request. */
+/** Takes ownership of a connection. `bytes` is the input received so far, which starts with an `request` Request. */
 void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count);
 
 /** Replies to the pending polls that have an update, or to all of them if `all` is set. Frees closed connections. */
@@ -90,7 +90,7 @@ MUST_CHECK enum mcomp_status council_voter_open(struct council_voter **voter, co
                                                 struct err *err);
 
 /** Returns a random nonzero ID for a process, primary epoch or term. Thread-safe. */
-uint64_t council_voter_random(void);
+uint64_t council_voter_random_id(void);
 
 /** Stops and frees the voter. Accepts NULL. */
 void council_voter_close(struct council_voter *voter);
@@ -101,7 +101,7 @@ uint32_t council_voter_update_leader(struct council_voter *voter);
 struct council_row council_voter_row(struct council_voter *voter, uint32_t node);
 
 /** Writes the reason why there is no leader to `text`. */
-void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
+void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES]);
 
 /** Takes ownership of a connection from another voter. See consensus_accept(). */
 void council_voter_accept(struct council_voter *voter, struct channel *channel, const uint8_t *join, size_t count);
@@ -110,9 +110,9 @@ void council_voter_accept(struct council_voter *voter, struct channel *channel, 
 struct council_leader *council_voter_leader(const struct council_voter *voter);
 
 /** Passes a poll to council_leader_record_poll(). This process must be the leader. */
-bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *ask);
+bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *request);
 
 /** Proposes all entries that are due. This process must be the leader. */
-void council_voter_decide(struct council_voter *voter);
+void council_voter_propose_due(struct council_voter *voter);
 
 #endif

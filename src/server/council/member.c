@@ -16,7 +16,7 @@
 #include "storage/segment/segment.h"
 
 #define NO_LEADER_WARN_TICKS 30u /* Ticks without a leader before a warning is logged. */
-#define STALE_LEADER_TICKS 50u /* Ticks of stale rows before we assume a new council. A partitioned leader steps down sooner. */
+#define STALE_LEADER_TICKS 50u /* Ticks of outdated table rows before we assume that a new council has formed. A partitioned leader steps down sooner. */
 
 /** A connection queued for the member's thread. */
 struct pending_conn {
@@ -42,29 +42,29 @@ struct council_member {
     _Atomic bool stopping;
 
     pthread_mutex_t lock;  /* Guards the fields below. */
-    uint64_t start;         /* Random ID of this run of the process. */
-    uint64_t generation;    /* council_ask.generation */
-    struct council_row row; /* Newest row seen. */
+    uint64_t start_id;      /* Random ID of this run of the process. */
+    uint64_t generation;    /* Generation of this process's memory, reported in each poll. */
+    struct council_row row; /* Newest version of this node's row in the council's table. */
     bool got_leader_row;          /* The leader has sent a row since the last tick. */
     bool leader_is_stale;     /* The leader's last row was older than `row`. */
-    bool has_started;       /* A row with our own START has been seen. */
-    enum council_kind wish;
-    uint64_t wish_seen;     /* Entry of the row that the proposal is based on. */
+    bool has_started;        /* The council has applied this process's START proposal. */
+    enum council_kind proposal;
+    uint64_t proposal_entry; /* Log entry of the table row that the proposal is based on. */
     struct pending_conn *pending;    /* owned */
-    char waits[ERR_TEXT_BYTES]; /* Why there is no usable row. */
+    char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why there is no usable table row. */
 };
 
 static bool has_own_start_locked(const struct council_member *member)
 {
-    return member->row.start[member->options.side] == member->start;
+    return member->row.start[member->options.side] == member->start_id;
 }
 
 /** Picks a new start ID, so that the council sees a new process. */
-static void start_again_locked(struct council_member *member)
+static void renew_start_id_locked(struct council_member *member)
 {
-    member->start = council_voter_random();
+    member->start_id = council_voter_random_id();
     member->has_started = false;
-    member->wish = COUNCIL_NOTHING;
+    member->proposal = COUNCIL_NOTHING;
 }
 
 /** Reads the current generation from this process's segment, regardless of which thread has it open. */
@@ -86,7 +86,7 @@ static void read_generation(struct council_member *member)
 
 /* ---- rows and proposals ---- */
 
-/** Records a row from the leader, or from this voter's own table, which may lag. */
+/** Records this node's row of the council's table. It comes from the leader, or from this voter's own table, which may lag. */
 static void record_row(struct council_member *member, const struct council_row *row, bool from_leader)
 {
     LOCK_GUARD(&member->lock);
@@ -117,22 +117,22 @@ static void detect_new_council(struct council_member *member)
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
     member->options.has_copy = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
-    start_again_locked(member);
+    renew_start_id_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
              "the council has begun anew, and forgotten which process of each node has the newest bytes: this one joins again");
     member->options.changed(member->options.arg);
 }
 
-static void fill_poll(void *arg, struct council_poll_request *ask)
+static void fill_poll(void *arg, struct council_poll_request *request)
 {
     struct council_member *member = arg;
     LOCK_GUARD(&member->lock);
-    *ask = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen = member->row.entry, .start = member->start,
+    *request = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen = member->row.entry, .start = member->start_id,
                                 .has_copy = member->options.has_copy, .generation = member->generation};
     if (!member->has_started)
-        ask->wish = COUNCIL_START;
-    else if (member->wish_seen == member->row.entry)
-        ask->wish = member->wish;
+        request->wish = COUNCIL_START;
+    else if (member->proposal_entry == member->row.entry)
+        request->wish = member->proposal;
 }
 
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES])
@@ -145,7 +145,7 @@ bool council_member_row(struct council_member *member, struct council_row *row, 
     else if (member->has_started)
         snprintf(text, ERR_TEXT_BYTES, "another process has started in its place: stop one of the two");
     else
-        memcpy(text, member->waits, ERR_TEXT_BYTES);
+        memcpy(text, member->wait_reason, ERR_TEXT_BYTES);
     return is_own;
 }
 
@@ -153,31 +153,31 @@ void council_member_restart(struct council_member *member, bool has_copy)
 {
     LOCK_GUARD(&member->lock);
     member->options.has_copy = has_copy;
-    start_again_locked(member);
+    renew_start_id_locked(member);
     ev_async_send(member->loop, &member->wake);
 }
 
-void council_member_propose(struct council_member *member, enum council_kind wish, uint64_t seen)
+void council_member_propose(struct council_member *member, enum council_kind proposal, uint64_t entry)
 {
     LOCK_GUARD(&member->lock);
-    member->wish = wish;
-    member->wish_seen = seen;
+    member->proposal = proposal;
+    member->proposal_entry = entry;
     ev_async_send(member->loop, &member->wake);
 }
 
 /* ---- the loop ---- */
 
-/** Feeds the leader its own poll and proposes entries. Repeats once if a decision is waiting for a newer poll. */
+/** Runs the leader's duties: records this process's own poll and proposes log entries. Repeats once if a decision is waiting for a newer poll. */
 static void run_leader(struct council_member *member)
 {
     struct council_leader *leader = council_voter_leader(member->voter);
-    struct council_poll_request ask;
+    struct council_poll_request request;
     for (int i = 0; i < 2; i++) {
-        fill_poll(member, &ask);
-        ask.word = council_leader_next_token(leader);
-        (void)council_voter_record_poll(member->voter, &ask);
-        council_voter_decide(member->voter);
-        if (!council_leader_is_waiting_for(leader, ask.node, ask.side))
+        fill_poll(member, &request);
+        request.word = council_leader_next_token(leader);
+        (void)council_voter_record_poll(member->voter, &request);
+        council_voter_propose_due(member->voter);
+        if (!council_leader_is_waiting_for(leader, request.node, request.side))
             return;
     }
 }
@@ -221,17 +221,17 @@ static void update_status(struct council_member *member)
     char reason[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
     bool has_leader = member->service.leader != UINT32_MAX;
     if (member->voter && !has_leader)
-        council_voter_explain(member->voter, reason);
+        council_voter_explain_no_leader(member->voter, reason);
     else
-        memcpy(reason, member->poll.waits, sizeof reason);
+        memcpy(reason, member->poll.wait_reason, sizeof reason);
     if (has_leader)
         snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may have to hear the node's other process first: "
                                       "start that, or a new one if its machine is gone");
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);
-    bool changed = strcmp(member->waits, waits) != 0;
-    memcpy(member->waits, waits, sizeof waits);
+    bool changed = strcmp(member->wait_reason, waits) != 0;
+    memcpy(member->wait_reason, waits, sizeof waits);
     pthread_mutex_unlock(&member->lock);
     if (changed) /* refresh the process's status */
         member->options.changed(member->options.arg);
@@ -254,7 +254,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     update_status(member);
 }
 
-/** Dispatches a connection that started with `ask` or `join`. */
+/** Dispatches a connection that started with `request` or `join`. */
 static void dispatch_conn(struct council_member *member, struct pending_conn *pending)
 {
     size_t header;
@@ -339,7 +339,7 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
     const struct config *config = member->options.config;
     uint32_t node = member->options.node;
     enum council_side side = member->options.side;
-    member->start = council_voter_random();
+    member->start_id = council_voter_random_id();
     read_generation(member);
     member->loop = ev_loop_new(EVFLAG_AUTO);
     if (!member->loop)
@@ -365,7 +365,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the council");
     member->options = *options;
     pthread_mutex_init(&member->lock, NULL);
-    snprintf(member->waits, sizeof member->waits, "the council has not been asked yet which process serves this node");
+    snprintf(member->wait_reason, sizeof member->wait_reason, "the council has not been asked yet which process serves this node");
     enum mcomp_status code = start_member(member, err);
     if (code == MCOMP_OK)
         *out = member;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** This process's link to the council. It polls the leader for its node's row and forwards its proposals. On a voter, it also holds the
- *  table and the leader state. It has its own thread and event loop, and serves neither memory nor clients. See docs/internals/replication.md. */
+/** This process's link to the council, the Raft group whose table assigns each node's primary and backup. It polls the leader for its node's row of that table,
+ *  and forwards proposals. On a voter, it also holds the table and the leader state. It has its own thread and event loop, and serves neither memory nor
+ *  clients. See docs/internals/replication.md. */
 #ifndef SERVER_COUNCIL_MEMBER_H
 #define SERVER_COUNCIL_MEMBER_H
 
@@ -34,8 +35,8 @@ void council_member_restart(struct council_member *member, bool has_copy);
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES]);
 
 /** Sets the proposal to send until the row changes: BACKUP, SWITCH, or OUT for the partner. NOTHING withdraws a proposal unless the leader
- *  has already acted on it. `seen` is the entry of the row that the proposal is based on. Thread-safe. */
-void council_member_propose(struct council_member *member, enum council_kind wish, uint64_t seen);
+ *  has already acted on it. `entry` is the entry of the row that the proposal is based on. Thread-safe. */
+void council_member_propose(struct council_member *member, enum council_kind proposal, uint64_t entry);
 
 /** Takes ownership of a connection whose first frame is an `ask` or `join` Request (proto/copies.proto). `bytes` is all input received so
  *  far, including that frame. Thread-safe. */

@@ -36,7 +36,7 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     ask.start = fields.start;
     ask.has_copy = fields.has_copy;
     ask.generation = fields.generation;
-    ask.word = poll->word;
+    ask.word = poll->token;
     request.id = id;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_ASK;
     request.ask = &ask;
@@ -82,7 +82,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     struct council_poll *poll = watcher->data;
     uint32_t leader = poll->leader;
     if (leader != UINT32_MAX && poll->voter[leader].id != 0 && clock_mono_ns() >= poll->voter[leader].sent_ns + LEADER_TIMEOUT_NS) {
-        snprintf(poll->waits, sizeof poll->waits, "node %u, which leads it, does not answer", leader);
+        snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u, which leads it, does not answer", leader);
         poll->leader = UINT32_MAX;
     }
     for (uint32_t i = 0; i < poll->voters; i++) {
@@ -126,8 +126,8 @@ static void handle_row(struct council_poll *poll, uint32_t voter, const Result *
     const struct council_row row = {.entry = from->entry, .reign = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
                                     .has_backup = from->has_backup, .had_backup = from->had_backup, .start = {from->home_start, from->second_start}};
     poll->leader = voter;
-    poll->word = result->word;
-    poll->waits[0] = '\0';
+    poll->token = result->word;
+    poll->wait_reason[0] = '\0';
     poll->row(poll->arg, &row);
     if (poll->voter[voter].id == 0 && !poll->paused)
         send_poll(poll, voter);
@@ -143,7 +143,7 @@ static void handle_redirect(struct council_poll *poll, uint32_t voter, const Res
     if (result->leader > 0)
         council_poll_suggest_leader(poll, result->leader - 1);
     else
-        snprintf(poll->waits, sizeof poll->waits, "%s", result->waits);
+        snprintf(poll->wait_reason, sizeof poll->wait_reason, "%s", result->waits);
 }
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
@@ -157,7 +157,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
         dialler_refuse(&poll->dialler, node, &err);
     } else {
-        if (is_first) { /* queued polls predate this reply */
+        if (is_first) { /* polls that were queued while connecting are older than this reply */
             dialler_discard_queued(&poll->dialler, node);
             dialler_accept(&poll->dialler, node);
         }
@@ -178,7 +178,8 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
     if (poll->leader == node)
         poll->leader = UINT32_MAX;
     if (poll->leader == UINT32_MAX)
-        snprintf(poll->waits, sizeof poll->waits, "node %u cannot be reached at %s: %.200s", node, poll->config->node[node].address.text, err->text);
+        snprintf(poll->wait_reason, sizeof poll->wait_reason, "node %u cannot be reached at %s: %.200s", node, poll->config->node[node].address.text,
+                 err->text);
 }
 
 /* ---- startup and shutdown ---- */
@@ -188,7 +189,7 @@ enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
     const struct dialler_callbacks calls = {.greet = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
     poll->leader = UINT32_MAX;
     poll->voters = consensus_voters(poll->config);
-    snprintf(poll->waits, sizeof poll->waits, "it has not answered yet");
+    snprintf(poll->wait_reason, sizeof poll->wait_reason, "it has not answered yet");
     ev_timer_init(&poll->tick, tick_cb, 0., TICK_S);
     poll->tick.data = poll;
     ev_timer_start(poll->loop, &poll->tick);

@@ -13,14 +13,14 @@ typedef Mcomp__Copies__V1__Request Request;
 typedef Mcomp__Copies__V1__Response Response;
 
 /** A connection from a polling process. */
-struct council_caller {
-    struct council_caller *next;
+struct council_poller {
+    struct council_poller *next;
     struct council_service *service; /* borrowed */
-    struct stream stream;      /* Once it is closed, the caller is due to be freed. */
+    struct stream stream;      /* The connection. Once it is closed, this struct is due to be freed. */
     bool is_known;             /* The process has identified itself. */
-    bool waits;                /* The poll in `id` and `ask` has not been answered yet. */
+    bool is_pending;           /* The poll in `id` and `poll` has not been answered yet. */
     uint64_t id;
-    struct council_poll_request ask;
+    struct council_poll_request poll;
 };
 
 /* ---- authentication ---- */
@@ -42,7 +42,7 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
 
 /* ---- replies ---- */
 
-static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_poll_request *ask)
+static struct outgoing *build_reply(const struct council_service *service, uint64_t id, const struct council_poll_request *request)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
@@ -50,7 +50,7 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
     struct council_leader *leader = council_voter_leader(service->voter);
     char waits[ERR_TEXT_BYTES] = "";
     if (leader) {
-        const struct council_row from = council_voter_row(service->voter, ask->node);
+        const struct council_row from = council_voter_row(service->voter, request->node);
         row.entry = from.entry;
         row.reign = from.reign;
         row.second = from.side == COUNCIL_SECOND;
@@ -62,7 +62,7 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         result.word = council_leader_next_token(leader);
     } else {
         if (service->voter && service->leader == UINT32_MAX)
-            council_voter_explain(service->voter, waits);
+            council_voter_explain_no_leader(service->voter, waits);
         result.leader = service->leader + 1;
         result.waits = waits;
     }
@@ -73,27 +73,27 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
     return outgoing_message(&response.base);
 }
 
-static void send_reply(struct council_caller *caller)
+static void send_reply(struct council_poller *poller)
 {
-    struct outgoing *out = build_reply(caller->service, caller->id, &caller->ask);
-    caller->waits = false;
+    struct outgoing *out = build_reply(poller->service, poller->id, &poller->poll);
+    poller->is_pending = false;
     if (out)
-        stream_send(&caller->stream, out);
+        stream_send(&poller->stream, out);
     else
-        stream_close(&caller->stream); /* the process reconnects and polls again */
+        stream_close(&poller->stream); /* the process reconnects and polls again */
 }
 
 /** Returns true if there is an update for the process that sent this poll. */
-static bool has_update(const struct council_service *service, const struct council_poll_request *ask)
+static bool has_update(const struct council_service *service, const struct council_poll_request *request)
 {
     const struct council_leader *leader = council_voter_leader(service->voter);
     if (!leader)
         return !service->voter || service->leader != UINT32_MAX;
-    return council_voter_row(service->voter, ask->node).entry > ask->seen || council_leader_is_waiting_for(leader, ask->node, ask->side);
+    return council_voter_row(service->voter, request->node).entry > request->seen || council_leader_is_waiting_for(leader, request->node, request->side);
 }
 
 /** Sends an error, as far as the socket accepts it, and closes the connection. */
-static void reject_caller(struct council_caller *caller, uint64_t id, const struct err *err)
+static void reject_poller(struct council_poller *poller, uint64_t id, const struct err *err)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     response.id = id;
@@ -101,58 +101,59 @@ static void reject_caller(struct council_caller *caller, uint64_t id, const stru
     response.message = (char *)err->text;
     struct outgoing *out = outgoing_message(&response.base);
     if (out)
-        (void)channel_send(&caller->stream.channel, out->part, 1);
+        (void)channel_send(&poller->stream.channel, out->part, 1);
     free(out);
-    stream_close(&caller->stream);
+    stream_close(&poller->stream);
 }
 
 /* ---- connections ---- */
 
-static void handle_poll(struct council_caller *caller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
+static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp__Copies__V1__Ask *from)
 {
-    const struct council_service *service = caller->service;
-    struct council_poll_request *ask = &caller->ask;
-    if (caller->waits) /* a new poll supersedes the pending one */
-        send_reply(caller);
-    *ask = (struct council_poll_request){.node = ask->node, .side = ask->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
+    const struct council_service *service = poller->service;
+    struct council_poll_request *request = &poller->poll;
+    if (poller->is_pending) /* a new poll supersedes the pending one */
+        send_reply(poller);
+    *request = (struct council_poll_request){.node = request->node, .side = request->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
                                 .generation = from->generation, .word = from->word};
-    ask->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
-    caller->id = id;
-    caller->waits = true;
-    bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, ask) : service->voter && service->leader == UINT32_MAX;
+    request->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
+    poller->id = id;
+    poller->is_pending = true;
+    bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, request) : service->voter && service->leader == UINT32_MAX;
     if (!can_wait || from->sender) /* otherwise hold the reply until something changes */
-        send_reply(caller);
+        send_reply(poller);
 }
 
 /** Validates the sender in a connection's first message, and closes older connections from the same side of that node. */
-static enum mcomp_status admit_caller(struct council_caller *caller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
+static enum mcomp_status admit_poller(struct council_poller *poller, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
-    if (caller->is_known)
+    if (poller->is_known)
         return MCOMP_OK;
-    enum mcomp_status code = check_sender(caller->service->config, channel_peer(&caller->stream.channel), sender, err);
+    enum mcomp_status code = check_sender(poller->service->config, channel_peer(&poller->stream.channel), sender, err);
     if (code != MCOMP_OK)
         return code;
-    caller->ask.node = sender->node;
-    caller->ask.side = sender->second ? COUNCIL_SECOND : COUNCIL_HOME;
-    for (struct council_caller *older = caller->service->callers; older; older = older->next) /* from this process or its predecessor */
-        if (older->is_known && older->ask.node == caller->ask.node && older->ask.side == caller->ask.side)
+    poller->poll.node = sender->node;
+    poller->poll.side = sender->second ? COUNCIL_SECOND : COUNCIL_HOME;
+    /* close connections from the same process or its predecessor */
+    for (struct council_poller *older = poller->service->pollers; older; older = older->next)
+        if (older->is_known && older->poll.node == poller->poll.node && older->poll.side == poller->poll.side)
             stream_close(&older->stream);
-    caller->is_known = true;
+    poller->is_known = true;
     return MCOMP_OK;
 }
 
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
-    struct council_caller *caller = arg;
+    struct council_poller *poller = arg;
     struct err err;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
     enum mcomp_status code = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK
-                                 ? admit_caller(caller, request->ask->sender, &err)
+                                 ? admit_poller(poller, request->ask->sender, &err)
                                  : err_set(&err, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request to the council");
     if (code == MCOMP_OK)
-        handle_poll(caller, request->id, request->ask);
+        handle_poll(poller, request->id, request->ask);
     else
-        reject_caller(caller, request ? request->id : 0, &err);
+        reject_poller(poller, request ? request->id : 0, &err);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
@@ -164,39 +165,39 @@ static void ended_cb(void *arg UNUSED, const struct err *err UNUSED)
 void council_service_accept(struct council_service *service, struct channel *channel, const uint8_t *bytes, size_t count)
 {
     static const struct stream_calls calls = {.frame = frame_cb, .ended = ended_cb};
-    struct council_caller *caller = calloc(1, sizeof *caller);
-    if (!caller || !stream_open(&caller->stream, &calls, caller, service->loop, channel, FRAME_OVERHEAD_BYTES)) {
-        free(caller);
+    struct council_poller *poller = calloc(1, sizeof *poller);
+    if (!poller || !stream_open(&poller->stream, &calls, poller, service->loop, channel, FRAME_OVERHEAD_BYTES)) {
+        free(poller);
         channel_close(channel); /* the process reconnects and polls again */
         return;
     }
-    caller->service = service;
-    caller->next = service->callers;
-    service->callers = caller;
-    if (!stream_put_back(&caller->stream, bytes, count))
-        stream_close(&caller->stream);
+    poller->service = service;
+    poller->next = service->pollers;
+    service->pollers = poller;
+    if (!stream_put_back(&poller->stream, bytes, count))
+        stream_close(&poller->stream);
 }
 
 void council_service_send_replies(struct council_service *service, bool all)
 {
-    for (struct council_caller **at = &service->callers, *caller; (caller = *at) != NULL;) {
-        if (caller->waits && stream_is_open(&caller->stream) && (all || has_update(service, &caller->ask)))
-            send_reply(caller);
-        if (stream_is_open(&caller->stream)) {
-            at = &caller->next;
+    for (struct council_poller **at = &service->pollers, *poller; (poller = *at) != NULL;) {
+        if (poller->is_pending && stream_is_open(&poller->stream) && (all || has_update(service, &poller->poll)))
+            send_reply(poller);
+        if (stream_is_open(&poller->stream)) {
+            at = &poller->next;
             continue;
         }
-        *at = caller->next;
-        free(caller);
+        *at = poller->next;
+        free(poller);
     }
 }
 
 void council_service_close(struct council_service *service)
 {
-    while (service->callers) {
-        struct council_caller *caller = service->callers;
-        service->callers = caller->next;
-        stream_close(&caller->stream);
-        free(caller);
+    while (service->pollers) {
+        struct council_poller *poller = service->pollers;
+        service->pollers = poller->next;
+        stream_close(&poller->stream);
+        free(poller);
     }
 }

@@ -19,8 +19,9 @@
 #include "base/log.h"
 
 #define PROCESS_TIMEOUT_NS UINT64_C(1000000000) /* Time without a poll after which a process is removed. */
-#define ELAPSED_TICKS 4u                /* Ticks that a new leader counts as elapsed: healthy processes have been seeking it since the old one failed. */
-#define CHECKSUM_BYTES 4u               /* Follows the table in its file. */
+/* Ticks of the timeout that a new leader treats as already elapsed, since healthy processes have been seeking it since the old leader failed. */
+#define ELAPSED_TICKS 4u
+#define CHECKSUM_BYTES 4u               /* Size of the checksum that follows the table in its file. */
 #define PATH_BYTES (CONFIG_PATH_BYTES + GRID_NAME_BYTES_MAX + 32u)
 
 struct council_voter {
@@ -40,7 +41,7 @@ struct council_voter {
     uint64_t leader_changes;             /* Incremented on each change of leader, including a re-election. */
 };
 
-uint64_t council_voter_random(void)
+uint64_t council_voter_random_id(void)
 {
     uint64_t number = 0;
     while (number == 0 && getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number)
@@ -162,7 +163,7 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
         voter->council_leader = NULL;
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
-        voter->council_leader = council_leader_create(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random());
+        voter->council_leader = council_leader_create(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random_id());
         voter->leader_change_seen = leader_changes;
         for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
             council_leader_tick(voter->council_leader);
@@ -181,7 +182,7 @@ struct council_row council_voter_row(struct council_voter *voter, uint32_t node)
     return voter->table.row[node];
 }
 
-void council_voter_explain(struct council_voter *voter, char text[ERR_TEXT_BYTES])
+void council_voter_explain_no_leader(struct council_voter *voter, char text[ERR_TEXT_BYTES])
 {
     if (!voter->consensus || consensus_is_formed(voter->consensus, text))
         snprintf(text, ERR_TEXT_BYTES, "its members are choosing a leader");
@@ -197,19 +198,19 @@ void council_voter_accept(struct council_voter *voter, struct channel *channel, 
 
 /* ---- decisions of the leader ---- */
 
-bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *ask)
+bool council_voter_record_poll(struct council_voter *voter, const struct council_poll_request *request)
 {
     LOCK_GUARD(&voter->lock);
-    return council_leader_record_poll(voter->council_leader, &voter->table, ask);
+    return council_leader_record_poll(voter->council_leader, &voter->table, request);
 }
 
 static bool next_entry(struct council_voter *voter, struct council_entry *entry)
 {
     LOCK_GUARD(&voter->lock);
-    return council_leader_next_entry(voter->council_leader, &voter->table, council_voter_random(), entry);
+    return council_leader_next_entry(voter->council_leader, &voter->table, council_voter_random_id(), entry);
 }
 
-void council_voter_decide(struct council_voter *voter)
+void council_voter_propose_due(struct council_voter *voter)
 {
     struct council_entry entry;
     while (next_entry(voter, &entry)) {
@@ -227,14 +228,14 @@ void council_voter_decide(struct council_voter *voter)
 static enum mcomp_status start_voter(struct council_voter *voter, struct err *err)
 {
     const struct config *config = voter->config;
-    char folder[PATH_BYTES];
+    char directory[PATH_BYTES];
     if (consensus_voters(config) == 1) {
         voter->leader = voter->node;
         snprintf(voter->file, sizeof voter->file, "%s.table", config->grid);
         return read_table(voter, err);
     }
-    snprintf(folder, sizeof folder, "%s/%s.%" PRIu32 ".council", config->state, config->grid, voter->node);
-    const struct consensus_options options = {.config = config, .self = voter->node, .folder = folder,
+    snprintf(directory, sizeof directory, "%s/%s.%" PRIu32 ".council", config->state, config->grid, voter->node);
+    const struct consensus_options options = {.config = config, .self = voter->node, .directory = directory,
                                               .entry = entry_cb, .save = save_cb, .load = load_cb, .leader = leader_cb, .arg = voter};
     return consensus_open(&voter->consensus, &options, err);
 }

@@ -9,7 +9,7 @@
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/segment.h"
 
-#define LEAD_BYTES (UINT64_C(64) << 20) /* how far clients' records may exceed those of this thread */
+#define LEAD_BYTES (UINT64_C(64) << 20) /* how far the clients' records may run ahead of this thread's, in bytes */
 
 struct journal_base {
     struct segment *segment; /* borrowed */
@@ -72,7 +72,7 @@ static void *base_main(void *arg)
             base->end = segment_changes_end(base->segment);
             pthread_mutex_unlock(&base->lock);
             base->recorded(base->arg);
-            if (!prefaulted) /* deferred until now, so that it does not delay startup */
+            if (!prefaulted) /* prefault only now, so that it does not delay startup */
                 segment_changes_prefault(base->segment);
             prefaulted = true;
             pthread_mutex_lock(&base->lock);

@@ -14,7 +14,7 @@ struct segment;
 
 enum journal_job {
     JOURNAL_JOB_NONE,
-    JOURNAL_JOB_GAP, /* record the stripes that the journal lacks */
+    JOURNAL_JOB_GAP, /* record only the stripes whose changes are missing from the journal */
     JOURNAL_JOB_BASE /* record every stripe that was ever written */
 };
 

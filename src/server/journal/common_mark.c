@@ -10,7 +10,7 @@ enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const
     char name[JOURNAL_NAME_BYTES];
     enum mcomp_status code = journal_get_marks(config->journal.directory, journal_name(name, config->grid, node), recovery->marks, &recovery->count,
                                                &recovery->age_ns, err);
-    recovery->waits = code == MCOMP_OK;
+    recovery->is_waiting = code == MCOMP_OK;
     return code;
 }
 
@@ -20,12 +20,12 @@ enum journal_recovery_end journal_recovery_consume(struct journal_recovery *reco
     enum journal_recovery_end end = recovery->end;
     *mark = recovery->mark;
     recovery->end = JOURNAL_RECOVERY_UNDECIDED;
-    recovery->waits = false;
+    recovery->is_waiting = false;
     recovery->count = 0;
     return end;
 }
 
-/** Returns the newest mark that covers this time, or NULL. */
+/** Returns the newest journal mark that covers this time, or NULL. */
 static const struct journal_mark *find_mark(const struct journal_recovery *recovery, uint64_t time_ns)
 {
     for (uint32_t i = 0; i < recovery->count; i++)
@@ -39,7 +39,7 @@ enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uin
     LOCK_GUARD(&recovery->lock);
     const struct journal_mark *mark = time_ns ? find_mark(recovery, time_ns) : NULL;
     enum journal_recovery_end end = mark ? JOURNAL_RECOVERY_MARK : JOURNAL_RECOVERY_ALL;
-    if (!recovery->waits)
+    if (!recovery->is_waiting)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     if (time_ns && !mark)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node's journal does not have the mark %" PRIu64, time_ns);
@@ -48,7 +48,7 @@ enum mcomp_status journal_recovery_decide(struct journal_recovery *recovery, uin
     if (recovery->end == JOURNAL_RECOVERY_UNDECIDED) {
         recovery->end = end;
         recovery->mark = mark ? (struct journal_mark){time_ns, time_ns, mark->position} : (struct journal_mark){0};
-        recovery->begin(recovery->arg);
+        recovery->request_restart(recovery->arg);
     }
     return MCOMP_OK;
 }
@@ -61,11 +61,11 @@ enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, co
     enum mcomp_status code = journal_open(&file, config->journal.directory, journal_name(name, config->grid, node), err);
     if (code != MCOMP_OK)
         return code;
-    struct journal_info facts = *journal_get_info(file);
-    facts.ended = true;
-    code = journal_write_info(file, &facts, err);
+    struct journal_info info = *journal_get_info(file);
+    info.ended = true;
+    code = journal_write_info(file, &info, err);
     journal_close(file);
     if (code == MCOMP_OK)
-        recovery->begin(recovery->arg);
+        recovery->request_restart(recovery->arg);
     return code;
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Decides how far to replay a journal that may lack its last second, on a node that lost its memory.
  *
- *  If all nodes lost their memory, they replay up to the newest mark that all have. If other nodes kept running, this one replays everything, or nothing. So
- *  the server first starts without the journal, leaving it unchanged, and consults the others (server/recovery/decide.h). After the decision, the process
- *  restarts the server and replays the journal. */
+ *  A mark is a point in time that the journals of all nodes record. If all nodes lost their memory, they replay up to the newest mark that all have. If other
+ *  nodes kept running, this one replays everything, or nothing. So the server first starts without the journal, leaving it unchanged, and consults the others
+ *  (server/recovery/decide.h). After the decision, the process restarts the server and replays the journal. */
 #ifndef SERVER_JOURNAL_COMMON_MARK_H
 #define SERVER_JOURNAL_COMMON_MARK_H
 
@@ -23,10 +23,10 @@ enum journal_recovery_end {
 
 /** Part of struct lost_memory. Initially zero, except for the callback. */
 struct journal_recovery {
-    void (*begin)(void *arg); /* asks the process to restart the server; any thread. NULL if this process never waits */
+    void (*request_restart)(void *arg); /* asks the process to restart the server; any thread. NULL if this process never waits */
     void *arg;
     /* Set only while no server is running. */
-    bool waits; /* the server runs without its journal, pending a decision */
+    bool is_waiting; /* the server runs without its journal, pending a decision */
     struct journal_mark_entry marks[JOURNAL_LISTED_MARKS]; /* marks in the journal, newest first */
     uint32_t count;
     uint64_t age_ns; /* period that the changes in the journal cover */

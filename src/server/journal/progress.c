@@ -8,14 +8,14 @@
 #include "storage/journal/scrub.h"
 
 #define INTERVAL_NS UINT64_C(1000000000)
-#define SCRUB_BYTES (UINT64_C(2) << 20) /* verified in each interval */
+#define SCRUB_BYTES (UINT64_C(2) << 20) /* journal bytes verified per interval */
 
 struct journal_progress {
     struct journal_writer *writer;
     const char *directory;
     char name[JOURNAL_NAME_BYTES];
     struct journal_scrub scrub;
-    struct persistent_state *note;
+    struct persistent_state *state;
     pthread_t thread;
     pthread_mutex_t lock; /* guards `stopping` */
     pthread_cond_t changed;
@@ -45,7 +45,7 @@ static void *progress_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "progress");
     for (bool running = true; running;) {
         running = wait_interval(progress);
-        node_state_set_journal_position(progress->note, journal_writer_recorded_position(progress->writer));
+        node_state_set_journal_position(progress->state, journal_writer_recorded_position(progress->writer));
         if (running)
             scrub_journal(progress);
     }
@@ -60,12 +60,12 @@ static void free_progress(struct journal_progress *progress)
 }
 
 enum mcomp_status journal_progress_start(struct journal_progress **out, struct journal_writer *writer, const struct config *config, uint32_t node,
-                                         struct persistent_state *note, struct err *err)
+                                         struct persistent_state *state, struct err *err)
 {
     struct journal_progress *progress = malloc(sizeof *progress);
     if (!progress)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    *progress = (struct journal_progress){.writer = writer, .directory = config->journal.directory, .note = note};
+    *progress = (struct journal_progress){.writer = writer, .directory = config->journal.directory, .state = state};
     journal_name(progress->name, config->grid, node);
     pthread_mutex_init(&progress->lock, NULL);
     clock_cond_init(&progress->changed);

@@ -21,18 +21,18 @@ struct salvage {
     const struct config *config;
     uint32_t node;
     FILE *report;
-    char name[JOURNAL_NAME_BYTES], path[PATH_BYTES]; /* of the journal */
-    char kept_path[PATH_BYTES + 32];                 /* the new name of the old file */
+    char name[JOURNAL_NAME_BYTES], path[PATH_BYTES]; /* file name and path of the journal */
+    char old_file_path[PATH_BYTES + 32];             /* the new name of the old file */
     struct segment_found memory;
     bool has_memory; /* the segment has the node's data */
     bool has_file;
-    struct persistent_state note;
+    struct persistent_state state;
     struct journal_scan scan;
 };
 
 /* ---- diagnosis ---- */
 
-/** Files that root creates would be unreadable for the server. */
+/** Checks that the file belongs to the current user. If root ran the salvage, the server could not read the new files. */
 static enum mcomp_status check_owner(const char *path, struct err *err)
 {
     struct stat st;
@@ -46,17 +46,17 @@ static enum mcomp_status check_owner(const char *path, struct err *err)
 static void check_identity(struct salvage *salvage)
 {
     struct journal_scan *scan = &salvage->scan;
-    const struct journal_info *facts = journal_get_info(scan->file);
-    const struct persistent_state *note = &salvage->note;
-    bool is_complete = facts->base.offset && !facts->ended; /* the server replaces any other file by itself */
-    bool is_current = salvage->has_memory ? facts->id == salvage->memory.journal : note->found != STATE_FILE_VALID || facts->id == note->note.journal;
+    const struct journal_info *info = journal_get_info(scan->file);
+    const struct persistent_state *state = &salvage->state;
+    bool is_complete = info->base.offset && !info->ended; /* the server replaces an incomplete journal by itself */
+    bool is_current = salvage->has_memory ? info->id == salvage->memory.journal : state->file_status != STATE_FILE_VALID || info->id == state->contents.journal;
     if (!is_current && (is_complete || (salvage->has_memory && salvage->memory.journal)))
         err_set(&scan->damage, MCOMP_DATA_LOSS, "the journal %s is outdated: the node has run without it", salvage->path);
     else if (is_complete && salvage->has_memory)
         (void)!journal_resume(scan->file, salvage->memory.journal_last, &scan->damage);
 }
 
-/** Afterwards, scan.damage says why the server cannot use the journal, or is OK. */
+/** Scans the journal. Sets scan.damage to the reason why the server cannot use it, or to OK. */
 static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
 {
     const struct config *config = salvage->config;
@@ -72,10 +72,11 @@ static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
     if (code != MCOMP_OK)
         return code;
     salvage->has_memory = memory->exists && !memory->replaying && !memory->lost;
-    node_state_open(&salvage->note, config, salvage->node);
-    code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->note.note.journal, salvage->note.note.journal_position, err);
+    node_state_open(&salvage->state, config, salvage->node);
+    code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->state.contents.journal, salvage->state.contents.journal_position,
+                        err);
     salvage->has_file = code != MCOMP_NOT_FOUND;
-    if (!salvage->has_file && (salvage->note.note.journal || (memory->journal && salvage->note.found != STATE_FILE_VALID)))
+    if (!salvage->has_file && (salvage->state.contents.journal || (memory->journal && salvage->state.file_status != STATE_FILE_VALID)))
         err_set(&salvage->scan.damage, MCOMP_DATA_LOSS, "the journal %s is missing", salvage->path);
     if (code == MCOMP_OK && salvage->scan.damage.code == MCOMP_OK)
         check_identity(salvage);
@@ -84,28 +85,28 @@ static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
 
 /* ---- repair ---- */
 
-/** Gives the old file a second name that no earlier salvage has used. */
+/** Hard-links the old journal under a name that no earlier salvage has used. */
 static enum mcomp_status link_old_file(struct salvage *salvage, struct err *err)
 {
     for (unsigned number = 1;; number++) {
-        snprintf(salvage->kept_path, sizeof salvage->kept_path, "%s.damaged-%u", salvage->path, number);
-        if (link(salvage->path, salvage->kept_path) == 0 && durable_file_sync_directory(salvage->config->journal.directory))
+        snprintf(salvage->old_file_path, sizeof salvage->old_file_path, "%s.damaged-%u", salvage->path, number);
+        if (link(salvage->path, salvage->old_file_path) == 0 && durable_file_sync_directory(salvage->config->journal.directory))
             return MCOMP_OK;
         if (errno != EEXIST)
-            return err_sys(err, errno, "keep the journal as %s", salvage->kept_path);
+            return err_sys(err, errno, "keep the journal as %s", salvage->old_file_path);
     }
 }
 
-/** The next server creates a new journal. */
+/** Gives up the journal, so that the next server creates a new one. */
 static enum mcomp_status abandon_journal(struct salvage *salvage, struct err *err)
 {
     enum mcomp_status code = salvage->has_file ? link_old_file(salvage, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = journal_remove(salvage->config->journal.directory, salvage->name, err);
-    return code == MCOMP_OK ? node_state_replace_journal(&salvage->note, 0, err) : code;
+    return code == MCOMP_OK ? node_state_replace_journal(&salvage->state, 0, err) : code;
 }
 
-/** The journal's name always refers to the old file or to the complete copy. The server refuses the copy until the state file names it. */
+/** Replaces the journal with a copy of its usable part. The swap is atomic, and the server refuses the copy until the state file has its id. */
 static enum mcomp_status replace_journal(struct salvage *salvage, struct err *err)
 {
     const char *directory = salvage->config->journal.directory;
@@ -117,7 +118,7 @@ static enum mcomp_status replace_journal(struct salvage *salvage, struct err *er
     snprintf(copy_name, sizeof copy_name, "%s" COPY_SUFFIX, salvage->name);
     snprintf(copy_path, sizeof copy_path, "%s" COPY_SUFFIX, salvage->path);
     enum mcomp_status code = journal_copy_usable(&salvage->scan, directory, copy_name, id, err);
-    if (code == MCOMP_OK && salvage->memory.exists) /* an unfinished replay, or a placeholder for the lost memory */
+    if (code == MCOMP_OK && salvage->memory.exists) /* the segment is only an unfinished replay, or a placeholder for the lost memory */
         code = segment_remove(salvage->config->grid, salvage->node, err);
     if (code == MCOMP_OK)
         code = link_old_file(salvage, err);
@@ -127,7 +128,7 @@ static enum mcomp_status replace_journal(struct salvage *salvage, struct err *er
         (void)unlink(copy_path);
         return code;
     }
-    return node_state_replace_journal(&salvage->note, id, err);
+    return node_state_replace_journal(&salvage->state, id, err);
 }
 
 /* ---- the report ---- */
@@ -162,7 +163,7 @@ static void report_result(const struct salvage *salvage)
         fprintf(salvage->report, "lost:    all data of node %" PRIu32 " since the last snapshot: no part of the journal is usable\n"
                                  "next:    start the server. It recovers like a node without a journal, with zeros if there is no snapshot\n", salvage->node);
     if (salvage->has_file)
-        fprintf(salvage->report, "The old file is unchanged in %s. Delete it when you no longer need it.\n", salvage->kept_path);
+        fprintf(salvage->report, "The old file is unchanged in %s. Delete it when you no longer need it.\n", salvage->old_file_path);
 }
 
 enum mcomp_status journal_salvage(const struct config *config, uint32_t node, FILE *report, struct err *err)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcompd --salvage-journal: lets a node start again whose journal is damaged, outdated or missing. */
+/** mcompd --salvage-journal: makes a node with a damaged, outdated or missing journal able to start again. */
 #ifndef SERVER_JOURNAL_SALVAGE_H
 #define SERVER_JOURNAL_SALVAGE_H
 

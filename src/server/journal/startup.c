@@ -43,12 +43,12 @@ static bool is_complete(const struct journal *file)
 
 /** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds the only copy of the data. */
 static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, uint32_t node, const struct segment_found *found,
-                                         struct persistent_state *note, struct err *err)
+                                         struct persistent_state *state, struct err *err)
 {
     struct journal *file;
-    bool has_memory = found->exists && (found->journal || !found->lost); /* a placeholder for lost memory does not count */
-    bool id_is_unknown = !has_memory && note->found != STATE_FILE_VALID; /* then any journal may have the node's data */
-    uint64_t id = found->journal ? found->journal : note->note.journal;
+    bool has_memory = found->exists && (found->journal || !found->lost);        /* a placeholder for lost memory does not count */
+    bool id_is_unknown = !has_memory && state->file_status != STATE_FILE_VALID; /* without an id to compare, any journal may hold the node's data */
+    uint64_t id = found->journal ? found->journal : state->contents.journal;
     if (!id && !id_is_unknown)
         return MCOMP_OK;
     enum mcomp_status code = open_file(&file, config, node, err);
@@ -66,9 +66,9 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
         return MCOMP_OK;
     }
     if (same) {
-        struct journal_info facts = *journal_get_info(file);
-        facts.ended = true;
-        code = journal_write_info(file, &facts, err);
+        struct journal_info info = *journal_get_info(file);
+        info.ended = true;
+        code = journal_write_info(file, &info, err);
     }
     if (code != MCOMP_OK)
         log_err(LOG_WARN, "journal", "end", "", err);
@@ -77,15 +77,15 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
                  config->journal.directory);
     if (code == MCOMP_OK)
         journal_close(file);
-    self->ends = found->journal != 0;
-    node_state_set_journal(note, 0);
+    self->is_switched_off = found->journal != 0;
+    node_state_set_journal(state, 0);
     return MCOMP_OK;
 }
 
 /* ---- replay ---- */
 
 /** Applies all remaining records of the journal to the segment. */
-static enum mcomp_status apply_all(struct segment *segment, struct journal *file, struct err *err)
+static enum mcomp_status apply_all_records(struct segment *segment, struct journal *file, struct err *err)
 {
     struct journal_block block;
     bool end = false;
@@ -101,9 +101,10 @@ static enum mcomp_status apply_all(struct segment *segment, struct journal *file
     }
 }
 
-/** Applies the records up to the mark. Stripes that later records changed are flagged, so that the next gap undoes those changes in the journal. */
-static enum mcomp_status apply_until(struct segment *segment, struct journal *file, const struct config *config, uint32_t node,
-                                     const struct journal_mark *mark, struct err *err)
+/** Applies the journal's records up to the mark. Flags the stripes that later records changed, so that they are journaled again with their rolled-back
+ *  contents. */
+static enum mcomp_status apply_until_mark(struct segment *segment, struct journal *file, const struct config *config, uint32_t node,
+                                          const struct journal_mark *mark, struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     struct journal_block block;
@@ -111,7 +112,7 @@ static enum mcomp_status apply_until(struct segment *segment, struct journal *fi
     enum mcomp_status code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
     if (code != MCOMP_OK)
         return code;
-    code = apply_all(segment, past, err);
+    code = apply_all_records(segment, past, err);
     journal_close(past);
     for (bool end = false; code == MCOMP_OK;) {
         code = journal_read(file, &block, &end, err);
@@ -127,22 +128,22 @@ static enum mcomp_status apply_until(struct segment *segment, struct journal *fi
 static enum mcomp_status fill_segment(struct node_journal *self, struct segment *segment, const struct config *config, uint32_t node,
                                       const struct journal_mark *mark, struct err *err)
 {
-    const struct journal_info *facts = journal_get_info(self->file);
+    const struct journal_info *info = journal_get_info(self->file);
     char when[CLOCK_TEXT_BYTES];
-    enum mcomp_status code = segment_check_shape(segment, facts->segment, err);
+    enum mcomp_status code = segment_check_shape(segment, info->segment, err);
     if (code == MCOMP_OK)
-        code = mark ? apply_until(segment, self->file, config, node, mark, err) : apply_all(segment, self->file, err);
+        code = mark ? apply_until_mark(segment, self->file, config, node, mark, err) : apply_all_records(segment, self->file, err);
     if (code != MCOMP_OK)
         return code;
     if (mark)
         log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
                  clock_format_utc(journal_mark_to_utc(self->file, mark->last_ns), when));
-    else if (facts->lags)
+    else if (info->lags)
         log_line(LOG_WARN, "journal", "replay", "", "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
                  "has reported as lost");
-    if (mark || facts->lags)
+    if (mark || info->lags)
         segment_replay_note_loss(segment);
-    segment_replay_end(segment, &(struct segment_journal){.id = facts->id, .last = journal_synced_offset(self->file)});
+    segment_replay_end(segment, &(struct segment_journal){.id = info->id, .last = journal_synced_offset(self->file)});
     return MCOMP_OK;
 }
 
@@ -150,10 +151,10 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
 static enum mcomp_status replay(struct node_journal *self, const struct config *config, const struct segment_options *options, const struct journal_mark *mark,
                                 struct err *err)
 {
-    const struct journal_info *facts = journal_get_info(self->file);
+    const struct journal_info *info = journal_get_info(self->file);
     struct segment_options follows = *options;
     struct segment *segment;
-    uint64_t begin_ns = clock_mono_ns(), longest = facts->redo_bytes > options->redo_bytes ? facts->redo_bytes : options->redo_bytes;
+    uint64_t begin_ns = clock_mono_ns(), longest = info->redo_bytes > options->redo_bytes ? info->redo_bytes : options->redo_bytes;
     char keys[96];
     log_line(LOG_INFO, "journal", "replay", "", "this node lost its memory (a reboot, or /dev/shm was emptied): it is made anew from the journal");
     follows.follow = follows.replay = follows.opens_again = true;
@@ -179,17 +180,18 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
 
 static enum mcomp_status create_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, struct err *err)
 {
-    struct journal_info facts = {.redo_bytes = options->redo_bytes};
+    struct journal_info info = {.redo_bytes = options->redo_bytes};
     char name[JOURNAL_NAME_BYTES];
     journal_name(name, config->grid, options->node);
     journal_close(self->file);
     self->file = NULL;
-    while (facts.id == 0)
-        if (getrandom(&facts.id, sizeof facts.id, 0) != (ssize_t)sizeof facts.id)
+    while (info.id == 0)
+        if (getrandom(&info.id, sizeof info.id, 0) != (ssize_t)sizeof info.id)
             return err_sys(err, errno, "get a random number");
-    enum mcomp_status code = journal_remove(config->journal.directory, name, err); /* first, because the disk may not have space for two */
+    /* remove the old journal first, because the disk may not have space for two */
+    enum mcomp_status code = journal_remove(config->journal.directory, name, err);
     if (code == MCOMP_OK)
-        code = journal_create(&self->file, config->journal.directory, name, config->journal.bytes, &facts, err);
+        code = journal_create(&self->file, config->journal.directory, name, config->journal.bytes, &info, err);
     self->is_new = code == MCOMP_OK;
     return code;
 }
@@ -198,34 +200,34 @@ static enum mcomp_status create_journal(struct node_journal *self, const struct 
 static enum mcomp_status resume_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, uint64_t last,
                                         struct err *err)
 {
-    struct journal_info facts = *journal_get_info(self->file);
+    struct journal_info info = *journal_get_info(self->file);
     enum mcomp_status code = journal_resume(self->file, last, err);
     if (code == MCOMP_OK)
         code = journal_resize(self->file, config->journal.bytes, err);
-    if (code == MCOMP_OK && facts.redo_bytes < options->redo_bytes) {
-        facts.redo_bytes = options->redo_bytes;
-        code = journal_write_info(self->file, &facts, err);
+    if (code == MCOMP_OK && info.redo_bytes < options->redo_bytes) {
+        info.redo_bytes = options->redo_bytes;
+        code = journal_write_info(self->file, &info, err);
     }
     return code;
 }
 
 /* ---- choosing between memory and journal ---- */
 
-static enum mcomp_status fail_foreign(const struct config *config, uint32_t node, const char *owner, struct err *err)
+static enum mcomp_status report_foreign_journal(const struct config *config, uint32_t node, const char *owner, struct err *err)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION, "the journal in %s belongs to other data than %s of node %" PRIu32 ", or the state file is an old copy. "
                    "Put the right file back, or run 'mcompd --salvage-journal', which keeps this one",
                    config->journal.directory, owner, node);
 }
 
-static enum mcomp_status fail_bypassed(const struct config *config, uint32_t node, struct err *err)
+static enum mcomp_status report_outdated_journal(const struct config *config, uint32_t node, struct err *err)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION,
                    "node %" PRIu32 " lost its memory, and the journal in %s is outdated: the node has run without it since. Move the journal away to recover "
                    "from a snapshot, or run 'mcompd --salvage-journal' to use its old data", node, config->journal.directory);
 }
 
-static enum mcomp_status fail_missing(const struct config *config, uint32_t node, bool memory, struct err *err)
+static enum mcomp_status report_missing_journal(const struct config *config, uint32_t node, bool memory, struct err *err)
 {
     if (memory)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
@@ -238,16 +240,16 @@ static enum mcomp_status fail_missing(const struct config *config, uint32_t node
 
 /** Resumes or creates the journal for a segment that survived. */
 static enum mcomp_status open_with_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                         const struct segment_found *found, const struct persistent_state *note, struct err *err)
+                                         const struct segment_found *found, const struct persistent_state *state, struct err *err)
 {
     if (!found->journal)
-        return is_complete(self->file) ? fail_foreign(config, options->node, "the memory", err) : create_journal(self, config, options, err);
-    if (!self->file && note->found == STATE_FILE_VALID && !note->note.journal) /* mcompd --salvage-journal has set it aside */
+        return is_complete(self->file) ? report_foreign_journal(config, options->node, "the memory", err) : create_journal(self, config, options, err);
+    if (!self->file && state->file_status == STATE_FILE_VALID && !state->contents.journal) /* mcompd --salvage-journal has moved the journal away */
         return create_journal(self, config, options, err);
     if (!self->file)
-        return fail_missing(config, options->node, true, err);
+        return report_missing_journal(config, options->node, true, err);
     if (journal_get_info(self->file)->id != found->journal)
-        return fail_foreign(config, options->node, "the memory", err);
+        return report_foreign_journal(config, options->node, "the memory", err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
     enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
@@ -259,59 +261,60 @@ static enum mcomp_status open_with_memory(struct node_journal *self, const struc
 }
 
 /** Defers the replay of a journal that may lack changes that other nodes have seen (common_mark.h). */
-static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct persistent_state *note,
+static enum mcomp_status defer_replay(struct node_journal *self, const struct config *config, uint32_t node, struct persistent_state *state,
                                          struct journal_recovery *recovery, struct err *err)
 {
     log_line(LOG_WARN, "journal", "replay", "",
              "this node lost its memory (a reboot, or /dev/shm was emptied): how far its journal counts depends on the other nodes");
-    node_state_set_journal(note, journal_get_info(self->file)->id);
+    node_state_set_journal(state, journal_get_info(self->file)->id);
     journal_close(self->file);
     self->file = NULL;
-    note->is_missed = true;
+    state->file_is_lost = true;
     return journal_recovery_wait(recovery, config, node, err);
 }
 
 /** Replays or creates the journal for a node without a usable segment. */
 static enum mcomp_status open_without_memory(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                    const struct segment_found *found, struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
+                                    const struct segment_found *found, struct persistent_state *state, struct journal_recovery *recovery, struct err *err)
 {
     struct journal_mark mark;
-    uint64_t recorded_id = note->note.journal;
+    uint64_t recorded_id = state->contents.journal;
     enum journal_recovery_end end = journal_recovery_consume(recovery, &mark);
     if (!self->file && recorded_id)
-        return fail_missing(config, options->node, false, err);
+        return report_missing_journal(config, options->node, false, err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
     if (recorded_id && recorded_id != journal_get_info(self->file)->id)
-        return fail_foreign(config, options->node, "the last memory", err);
-    if (!recorded_id && note->found == STATE_FILE_VALID)
-        return fail_bypassed(config, options->node, err);
+        return report_foreign_journal(config, options->node, "the last memory", err);
+    if (!recorded_id && state->file_status == STATE_FILE_VALID)
+        return report_outdated_journal(config, options->node, err);
     if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->lags)
-        return defer_replay(self, config, options->node, note, recovery, err);
+        return defer_replay(self, config, options->node, state, recovery, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
-    self->came_back = code == MCOMP_OK;
+    self->was_replayed = code == MCOMP_OK;
     return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced_offset(self->file), err) : code;
 }
 
-static enum mcomp_status open_enabled(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                           const struct segment_found *found, struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
+static enum mcomp_status open_enabled_journal(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                           const struct segment_found *found, struct persistent_state *state, struct journal_recovery *recovery,
+                                              struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
     if (journal_filesystem_is_volatile(config->journal.directory))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
                        config->journal.directory);
     enum mcomp_status code = open_file(&self->file, config, options->node, err);
-    if (code == MCOMP_OK && self->file && journal_get_info(self->file)->id == note->note.journal)
-        code = journal_expect_position(self->file, note->note.journal_position, err);
+    if (code == MCOMP_OK && self->file && journal_get_info(self->file)->id == state->contents.journal)
+        code = journal_expect_position(self->file, state->contents.journal_position, err);
     if (code != MCOMP_OK)
         return code;
     bool alone = !found->exists || (found->lost && !found->journal && is_complete(self->file));
-    code = alone ? open_without_memory(self, config, options, found, note, recovery, err) : open_with_memory(self, config, options, found, note, err);
+    code = alone ? open_without_memory(self, config, options, found, state, recovery, err) : open_with_memory(self, config, options, found, state, err);
     if (code != MCOMP_OK || !self->file)
         return code;
-    node_state_set_journal(note, journal_get_info(self->file)->id);
+    node_state_set_journal(state, journal_get_info(self->file)->id);
     self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
     if (self->warning)
         log_line(LOG_WARN, "journal", "open", "", "%s", self->warning);
@@ -326,7 +329,7 @@ static enum mcomp_status add_remedy(enum mcomp_status code, struct err *err)
 }
 
 enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config, const struct segment_options *options,
-                                       struct persistent_state *note, struct journal_recovery *recovery, struct err *err)
+                                       struct persistent_state *state, struct journal_recovery *recovery, struct err *err)
 {
     struct segment_found found;
     enum mcomp_status code = segment_find(options->grid, options->node, &found, err);
@@ -337,52 +340,52 @@ enum mcomp_status node_journal_prepare(struct node_journal *self, const struct c
     if (code != MCOMP_OK)
         return code;
     if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return add_remedy(disable_journal(self, config, options->node, &found, note, err), err);
-    code = open_enabled(self, config, options, &found, note, recovery, err);
+        return add_remedy(disable_journal(self, config, options->node, &found, state, err), err);
+    code = open_enabled_journal(self, config, options, &found, state, recovery, err);
     if (code != MCOMP_OK)
         node_journal_close(self);
     return add_remedy(code, err);
 }
 
-enum mcomp_status node_journal_retire(const struct config *config, uint32_t node, struct persistent_state *note, struct err *err)
+enum mcomp_status node_journal_mark_outdated(const struct config *config, uint32_t node, struct persistent_state *state, struct err *err)
 {
     struct node_journal none = {0};
     struct segment_found found;
     enum mcomp_status code = segment_find(config->grid, node, &found, err);
-    if (code != MCOMP_OK || found.journal) /* segment_open() refuses such memory, so its journal stays valid */
+    if (code != MCOMP_OK || found.journal) /* segment_open() refuses a journaled segment here, so its journal stays valid */
         return code;
-    return add_remedy(disable_journal(&none, config, node, &found, note, err), err);
+    return add_remedy(disable_journal(&none, config, node, &found, state, err), err);
 }
 
 /* ---- opening and closing ---- */
 
 enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
-                                    struct persistent_state *note, struct err *err)
+                                    struct persistent_state *state, struct err *err)
 {
-    struct journal_info facts = *journal_get_info(self->file);
-    struct journal_writer_options options = {.lax = config->journal.mode == CONFIG_JOURNAL_1S,
+    struct journal_info info = *journal_get_info(self->file);
+    struct journal_writer_options options = {.async = config->journal.mode == CONFIG_JOURNAL_1S,
                                              .segment = segment,
                                              .feed = feed,
                                              .journal = self->file,
                                              .is_new = self->is_new,
-                                             .room = feed_capacity(config)};
+                                             .feed_capacity = feed_capacity(config)};
     if (self->is_new)
-        segment_get_shape(segment, facts.segment);
-    facts.lags |= options.lax; /* must be durable before the first reply */
-    bool knows_start = facts.start[0].base.offset == facts.base.offset && facts.start[0].base.position == facts.base.position;
+        segment_get_shape(segment, info.segment);
+    info.lags |= options.async; /* this flag must be durable before the first reply is sent */
+    bool knows_start = info.start[0].base.offset == info.base.offset && info.start[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */
-        journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = facts.base_end, .since_ns = journal_now(self->file)});
-    enum mcomp_status code = journal_write_info(self->file, &facts, err); /* in any case: this repairs a damaged or outdated header page */
+        journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = info.base_end, .since_ns = journal_now(self->file)});
+    enum mcomp_status code = journal_write_info(self->file, &info, err); /* always write it, to repair a damaged or outdated header page */
     if (code != MCOMP_OK)
         return code;
     if (self->is_new) {
-        segment_journal_attach(segment, facts.id);
+        segment_journal_attach(segment, info.id);
     } else {
         (void)segment_journal_resume(segment, journal_next_location(self->file)->position);
     }
     self->file = NULL;
     code = journal_writer_open(&self->writer, &options, err);
-    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, note->node, note, err) : code;
+    return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, state->node, state, err) : code;
 }
 
 void node_journal_close(struct node_journal *self)

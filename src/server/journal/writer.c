@@ -23,21 +23,21 @@
 
 #define IDLE_NS UINT64_C(1000000000)   /* longest sleep while idle */
 #define PARTIAL_NS UINT64_C(1000000)      /* sleep while a record is still being written */
-#define YIELDS 100u                     /* yields before that sleep */
+#define YIELDS 100u                     /* sched_yield() calls before the thread sleeps for PARTIAL_NS */
 #define HANG_NS UINT64_C(10000000000) /* a sync that takes this long counts as failed */
-#define HANG_STOP_NS UINT64_C(3000000000) /* that limit during shutdown */
-#define ASYNC_LEAD_NS UINT64_C(900000000)     /* async mode: how far replies may lead the disk; below 1 s because their clock is coarse */
+#define HANG_STOP_NS UINT64_C(3000000000) /* replaces HANG_NS during shutdown */
+#define ASYNC_LEAD_NS UINT64_C(900000000)     /* async mode: how far replies may run ahead of the disk; below 1 s because they read a coarse clock */
 #define GATHER_NS UINT64_C(250000000)  /* async mode: interval between syncs */
 #define GATHER_BYTES (UINT64_C(8) << 20) /* async mode: pending bytes that trigger an early sync */
 #define POLL_NS UINT64_C(50000000)   /* async mode: interval for checking the pending bytes */
 #define UPKEEP_NS UINT64_C(1000000000) /* interval for checking the file, and for updating the durable position in its header */
 #define QUEUED_MARKS 8u /* capacity of the queue of unwritten marks */
-#define BASES_PER_RING 8u  /* a large journal gets a new base after each such fraction of the file */
-#define BASE_DISTANCE 4u /* minimum distance between such bases, in segment sizes */
-#define RESERVED_BASES 3u /* free space when a base starts, in bases: itself, concurrent writes, and one interrupted base */
+#define BASES_PER_RING 8u  /* a large journal gets about this many bases (checkpoints) per pass through the file */
+#define BASE_DISTANCE 4u /* minimum distance between those bases, as a multiple of the segment size */
+#define RESERVED_BASES 3u /* free space needed to start a base, in base sizes: one for it, one for concurrent writes, one for an interrupted base */
 
 struct journal_writer {
-    _Atomic bool refuses;     /* must be first, for journal_writer_refuses() */
+    _Atomic bool refuses_changes;     /* must be first, for journal_writer_refuses_changes() */
     struct receiver receiver;
     struct journal_writer_options options;
     struct journal_base *base; /* owned */
@@ -47,31 +47,31 @@ struct journal_writer {
     enum journal_job job;      /* current job of the base thread */
     struct journal_location begin; /* where the base in progress starts */
     bool paused;               /* the node is not serving clients, as during a restore */
-    uint64_t awaited;          /* position from which replies wait for a new journal, or 0 before its first base */
-    uint64_t verified_ns, noted_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
+    uint64_t awaited;          /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
+    uint64_t verified_ns, header_updated_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
     /* Shared between threads. */
-    _Atomic uint64_t noted_position; /* copy of journal_recorded_position() */
+    _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
     _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
     _Atomic bool damaged;      /* a replay from the newest base would fail */
-    _Atomic bool sleeps, job_done, is_whole;
+    _Atomic bool sleeping, job_done, is_complete;
     _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
-    _Atomic bool stopping;     /* the server is shutting down */
-    _Atomic bool quits;        /* no thread changes the segment any more */
-    _Atomic bool given_up;     /* the disk failed during shutdown, and waiting replies were dropped */
-    _Atomic uint64_t began_ns; /* start of the write or sync in progress, or 0 */
+    _Atomic bool stopping;          /* the server is shutting down */
+    _Atomic bool must_exit;         /* no thread changes the segment any more */
+    _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
+    _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
-    pthread_mutex_t lock;      /* guards the fields below */
-    pthread_cond_t work;       /* signalled when there are records to write */
-    pthread_cond_t changed;    /* signalled when the journal becomes complete or fails, or the thread exits */
-    struct err problem;        /* the current failure, or MCOMP_OK */
-    bool ended;
+    pthread_mutex_t lock;           /* guards the fields below */
+    pthread_cond_t work;            /* signalled when there are records to write */
+    pthread_cond_t changed;         /* signalled when the journal becomes complete or fails, or the thread exits */
+    struct err problem;             /* the current failure, or MCOMP_OK */
+    bool exited;
     struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
     struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
     uint32_t mark_count;
     uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
     struct timeline mark_timeline;
     uint64_t marked_ns;        /* when a mark was last written, monotonic */
-    uint64_t marks_from;       /* marks before this position are invalid, because they are inside a gap */
+    uint64_t marks_from;       /* marks before this position are invalid, because the journal lacks changes from that period */
 };
 
 /* ---- sleeping ---- */
@@ -83,14 +83,14 @@ static void wake_thread(struct journal_writer *writer)
     pthread_mutex_unlock(&writer->lock);
 }
 
-/** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeps` before it checks for records, and callers do the reverse. */
+/** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeping` before it checks for records, and callers do the reverse. */
 static void expedite_cb(struct receiver *receiver, bool spins)
 {
     struct journal_writer *writer = (void *)((char *)receiver - offsetof(struct journal_writer, receiver));
     (void)spins;
-    if (writer->options.lax)
+    if (writer->options.async)
         atomic_store(&writer->expedited, true);
-    if (atomic_load(&writer->sleeps) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->taken))
+    if (atomic_load(&writer->sleeping) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->consumed))
         wake_thread(writer);
 }
 
@@ -103,9 +103,9 @@ static void recorded_cb(void *arg)
 
 static bool has_work(struct journal_writer *writer)
 {
-    uint64_t bytes = segment_changes_end(writer->options.segment) - atomic_load(&writer->receiver.taken);
-    bool gathers = writer->options.lax && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->expedited);
-    return atomic_load(&writer->job_done) || atomic_load(&writer->quits) || bytes > (gathers ? GATHER_BYTES : 0);
+    uint64_t bytes = segment_changes_end(writer->options.segment) - atomic_load(&writer->receiver.consumed);
+    bool gathers = writer->options.async && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->expedited);
+    return atomic_load(&writer->job_done) || atomic_load(&writer->must_exit) || bytes > (gathers ? GATHER_BYTES : 0);
 }
 
 /** Sleeps for at most `ns`. If `wakes_for_work` is set, pending or new work ends the sleep. */
@@ -114,10 +114,10 @@ static void sleep_for(struct journal_writer *writer, uint64_t ns, bool wakes_for
     uint64_t until_ns = clock_mono_ns() + ns;
     const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
     pthread_mutex_lock(&writer->lock);
-    atomic_store(&writer->sleeps, wakes_for_work);
+    atomic_store(&writer->sleeping, wakes_for_work);
     if (!wakes_for_work || !has_work(writer))
         (void)pthread_cond_timedwait(&writer->work, &writer->lock, &until);
-    atomic_store(&writer->sleeps, false);
+    atomic_store(&writer->sleeping, false);
     pthread_mutex_unlock(&writer->lock);
 }
 
@@ -147,7 +147,7 @@ static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
     }
 }
 
-bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
+bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
 {
     LOCK_GUARD(&writer->lock);
     if (time_ns <= writer->newest_mark_ns)
@@ -200,7 +200,7 @@ static bool attach_marks(struct journal_writer *writer, uint64_t end)
 /** Returns true if an idle node should write an empty block for its marks. Asynchronous mode does so at once, because a power cut rolls back to a mark. */
 static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
 {
-    uint64_t pause_ns = writer->options.lax ? 0 : JOURNAL_MARK_NS / 2;
+    uint64_t pause_ns = writer->options.async ? 0 : JOURNAL_MARK_NS / 2;
     pthread_mutex_lock(&writer->lock);
     bool due = writer->mark_count && writer->job == JOURNAL_JOB_NONE && now_ns >= writer->marked_ns + pause_ns;
     pthread_mutex_unlock(&writer->lock);
@@ -222,7 +222,7 @@ static void report_failure(struct journal_writer *writer, const struct err *err)
     pthread_mutex_lock(&writer->lock);
     bool is_new = writer->problem.code == MCOMP_OK;
     writer->problem = *err;
-    atomic_store(&writer->refuses, true);
+    atomic_store(&writer->refuses_changes, true);
     pthread_cond_broadcast(&writer->changed);
     pthread_mutex_unlock(&writer->lock);
     if (is_new)
@@ -231,18 +231,18 @@ static void report_failure(struct journal_writer *writer, const struct err *err)
 
 static void clear_failure(struct journal_writer *writer)
 {
-    if (!atomic_load_explicit(&writer->refuses, memory_order_relaxed))
+    if (!atomic_load_explicit(&writer->refuses_changes, memory_order_relaxed))
         return;
     pthread_mutex_lock(&writer->lock);
     writer->problem = (struct err){.code = MCOMP_OK};
-    atomic_store(&writer->refuses, false);
+    atomic_store(&writer->refuses_changes, false);
     pthread_mutex_unlock(&writer->lock);
     log_line(LOG_INFO, "journal", "write", "", "the disk takes changes again");
 }
 
 static enum mcomp_status sync_file(struct journal_writer *writer, struct err *err)
 {
-    uint64_t begin_ns = atomic_load_explicit(&writer->began_ns, memory_order_relaxed);
+    uint64_t begin_ns = atomic_load_explicit(&writer->io_started_ns, memory_order_relaxed);
     enum mcomp_status code = journal_sync(writer->options.journal, err);
     uint64_t took_ns = clock_mono_ns() - begin_ns;
     atomic_fetch_add_explicit(&writer->syncs, 1, memory_order_relaxed);
@@ -258,7 +258,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
     uint64_t until = segment_changes_end(segment), gap_end;
     uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_FILL : 0;
     enum mcomp_status code = MCOMP_OK;
-    *end = atomic_load(&writer->receiver.taken);
+    *end = atomic_load(&writer->receiver.consumed);
     while (code == MCOMP_OK && *end < until) {
         const uint8_t *records;
         size_t bytes = segment_changes_get(segment, *end, JOURNAL_BLOCK_BYTES, &records);
@@ -279,19 +279,19 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
 /** In asynchronous mode, lets replies run ahead of the disk. Every change acknowledged before `time_ns` must be durable. */
 static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
 {
-    if (writer->options.lax)
+    if (writer->options.async)
         atomic_store(&writer->receiver.async_until_ns, time_ns + ASYNC_LEAD_NS);
 }
 
-/** Records in the header that no acknowledged change is missing. If that fails, a replay merely assigns a new segment id without need. */
+/** Records in the header that no acknowledged change is missing. If this write fails, a later replay only assigns a new segment id unnecessarily. */
 static void clear_lag_flag(struct journal_writer *writer)
 {
-    struct journal_info facts = *journal_get_info(writer->options.journal);
+    struct journal_info info = *journal_get_info(writer->options.journal);
     struct err err;
-    if (!facts.lags)
+    if (!info.lags)
         return;
-    facts.lags = false;
-    if (journal_write_info(writer->options.journal, &facts, &err) != MCOMP_OK)
+    info.lags = false;
+    if (journal_write_info(writer->options.journal, &info, &err) != MCOMP_OK)
         log_err(LOG_WARN, "journal", "write", "", &err);
 }
 
@@ -300,21 +300,21 @@ static bool write_pending(struct journal_writer *writer)
 {
     struct err err;
     enum journal_job job = writer->job;
-    uint64_t end, taken = atomic_load(&writer->receiver.taken), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
+    uint64_t end, taken = atomic_load(&writer->receiver.consumed), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
     atomic_store(&writer->job_done, false);
     bool marks = all == taken && marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
         extend_async_lead(writer, now_ns);
         return false;
     }
-    atomic_store(&writer->began_ns, now_ns);
+    atomic_store(&writer->io_started_ns, now_ns);
     enum mcomp_status code = append_records(writer, &end, &err);
     if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
         code = journal_append(writer->options.journal, 0, NULL, 0, &err);
     bool any = end != taken || writer->job != job || marks;
     if (code == MCOMP_OK && any)
         code = sync_file(writer, &err);
-    atomic_store(&writer->began_ns, 0);
+    atomic_store(&writer->io_started_ns, 0);
     if (code != MCOMP_OK) {
         writer->job = job;
         report_failure(writer, &err);
@@ -323,11 +323,11 @@ static bool write_pending(struct journal_writer *writer)
     if (!any)
         return false;
     segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));
-    atomic_store(&writer->receiver.taken, end);
-    if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.lax)
+    atomic_store(&writer->receiver.consumed, end);
+    if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
         clear_lag_flag(writer);
-    if (writer->job != JOURNAL_JOB_GAP) { /* a replay never stops inside a gap */
-        atomic_store(&writer->receiver.has, end);
+    if (writer->job != JOURNAL_JOB_GAP) { /* a replay must not stop before the missing changes are all recorded */
+        atomic_store(&writer->receiver.stored, end);
         if (end >= all)
             extend_async_lead(writer, now_ns);
     }
@@ -338,12 +338,12 @@ static bool write_pending(struct journal_writer *writer)
 
 /* ---- upkeep of the file ---- */
 
-/** Returns false if the next server would not find this file. Writing to it would protect nothing, so that counts as a failure of the disk. */
+/** Returns false if the journal file was moved or deleted, so that the next server would not find it. That counts as a disk failure. */
 static bool verify_file(struct journal_writer *writer)
 {
     struct err err;
     uint64_t now_ns = clock_mono_ns();
-    if (now_ns < writer->verified_ns + UPKEEP_NS && !atomic_load(&writer->refuses))
+    if (now_ns < writer->verified_ns + UPKEEP_NS && !atomic_load(&writer->refuses_changes))
         return true;
     writer->verified_ns = now_ns;
     enum mcomp_status code = journal_verify_file(writer->options.journal, &err);
@@ -355,30 +355,30 @@ static bool verify_file(struct journal_writer *writer)
     return false;
 }
 
-/** Copies the durable position to the header, so that the loss of any block before it is recognised as damage. If changes are refused although no record
- *  waits, this write also finds out whether the disk works again. A failure is left for the next block to report. */
+/** Writes the durable position to the header, so that a missing block before it is recognised as damage. While changes are being refused and no record is
+ *  pending, this write also tests whether the disk works again. If it fails, the next block write reports the error. */
 static void record_position(struct journal_writer *writer, bool at_once)
 {
     struct journal *journal = writer->options.journal;
     struct err err;
     uint64_t now_ns = clock_mono_ns();
-    bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken);
-    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) && (at_once || now_ns >= writer->noted_ns + UPKEEP_NS);
-    if (atomic_load(&writer->refuses) ? is_idle : is_due) {
-        writer->noted_ns = now_ns;
-        atomic_store(&writer->began_ns, now_ns);
+    bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed);
+    bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) && (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
+    if (atomic_load(&writer->refuses_changes) ? is_idle : is_due) {
+        writer->header_updated_ns = now_ns;
+        atomic_store(&writer->io_started_ns, now_ns);
         enum mcomp_status code = journal_write_info(journal, journal_get_info(journal), &err);
-        atomic_store(&writer->began_ns, 0);
+        atomic_store(&writer->io_started_ns, 0);
         if (code != MCOMP_OK)
             return;
         clear_failure(writer);
     }
-    atomic_store(&writer->noted_position, journal_recorded_position(journal));
+    atomic_store(&writer->header_position, journal_recorded_position(journal));
 }
 
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer)
 {
-    return atomic_load(&writer->noted_position);
+    return atomic_load(&writer->header_position);
 }
 
 void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset)
@@ -400,83 +400,84 @@ static void check_damage(struct journal_writer *writer)
 
 /* ---- bases ---- */
 
-static uint64_t used(const struct journal *journal)
+static uint64_t used_bytes(const struct journal *journal)
 {
     return journal_bytes(journal) - journal_free_bytes(journal);
 }
 
 static bool has_usable_base(const struct journal_writer *writer)
 {
-    return atomic_load(&writer->is_whole) && !atomic_load(&writer->damaged);
+    return atomic_load(&writer->is_complete) && !atomic_load(&writer->damaged);
 }
 
 static void set_complete(struct journal_writer *writer)
 {
     char keys[64];
-    snprintf(keys, sizeof keys, "bytes=%" PRIu64, used(writer->options.journal));
+    snprintf(keys, sizeof keys, "bytes=%" PRIu64, used_bytes(writer->options.journal));
     log_line(LOG_INFO, "journal", "base", keys, "the journal has all data of the node: a power cut costs nothing from now on");
     pthread_mutex_lock(&writer->lock);
-    atomic_store(&writer->is_whole, true);
+    atomic_store(&writer->is_complete, true);
     pthread_cond_broadcast(&writer->changed);
     pthread_mutex_unlock(&writer->lock);
 }
 
-/** Makes the base in progress the start of a replay, once all of it is durable. */
+/** Completes the base (checkpoint) in progress once all of it is durable, so that replays start from it. */
 static void finish_base(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
-    struct journal_info facts = *journal_get_info(journal);
+    struct journal_info info = *journal_get_info(journal);
     struct err err;
-    uint64_t end, taken = atomic_load(&writer->receiver.taken);
+    uint64_t end, taken = atomic_load(&writer->receiver.consumed);
     if (!journal_base_is_recorded(writer->base, &end) || taken < end)
         return;
-    if (!atomic_load(&writer->is_whole)) { /* a first base must also cover the changes that were acknowledged without waiting */
+    if (!atomic_load(&writer->is_complete)) { /* a first base must also cover the changes that were acknowledged without waiting */
         if (writer->awaited == 0)
-            writer->awaited = feed_await(writer->options.feed, &writer->receiver);
+            writer->awaited = feed_start_awaiting(writer->options.feed, &writer->receiver);
         end = writer->awaited > end ? writer->awaited : end;
     }
     if (taken < end)
         return;
-    facts.base = writer->begin;
-    facts.base_end = end;
+    info.base = writer->begin;
+    info.base_end = end;
     uint64_t now_ns = journal_now(journal);
-    journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
+    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
                                                         .follows_damage = atomic_load(&writer->damaged)});
-    if (journal_write_info(journal, &facts, &err) != MCOMP_OK) {
+    if (journal_write_info(journal, &info, &err) != MCOMP_OK) {
         report_failure(writer, &err);
         return;
     }
     clear_failure(writer);
     writer->job = JOURNAL_JOB_NONE;
-    if (atomic_exchange(&writer->damaged, false) || !atomic_load(&writer->is_whole))
+    if (atomic_exchange(&writer->damaged, false) || !atomic_load(&writer->is_complete))
         set_complete(writer);
 }
 
-/** Returns the space for this many bases, plus the lead of clients and the records pending in the feed. */
-static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t room)
+/** Returns the journal space needed for this many bases (checkpoints), plus concurrent client writes and the records pending in the feed. */
+static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t feed_bytes)
 {
-    return bases * (segment_size + segment_size / 64) + 2 * room;
+    return bases * (segment_size + segment_size / 64) + 2 * feed_bytes;
 }
 
-bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t room)
+bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes)
 {
-    return journal_free_bytes(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, room);
+    return journal_free_bytes(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
 }
 
-/** Returns the distance between bases. The past can be rebuilt only from a surviving base, so a large journal needs several. */
+/** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the file, so a large journal needs
+ *  several. */
 static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
 {
     uint64_t part = journal_bytes(journal) / BASES_PER_RING, least = BASE_DISTANCE * segment_size;
     return part > least ? part : least;
 }
 
-/** Finishes the base in progress, or starts a new one before space runs out. Older blocks are freed only when a base is complete. */
+/** Finishes the base (checkpoint) in progress, or starts a new one before space runs out. Older blocks are freed only when a base is complete. */
 static void manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
-    uint64_t size = segment_size(writer->options.segment), needed = space_for_bases(RESERVED_BASES, size, writer->options.room);
-    bool has_room = journal_free_bytes(journal) >= needed && used(journal) < bytes_between_bases(journal, size);
-    atomic_store_explicit(&writer->used, used(journal), memory_order_relaxed);
+    uint64_t size = segment_size(writer->options.segment), needed = space_for_bases(RESERVED_BASES, size, writer->options.feed_capacity);
+    bool has_room = journal_free_bytes(journal) >= needed && used_bytes(journal) < bytes_between_bases(journal, size);
+    atomic_store_explicit(&writer->used, used_bytes(journal), memory_order_relaxed);
     if (writer->job == JOURNAL_JOB_BASE)
         finish_base(writer);
     check_damage(writer);
@@ -500,17 +501,17 @@ static void check_paused(struct journal_writer *writer)
 static void record_times(struct journal_writer *writer)
 {
     struct err ignored;
-    if (!atomic_load(&writer->refuses))
+    if (!atomic_load(&writer->refuses_changes))
         (void)!journal_record_times(writer->options.journal, &ignored);
 }
 
 /** Returns true if the thread should exit. An unfinished base does not keep it running. */
 static bool should_exit(struct journal_writer *writer)
 {
-    if (!atomic_load(&writer->quits))
+    if (!atomic_load(&writer->must_exit))
         return false;
-    return atomic_load(&writer->given_up) || atomic_load(&writer->refuses) ||
-           (writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken));
+    return atomic_load(&writer->given_up) || atomic_load(&writer->refuses_changes) ||
+           (writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed));
 }
 
 static void *writer_main(void *arg)
@@ -519,7 +520,7 @@ static void *writer_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "journal");
     priority_prompt(); /* clients wait for this thread */
     for (uint32_t yields = 0; !should_exit(writer);) {
-        if (writer->options.lax)
+        if (writer->options.async)
             gather_records(writer);
         check_paused(writer);
         bool has_file = verify_file(writer), wrote = has_file && write_pending(writer);
@@ -527,25 +528,25 @@ static void *writer_main(void *arg)
             record_position(writer, false);
             record_times(writer);
         }
-        if (!atomic_load(&writer->refuses))
+        if (!atomic_load(&writer->refuses_changes))
             manage_bases(writer);
-        if (atomic_load(&writer->refuses))
+        if (atomic_load(&writer->refuses_changes))
             sleep_for(writer, IDLE_NS, false);
         else if (wrote)
             yields = 0;
-        else if (segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.taken))
-            sleep_for(writer, writer->options.lax || writer->job != JOURNAL_JOB_NONE ? PARTIAL_NS : IDLE_NS, true);
+        else if (segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed))
+            sleep_for(writer, writer->options.async || writer->job != JOURNAL_JOB_NONE ? PARTIAL_NS : IDLE_NS, true);
         else if (++yields < YIELDS) /* another thread is still writing a record */
             sched_yield();
         else
             sleep_for(writer, PARTIAL_NS, false);
     }
-    if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses)) {
+    if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses_changes)) {
         clear_lag_flag(writer);
         record_position(writer, true);
     }
     pthread_mutex_lock(&writer->lock);
-    writer->ended = true;
+    writer->exited = true;
     pthread_cond_broadcast(&writer->changed);
     pthread_mutex_unlock(&writer->lock);
     return NULL;
@@ -566,15 +567,15 @@ static void drop_waiting_replies(struct journal_writer *writer)
 
 void journal_writer_check_disk(struct journal_writer *writer)
 {
-    uint64_t began_ns = atomic_load(&writer->began_ns), now_ns = clock_mono_ns();
+    uint64_t began_ns = atomic_load(&writer->io_started_ns), now_ns = clock_mono_ns();
     bool stopping = atomic_load(&writer->stopping);
     uint64_t elapsed_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
-    if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses)) {
+    if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses_changes)) {
         struct err err;
         err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", elapsed_ns / 1000000000u);
         report_failure(writer, &err);
     }
-    if (stopping && atomic_load(&writer->refuses))
+    if (stopping && atomic_load(&writer->refuses_changes))
         drop_waiting_replies(writer);
 }
 
@@ -587,7 +588,8 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     pthread_mutex_unlock(&writer->lock);
     status->state = fails ? JOURNAL_STATE_FAILS : has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
     uint64_t async_until_ns = atomic_load(&writer->receiver.async_until_ns);
-    status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns; /* the clock that replies use */
+    /* use the same coarse clock as the replies */
+    status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
     status->percent = journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
     status->used = atomic_load(&writer->used);
@@ -606,11 +608,12 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
     }
     writer->options = *options;
-    writer->receiver.hurry = expedite_cb;
+    writer->receiver.wake = expedite_cb;
     writer->receiver.needs_all = true;
     atomic_store(&writer->receiver.answered, UINT64_MAX);
-    atomic_store(&writer->receiver.async_until_ns, options->lax); /* already expired: the previous server's last changes are not durable yet */
-    atomic_store(&writer->is_whole, !options->is_new);
+    /* start with an expired deadline, since the previous server's last changes are not durable yet */
+    atomic_store(&writer->receiver.async_until_ns, options->async);
+    atomic_store(&writer->is_complete, !options->is_new);
     writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();
@@ -618,11 +621,11 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     pthread_mutex_init(&writer->lock, NULL);
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);
-    feed_add(options->feed, &writer->receiver);
+    feed_add_receiver(options->feed, &writer->receiver);
     uint64_t first = feed_subscribe(options->feed, &writer->receiver, true);
     MC_ASSERT(first == journal_next_location(options->journal)->position);
     if (!options->is_new)
-        (void)feed_await(options->feed, &writer->receiver);
+        (void)feed_start_awaiting(options->feed, &writer->receiver);
     *out = writer;
     return MCOMP_OK;
 }
@@ -639,7 +642,7 @@ enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait,
         return err_thread(err, rc, "start the thread for the journal");
     writer->started = true;
     pthread_mutex_lock(&writer->lock);
-    while (wait && !atomic_load(&writer->is_whole) && writer->problem.code == MCOMP_OK)
+    while (wait && !atomic_load(&writer->is_complete) && writer->problem.code == MCOMP_OK)
         pthread_cond_wait(&writer->changed, &writer->lock);
     if (wait && writer->problem.code != MCOMP_OK) {
         *err = writer->problem;
@@ -662,9 +665,9 @@ static bool wait_for_exit(struct journal_writer *writer)
         uint64_t until_ns = clock_mono_ns() + IDLE_NS;
         const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000u), .tv_nsec = (long)(until_ns % 1000000000u)};
         pthread_mutex_lock(&writer->lock);
-        if (!writer->ended)
+        if (!writer->exited)
             (void)pthread_cond_timedwait(&writer->changed, &writer->lock, &until);
-        bool ended = writer->ended;
+        bool ended = writer->exited;
         pthread_mutex_unlock(&writer->lock);
         if (ended)
             return true;
@@ -678,7 +681,7 @@ bool journal_writer_stop(struct journal_writer *writer)
     if (!writer)
         return true;
     atomic_store(&writer->stopping, true);
-    atomic_store(&writer->quits, true);
+    atomic_store(&writer->must_exit, true);
     wake_thread(writer);
     if (writer->started && !wait_for_exit(writer))
         return false;

@@ -2,8 +2,8 @@
 /** The thread that writes and syncs the node's journal. It is a receiver of the change feed (feed.h), so replies wait until their changes are durable.
  *
  *  Each round appends all pending records, syncs them as a group, and confirms them. If the disk fails, the server must refuse new changes
- *  (journal_writer_refuses), and the thread retries each second from the records in memory. Replies do not wait for a new journal until its first base is
- *  durable.
+ *  (journal_writer_refuses_changes), and the thread retries each second from the records in memory. Replies do not wait for a new journal until its first base
+ *  is durable.
  *
  *  In asynchronous mode (journal = "1s"), the thread syncs four times a second, and replies do not wait while all changes older than a second are durable. If
  *  the disk falls further behind, they wait as usual. So a power cut loses at most one second of acknowledged changes. */
@@ -22,17 +22,17 @@ struct journal_writer;
 struct segment;
 
 struct journal_writer_options {
-    bool lax;                /* asynchronous mode: replies may be a second ahead of the disk */
+    bool async;              /* asynchronous mode: replies may be a second ahead of the disk */
     struct segment *segment; /* borrowed; not yet in use, and prepared by segment_journal_attach() or segment_journal_resume() */
     struct feed *feed;       /* borrowed; the segment's change feed */
     struct journal *journal; /* ownership passes to the writer, even on failure */
     bool is_new;             /* the journal is empty */
-    uint64_t room;           /* capacity of the feed, from feed_capacity() */
+    uint64_t feed_capacity;  /* capacity of the feed, from feed_capacity() */
 };
 
 /** Returns true if the journal has space for a new base and for concurrent client writes. It may not if servers were repeatedly killed during a base; then
  *  it must be re-created. */
-bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t room);
+bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes);
 
 /** Creates the writer and turns on the recording of changes. Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status journal_writer_open(struct journal_writer **writer, const struct journal_writer_options *options, struct err *err);
@@ -52,33 +52,34 @@ void journal_writer_free(struct journal_writer *writer);
 /** Detects a sync that hangs. Call it once a second, from any thread. */
 void journal_writer_check_disk(struct journal_writer *writer);
 
-/** Returns a position that the file's header calls durable. It follows the last change within a second. Any thread. */
+/** Returns the durable position that is stored in the file's header. It catches up with the last change within a second. Thread-safe. */
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer);
 
 /** Reports a bad block that journal_scrub_step() has found. The writer then appends a new base, so that a replay no longer needs the block. Any thread. */
 void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_position, uint64_t offset);
 
 /** Returns true if changes must be refused because the journal cannot store them. Returns false for NULL. Any thread. */
-static inline bool journal_writer_refuses(const struct journal_writer *writer)
+static inline bool journal_writer_refuses_changes(const struct journal_writer *writer)
 {
     return writer && atomic_load_explicit((const _Atomic bool *)writer, memory_order_relaxed);
 }
 
-/** Records a mark at this steady time of the leader (snapd/past/marker.h). Writes must be frozen on all nodes. shift_ns and measured are as for
- *  timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks. Any thread, like the next three. */
-MUST_CHECK bool journal_writer_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);
+/** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's steady clock. Writes must be frozen on
+ *  all nodes. shift_ns and measured are as for timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks.
+ *  Thread-safe, like the next three functions. */
+MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);
 
 /** Records an earlier mark again, after the node has rolled back to it. */
 void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns);
 
-/** Returns the steady time of the newest mark, or 0, and sets *shift_ns to its shift. */
+/** Returns the steady-clock time of the newest mark, or 0. Sets *shift_ns to the shift that was recorded with it (see timeline_observe()). */
 uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns);
 
-/** Returns what the leader's wall clock showed at a mark. */
+/** Converts the steady-clock time of a mark to the leader's wall-clock time. */
 uint64_t journal_writer_mark_utc(struct journal_writer *writer, uint64_t time_ns);
 
 enum journal_state {
-    JOURNAL_STATE_FIRST, /* the first base, or one after damage, is being written, so the journal protects nothing yet */
+    JOURNAL_STATE_FIRST, /* no usable base (checkpoint) exists yet, so the journal protects nothing */
     JOURNAL_STATE_WHOLE, /* all acknowledged changes are durable */
     JOURNAL_STATE_FAILS  /* the disk fails, so changes are refused */
 };

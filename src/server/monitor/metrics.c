@@ -29,11 +29,11 @@
 typedef Mcomp__Snapshot__V1__RoundStatus RoundStatus;
 
 struct metrics {
-    const struct config *config; /* borrowed */
-    pthread_rwlock_t serving;    /* guards the next */
-    struct server *server;       /* borrowed; NULL: the process does not serve the node now */
-    pthread_mutex_t lock;        /* guards the next, which may take seconds: each request has a thread, so that others are answered meanwhile */
-    struct snapshots *snapshots; /* owned; NULL: the node has no snapshot process */
+    const struct config *config;              /* borrowed */
+    pthread_rwlock_t serving;                 /* guards the next */
+    struct server *server;                    /* borrowed; NULL: the process does not serve the node now */
+    pthread_mutex_t lock;                     /* guards the next, which may take seconds: each request has a thread, so that others are answered meanwhile */
+    struct snapshot_status_client *snapshots; /* owned; NULL: the node has no snapshot process */
     struct structure_counter *counter; /* owned */
     struct listener listener;
     struct ev_loop *loop;  /* owned; accepts connections on `thread`, so that /alive answers while the main loop replays a journal */
@@ -91,7 +91,7 @@ static void put_node(FILE *out, const struct server *server, const Mcomp__V1__St
         {"mcomp_transactions_resolved_total", "counter", "Transactions that the nodes completed without their client.", status->transactions_resolved},
         {"mcomp_locks_held", "gauge", "Holders of locks.", status->locks_held},
         {"mcomp_locks_waiting", "gauge", "Requests that wait for a lock to be released.", status->locks_waited_for},
-        {"mcomp_locks_freed_total", "counter", "Locks freed because their holders were gone.", lock_service_count(server->node.locks).freed},
+        {"mcomp_locks_freed_total", "counter", "Locks freed because their holders were gone.", lock_service_get_counts(server->node.locks).freed},
         {"mcomp_oplog_dropped_total", "counter", "Operations missing from the operation log, which could not keep up.", status->oplog_dropped},
     };
     fprintf(out, "# HELP mcomp_info What this node is.\n# TYPE mcomp_info gauge\nmcomp_info{grid=\"%s\",node=\"%" PRIu32 "\",version=\"%s\"} 1\n",
@@ -150,12 +150,12 @@ static void put_operations(FILE *out, const struct stats *all)
           "# TYPE mcomp_operation_duration_seconds histogram\n",
           out);
     for (int op = 0; op < WIRE_OP_COUNT; op++)
-        if (stat_get(&all->operation[op].count) && !(server_operations[op].is & OP_KEPT)) /* which waits because it is asked to */
+        if (stat_get(&all->operation[op].count) && !(server_operations[op].flags & OP_DEFERRED_REPLY)) /* which waits because it is asked to */
             put_latency(out, server_operations[op].name, &all->operation[op]);
 }
 
 /** Names have no character that would need escaping. */
-static void put_by_user(FILE *out, const struct user_sum *sums, size_t count, const char *name, const char *help, enum traffic_kind read,
+static void put_by_user(FILE *out, const struct user_totals *sums, size_t count, const char *name, const char *help, enum traffic_kind read,
                         enum traffic_kind written)
 {
     fprintf(out, "# HELP %s %s\n# TYPE %s counter\n", name, help, name);
@@ -168,8 +168,8 @@ static void put_by_user(FILE *out, const struct user_sum *sums, size_t count, co
 /** Nothing, if no user was ever connected: without a section security. */
 static void put_users(FILE *out)
 {
-    struct user_sum sums[USERS_COUNTED_MAX + 2];
-    size_t count = connected_users_sum(sums);
+    struct user_totals sums[USERS_COUNTED_MAX + 2];
+    size_t count = connected_users_get_totals(sums);
     if (count == 0)
         return;
     fputs("# HELP mcomp_user_connections Connections open now, by user.\n# TYPE mcomp_user_connections gauge\n", out);
@@ -212,7 +212,7 @@ static void put_last_snapshot(FILE *out, const RoundStatus *status, const RoundS
     put_figures(out, figures, sizeof figures / sizeof *figures);
 }
 
-static void put_snapshots(FILE *out, const struct config *config, struct snapshots *snapshots)
+static void put_snapshots(FILE *out, const struct config *config, struct snapshot_status_client *snapshots)
 {
     const RoundStatus *status, *newest;
     snapshot_status_query(snapshots, &status, &newest);

@@ -31,7 +31,7 @@ struct client_list {
     uint64_t now_ns;
 };
 
-uint64_t size_clients_reply(const struct wire_request *request UNUSED)
+uint64_t clients_reply_size(const struct wire_request *request UNUSED)
 {
     return WIRE_HEADER_BYTES + CLIENTS_PER_REPLY * (uint64_t)CLIENT_REPLY_BYTES;
 }
@@ -71,13 +71,13 @@ static bool add_client(struct connected_user *user, void *arg)
     return true;
 }
 
-enum execute_result run_clients(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_clients(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    struct client_list listing = {.entry = arena_alloc(with->arena, CLIENTS_PER_REPLY * sizeof *listing.entry),
-                                  .list = arena_alloc(with->arena, CLIENTS_PER_REPLY * sizeof(void *))};
+    struct client_list listing = {.entry = arena_alloc(executor->arena, CLIENTS_PER_REPLY * sizeof *listing.entry),
+                                  .list = arena_alloc(executor->arena, CLIENTS_PER_REPLY * sizeof(void *))};
     Mcomp__V1__ClientsResult result = MCOMP__V1__CLIENTS_RESULT__INIT;
     if (!listing.entry || !listing.list)
-        return reply_fail_memory(with->node, request, reply);
+        return reply_fail_memory(executor->node, request, reply);
     listing.now_ns = clock_mono_ns();
     connected_users_for_each(request->full->clients->after, add_client, &listing);
     result.clients = listing.list;
@@ -123,12 +123,12 @@ static bool mark_if_matching(struct connected_user *user, void *arg)
                     (!filter->address[0] || matches_address(&user->client, filter->address));
     if (!matches || user == filter->self)
         return true;
-    atomic_store_explicit(&user->must_end, true, memory_order_relaxed);
+    atomic_store_explicit(&user->must_close, true, memory_order_relaxed);
     filter->ended++;
     return true;
 }
 
-enum execute_result run_end_clients(const struct executor *with UNUSED, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_clients(const struct executor *executor UNUSED, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__EndClients *requested = request->full->end_clients;
     const struct conn *conn = reply->caller->conn;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Diagnose: what usually goes wrong, as this node sees it. */
+/** The Diagnose request: checks for common problems, such as unreachable nodes, from this node's point of view. */
 #include "server/request/execute.h"
 
 #include <mntent.h>
@@ -16,8 +16,8 @@
 
 #define PEER_TEXT_BYTES 160u
 #define HELLO_REPLY_BYTES 1024u
-#define PROBE_DEFAULT_MS 2000u /* time for probing all nodes, if the request has no timeout; otherwise half of that */
-#define PROBE_MAX_MS 10000u    /* a worker is blocked for this long */
+#define PROBE_DEFAULT_MS 2000u /* default time for probing all nodes; a request with a timeout gets half of its timeout */
+#define PROBE_MAX_MS 10000u    /* upper limit, since the probe blocks a worker */
 #define SHARED_MEMORY "/dev/shm"
 #define HUGE_PAGES_BYTES 32u
 
@@ -33,15 +33,15 @@ struct probe {
     struct dialler dialler;
     struct arena *arena;
     struct peer_result *peers; /* indexed by node */
-    uint32_t pending;   /* peers that are not done */
+    uint32_t pending;   /* number of peers without a result yet */
 };
 
-uint64_t size_diagnose_reply(const struct wire_request *request UNUSED)
+uint64_t diagnose_reply_size(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + (uint64_t)GRID_NODES_MAX * (PEER_TEXT_BYTES + 32u);
 }
 
-/* ---- the other nodes ---- */
+/* ---- probing the other nodes ---- */
 
 /** Records the first result for a node. `problem` is NULL if the node accepted the Hello. */
 static void finish_peer(struct probe *probe, uint32_t node, const char *problem)
@@ -64,7 +64,7 @@ static void finish_peer(struct probe *probe, uint32_t node, const char *problem)
 static struct outgoing *hello_cb(void *arg, uint32_t node)
 {
     const struct probe *probe = arg;
-    return txn_peers_hello(probe->dialler.config, node);
+    return txn_peers_build_hello(probe->dialler.config, node);
 }
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
@@ -98,7 +98,7 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
 {
     struct dialler *dialler = &probe->dialler;
     ev_timer timeout;
-    dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies; /* an unresponsive process leaves time for the node's other one */
+    dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies; /* split the timeout, so that there is time to try the node's other process */
     for (uint32_t node = 0; node < dialler->config->nodes; node++)
         if (node != self)
             dialler_connect(dialler, node);
@@ -134,10 +134,10 @@ static bool probe_peers(const struct node *self, struct peer_result *peers, uint
     return is_open;
 }
 
-/* ---- this one ---- */
+/* ---- checking this node ---- */
 
-/** "advise" of "always within_size [advise] never". */
-static void read_choice(const char *path, char text[HUGE_PAGES_BYTES])
+/** Reads the selected option of a sysfs file, such as "advise" from "always within_size [advise] never". */
+static void read_selected_option(const char *path, char text[HUGE_PAGES_BYTES])
 {
     char line[256] = "";
     FILE *file = fopen(path, "re");
@@ -149,8 +149,8 @@ static void read_choice(const char *path, char text[HUGE_PAGES_BYTES])
     fclose(file);
 }
 
-/** The option huge= of the mount that SHARED_MEMORY is or lies in; the last that covers it counts. Without the option it is "never". */
-static void read_mount(char text[HUGE_PAGES_BYTES])
+/** Reads the huge= option of the last mount that contains SHARED_MEMORY. The default is "never". */
+static void read_mount_huge_option(char text[HUGE_PAGES_BYTES])
 {
     char line[4096];
     struct mntent mount;
@@ -170,28 +170,28 @@ static void read_mount(char text[HUGE_PAGES_BYTES])
         endmntent(file);
 }
 
-/** What the kernel gives to SHARED_MEMORY. Its own setting is about memory without a mount, but two of its values are about all. New segments ask for huge
- *  pages, which newer kernels then give in spite of the mount. */
-static void read_huge_pages(char text[HUGE_PAGES_BYTES])
+/** Determines the huge page policy that applies to SHARED_MEMORY. The kernel's global setting is for shared memory outside mounts, but two of its values
+ *  override all mounts. New segments request huge pages, which newer kernels grant regardless of the mount option. */
+static void read_huge_page_policy(char text[HUGE_PAGES_BYTES])
 {
-    read_choice("/sys/kernel/mm/transparent_hugepage/shmem_enabled", text);
+    read_selected_option("/sys/kernel/mm/transparent_hugepage/shmem_enabled", text);
     if (strcmp(text, "deny") == 0 || strcmp(text, "force") == 0 || !text[0])
         return;
-    read_mount(text);
+    read_mount_huge_option(text);
     if (strcmp(text, "never") == 0 && prefault_supports_collapse())
         snprintf(text, HUGE_PAGES_BYTES, "advise");
 }
 
-enum execute_result run_diagnose(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
-    struct peer_result *probed = arena_alloc(with->arena, node->config->nodes * sizeof *probed);
+    const struct node *node = executor->node;
+    struct peer_result *probed = arena_alloc(executor->arena, node->config->nodes * sizeof *probed);
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];
     Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
     struct statvfs shm;
     struct rlimit files;
     char huge_pages[HUGE_PAGES_BYTES];
-    if (!probed || !probe_peers(node, probed, request->timeout_ms, with->arena))
+    if (!probed || !probe_peers(node, probed, request->timeout_ms, executor->arena))
         return reply_fail_memory(node, request, reply);
     for (uint32_t peer = 0; peer < node->config->nodes; peer++)
         if (peer != node->number)
@@ -203,7 +203,7 @@ enum execute_result run_diagnose(const struct executor *with, const struct wire_
     }
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
         result.files_max = files.rlim_cur;
-    read_huge_pages(huge_pages);
+    read_huge_page_policy(huge_pages);
     result.huge_pages = huge_pages;
     result.config_hash = rights_config_hash(node->config);
     result.time_ns = clock_utc_ns();

@@ -26,23 +26,23 @@ enum mcomp_status check_map(const struct node *node, const struct wire_request *
     return node_check_range(node, query->address, query->length, err);
 }
 
-uint64_t size_map(const struct wire_request *request)
+uint64_t map_payload_size(const struct wire_request *request)
 {
     return request->length / PAGE_BYTES * PAGE_METADATA_BYTES;
 }
 
-uint64_t size_map_reply(const struct wire_request *request)
+uint64_t map_reply_size(const struct wire_request *request)
 {
     return WIRE_HEADER_BYTES + count_cells(request->full->map) * CELL_REPLY_BYTES;
 }
 
-enum execute_result run_map(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_map(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const Mcomp__V1__MapQuery *query = request->full->map;
     uint64_t cells = count_cells(query), left = query->length, offset = query->address - node->base;
-    uint64_t *writes = arena_alloc(with->arena, cells * sizeof *writes);
-    uint32_t *page_stats = arena_alloc(with->arena, cells * 3 * sizeof *page_stats);
+    uint64_t *writes = arena_alloc(executor->arena, cells * sizeof *writes);
+    uint32_t *page_stats = arena_alloc(executor->arena, cells * 3 * sizeof *page_stats);
     if (!writes || !page_stats)
         return reply_fail_memory(node, request, reply);
     for (uint64_t i = 0; i < cells; i++) {
@@ -50,7 +50,7 @@ enum execute_result run_map(const struct executor *with, const struct wire_reque
         struct segment_writes cell;
         bool has_prepared_write = segment_may_be_written(node->segment, offset, bytes);
         segment_get_writes(node->segment, offset, bytes, query->since_round, &cell);
-        /* Count a prepared write, so that tools seeking unused memory read the cell and wait for the decision. */
+        /* Count a prepared write as a write. Tools that search for unused memory then read the cell, and so wait for the transaction's outcome. */
         cell.written += has_prepared_write && cell.written == 0;
         writes[i] = cell.count;
         page_stats[i] = cell.last_s;

@@ -5,10 +5,10 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-#define BUCKET_REPLY_BYTES 16u    /* A bound below 2^40 and a 64-bit count. */
+#define BUCKET_REPLY_BYTES 16u    /* Encoded size of one histogram bucket: a bound below 2^40 and a 64-bit count. */
 #define OPERATION_REPLY_BYTES 96u /* Size per operation, excluding its buckets. */
 
-uint64_t size_stats_reply(const struct wire_request *request UNUSED) /* every bucket of every operation */
+uint64_t stats_reply_size(const struct wire_request *request UNUSED) /* worst case: every bucket of every operation is in use */
 {
     return WIRE_HEADER_BYTES + WIRE_OP_COUNT * (uint64_t)(STAT_BUCKETS * BUCKET_REPLY_BYTES + OPERATION_REPLY_BYTES);
 }
@@ -43,11 +43,11 @@ static void fill_entry(struct stats_entry *entry, enum wire_op op, const struct 
     entry->stats.n_latency_below_ns = entry->stats.n_latency_count = used;
 }
 
-enum execute_result run_stats(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_stats(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
-    struct stats *all = arena_alloc(with->arena, sizeof *all + _Alignof(struct stats));
-    struct stats_entry *entry = arena_alloc(with->arena, WIRE_OP_COUNT * sizeof *entry);
+    const struct node *node = executor->node;
+    struct stats *all = arena_alloc(executor->arena, sizeof *all + _Alignof(struct stats));
+    struct stats_entry *entry = arena_alloc(executor->arena, WIRE_OP_COUNT * sizeof *entry);
     Mcomp__V1__OperationStats *list[WIRE_OP_COUNT];
     if (!all || !entry)
         return reply_fail_memory(node, request, reply);

@@ -147,7 +147,7 @@ static void record_steps(struct oplog *log, uint32_t thread, const Mcomp__V1__It
 void oplog_record(struct oplog *log, uint32_t thread, const struct oplog_client *client, const struct wire_request *request,
                   enum mcomp_status status)
 {
-    unsigned is = server_operations[request->op].is;
+    unsigned is = server_operations[request->op].flags;
     if (!(is & OP_LOGGED) || !(log->reads || is & OP_CHANGES || status == MCOMP_PERMISSION_DENIED))
         return;
     MC_ASSERT(thread < log->threads);

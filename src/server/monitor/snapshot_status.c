@@ -13,7 +13,7 @@ typedef Mcomp__Snapshot__V1__Response Response;
 
 enum { ID_HANDSHAKE = 1, ID_STATUS, ID_NEWEST, IDS };
 
-struct snapshots {
+struct snapshot_status_client {
     const struct config *config; /* borrowed */
     uint32_t node;
     struct ev_loop *loop;        /* owned; runs only during a query */
@@ -23,22 +23,22 @@ struct snapshots {
     bool awaited[IDS];
 };
 
-static struct outgoing *build_query(const struct snapshots *snapshots, uint64_t id)
+static struct outgoing *build_query(const struct snapshot_status_client *client, uint64_t id)
 {
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;
     Mcomp__Snapshot__V1__RoundQuery query = MCOMP__SNAPSHOT__V1__ROUND_QUERY__INIT;
     query.newest = id == ID_NEWEST;
     request.id = id;
-    request.grid = (char *)snapshots->config->grid;
+    request.grid = (char *)client->config->grid;
     request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY;
     request.round_query = &query;
     return outgoing_message(&request.base);
 }
 
-static void free_response(struct snapshots *snapshots, int id)
+static void free_response(struct snapshot_status_client *client, int id)
 {
-    mcomp__snapshot__v1__response__free_unpacked(snapshots->responses[id], NULL);
-    snapshots->responses[id] = NULL;
+    mcomp__snapshot__v1__response__free_unpacked(client->responses[id], NULL);
+    client->responses[id] = NULL;
 }
 
 /* ---- dialler callbacks ---- */
@@ -50,7 +50,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node UNUSED)
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
-    struct snapshots *snapshots = arg;
+    struct snapshot_status_client *client = arg;
     struct err err;
     Response *response = mcomp__snapshot__v1__response__unpack(NULL, bytes, body);
     bool valid = response && response->id >= ID_HANDSHAKE && response->id < IDS &&
@@ -58,21 +58,21 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     if (!valid) {
         err_set(&err, MCOMP_UNAVAILABLE, "it is not the snapshot process of node %" PRIu32, node);
         mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-        dialler_refuse(&snapshots->dialler, node, &err);
+        dialler_refuse(&client->dialler, node, &err);
         return;
     }
-    free_response(snapshots, (int)response->id);
-    snapshots->responses[response->id] = response;
-    snapshots->awaited[response->id] = false;
-    if (dialler_is_greeting(&snapshots->dialler, node))
-        dialler_accept(&snapshots->dialler, node);
-    if (!snapshots->awaited[ID_STATUS] && !snapshots->awaited[ID_NEWEST])
-        ev_break(snapshots->loop, EVBREAK_ALL);
+    free_response(client, (int)response->id);
+    client->responses[response->id] = response;
+    client->awaited[response->id] = false;
+    if (dialler_is_greeting(&client->dialler, node))
+        dialler_accept(&client->dialler, node);
+    if (!client->awaited[ID_STATUS] && !client->awaited[ID_NEWEST])
+        ev_break(client->loop, EVBREAK_ALL);
 }
 
 static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err UNUSED)
 {
-    ev_break(((struct snapshots *)arg)->loop, EVBREAK_ALL);
+    ev_break(((struct snapshot_status_client *)arg)->loop, EVBREAK_ALL);
 }
 
 static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int events UNUSED)
@@ -83,66 +83,67 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
 /* ---- queries ---- */
 
 /** Sends one of the queries, unless it is still unanswered on this connection. */
-static void send_query(struct snapshots *snapshots, int id)
+static void send_query(struct snapshot_status_client *client, int id)
 {
-    struct outgoing *out = snapshots->awaited[id] ? NULL : build_query(snapshots, (uint64_t)id);
+    struct outgoing *out = client->awaited[id] ? NULL : build_query(client, (uint64_t)id);
     if (!out)
         return;
-    snapshots->awaited[id] = true;
-    dialler_send(&snapshots->dialler, snapshots->node, out);
+    client->awaited[id] = true;
+    dialler_send(&client->dialler, client->node, out);
 }
 
-void snapshot_status_query(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest)
+void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__Snapshot__V1__RoundStatus **status,
+                           const Mcomp__Snapshot__V1__RoundStatus **newest)
 {
-    struct ev_loop *loop = snapshots->loop;
+    struct ev_loop *loop = client->loop;
     ev_run(loop, EVRUN_NOWAIT); /* notice a closed connection before using it */
-    if (dialler_state(&snapshots->dialler, snapshots->node) == DIAL_CLOSED)
-        snapshots->awaited[ID_STATUS] = snapshots->awaited[ID_NEWEST] = false;
-    free_response(snapshots, ID_STATUS);
-    send_query(snapshots, ID_STATUS);
-    send_query(snapshots, ID_NEWEST); /* this one waits for the disk */
+    if (dialler_state(&client->dialler, client->node) == DIAL_CLOSED)
+        client->awaited[ID_STATUS] = client->awaited[ID_NEWEST] = false;
+    free_response(client, ID_STATUS);
+    send_query(client, ID_STATUS);
+    send_query(client, ID_NEWEST); /* this query may be slow, because it reads the disk */
     ev_now_update(loop);
-    ev_timer_set(&snapshots->timeout, TIMEOUT_S, 0.);
-    ev_timer_start(loop, &snapshots->timeout);
+    ev_timer_set(&client->timeout, TIMEOUT_S, 0.);
+    ev_timer_start(loop, &client->timeout);
     ev_run(loop, 0);
-    ev_timer_stop(loop, &snapshots->timeout);
-    *status = snapshots->responses[ID_STATUS] ? snapshots->responses[ID_STATUS]->round_status : NULL;
-    *newest = snapshots->responses[ID_NEWEST] ? snapshots->responses[ID_NEWEST]->round_status : NULL;
+    ev_timer_stop(loop, &client->timeout);
+    *status = client->responses[ID_STATUS] ? client->responses[ID_STATUS]->round_status : NULL;
+    *newest = client->responses[ID_NEWEST] ? client->responses[ID_NEWEST]->round_status : NULL;
 }
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status snapshot_status_open(struct snapshots **out, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, const struct config *config, uint32_t node, struct err *err)
 {
     *out = NULL;
     if (!config->node[node].snapshot_address.host[0])
         return MCOMP_OK;
-    struct snapshots *snapshots = calloc(1, sizeof *snapshots);
-    struct ev_loop *loop = snapshots ? ev_loop_new(EVFLAG_AUTO) : NULL;
+    struct snapshot_status_client *client = calloc(1, sizeof *client);
+    struct ev_loop *loop = client ? ev_loop_new(EVFLAG_AUTO) : NULL;
     if (!loop) {
-        free(snapshots);
+        free(client);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for metrics of snapshots");
     }
-    snapshots->config = config;
-    snapshots->node = node;
-    snapshots->loop = loop;
-    ev_init(&snapshots->timeout, timeout_cb);
-    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = snapshots};
-    enum mcomp_status code = dialler_open(&snapshots->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
+    client->config = config;
+    client->node = node;
+    client->loop = loop;
+    ev_init(&client->timeout, timeout_cb);
+    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
+    enum mcomp_status code = dialler_open(&client->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
-        *out = snapshots;
+        *out = client;
     else
-        snapshot_status_close(snapshots);
+        snapshot_status_close(client);
     return code;
 }
 
-void snapshot_status_close(struct snapshots *snapshots)
+void snapshot_status_close(struct snapshot_status_client *client)
 {
-    if (!snapshots)
+    if (!client)
         return;
-    dialler_close(&snapshots->dialler);
+    dialler_close(&client->dialler);
     for (int id = 0; id < IDS; id++)
-        free_response(snapshots, id);
-    ev_loop_destroy(snapshots->loop);
-    free(snapshots);
+        free_response(client, id);
+    ev_loop_destroy(client->loop);
+    free(client);
 }

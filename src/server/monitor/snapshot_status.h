@@ -6,16 +6,17 @@
 #include "config/config.h"
 #include "snapshot.pb-c.h"
 
-struct snapshots;
+struct snapshot_status_client;
 
-/** Creates the client, which is not thread-safe and borrows `config`. Succeeds with *snapshots set to NULL if the node has no
+/** Creates the client, which is not thread-safe and borrows `config`. Succeeds with *client set to NULL if the node has no
  *  snapshot_address. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
-MUST_CHECK enum mcomp_status snapshot_status_open(struct snapshots **snapshots, const struct config *config, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status snapshot_status_open(struct snapshot_status_client **client, const struct config *config, uint32_t node, struct err *err);
 /** Closes the connection and frees the client. Accepts NULL. */
-void snapshot_status_close(struct snapshots *snapshots);
+void snapshot_status_close(struct snapshot_status_client *client);
 
 /** Queries the snapshot process, blocking for a few seconds at most. *status is its current status, or NULL if it does not respond. *newest
  *  is the last status received for its newest file, or NULL. Both are valid until the next call. */
-void snapshot_status_query(struct snapshots *snapshots, const Mcomp__Snapshot__V1__RoundStatus **status, const Mcomp__Snapshot__V1__RoundStatus **newest);
+void snapshot_status_query(struct snapshot_status_client *client, const Mcomp__Snapshot__V1__RoundStatus **status,
+                           const Mcomp__Snapshot__V1__RoundStatus **newest);
 
 #endif

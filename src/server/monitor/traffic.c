@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/monitor/traffic.h"
 
-#define MARK_NS UINT64_C(5000000000) /* Interval between marks. */
+#define MARK_NS UINT64_C(5000000000) /* Interval between the samples from which rates are computed. */
 
-void traffic_count_plain(struct traffic *traffic, const struct wire_request *request, uint64_t bytes)
+void traffic_count_simple_request(struct traffic *traffic, const struct wire_request *request, uint64_t bytes)
 {
     switch (request->op) {
     case WIRE_OP_READ:
@@ -33,7 +33,7 @@ void traffic_add(struct traffic *into, const struct traffic *from)
         stat_add(&into->count[i], stat_get(&from->count[i]));
 }
 
-void traffic_measure(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns)
+void traffic_update_rates(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns)
 {
     struct traffic_mark now = {.at_ns = now_ns};
     for (uint32_t i = 0; i < TRAFFIC_KINDS; i++)

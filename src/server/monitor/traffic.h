@@ -25,14 +25,14 @@ static inline void traffic_count(struct traffic *traffic, enum traffic_kind kind
 }
 
 /** Counts a request that has no transaction items. */
-void traffic_count_plain(struct traffic *traffic, const struct wire_request *request, uint64_t bytes);
+void traffic_count_simple_request(struct traffic *traffic, const struct wire_request *request, uint64_t bytes);
 
-/** Counts an answered request. Its bytes count only if `done`, meaning that it succeeded. `payload` is as in the statistics. */
+/** Counts an answered request. Its `payload` bytes, as defined for the statistics, count only if it succeeded (`done`). */
 static inline void traffic_count_request(struct traffic *traffic, const struct wire_request *request, bool done, uint64_t payload)
 {
     const struct wire_txn *txn = request->txn;
     if (!txn) {
-        traffic_count_plain(traffic, request, done ? payload : 0);
+        traffic_count_simple_request(traffic, request, done ? payload : 0);
         return;
     }
     bool changes = txn->of_kind[TXN_ITEM_WRITE] + txn->of_kind[TXN_ITEM_ADD] > 0;
@@ -50,7 +50,7 @@ void traffic_add(struct traffic *into, const struct traffic *from);
 
 /** Measures recent traffic rates. One thread updates it, and any may read `rate`. Zero-initialize it. */
 struct traffic_meter {
-    struct traffic rate; /* Average per second since the older mark. */
+    struct traffic rate; /* Average per second since the older sample. */
     struct traffic_mark {
         uint64_t at_ns;
         uint64_t count[TRAFFIC_KINDS];
@@ -58,6 +58,6 @@ struct traffic_meter {
 };
 
 /** Recomputes the rates. Call it periodically with the monotonic time. */
-void traffic_measure(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns);
+void traffic_update_rates(struct traffic_meter *meter, const struct traffic *total, uint64_t now_ns);
 
 #endif

@@ -6,11 +6,11 @@
 #define MAX_ROLLBACK_NS UINT64_C(10000000000) /* a rollback that loses more than this needs the operator: a node was down while others continued */
 
 /** Returns the first node with the newest usable snapshot, or `count` if there is none. */
-static uint32_t find_holder(const struct decide_node *nodes, uint32_t count)
+static uint32_t find_snapshot_holder(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t holder = count;
     for (uint32_t i = 0; i < count; i++)
-        if (nodes[i].saved_round && (holder == count || nodes[i].saved_round > nodes[holder].saved_round))
+        if (nodes[i].snapshot_round && (holder == count || nodes[i].snapshot_round > nodes[holder].snapshot_round))
             holder = i;
     return holder;
 }
@@ -41,29 +41,29 @@ static bool is_restoring(const struct decide_node *node)
 
 static bool is_served(const struct decide_node *node)
 {
-    return node->bytes == DECIDE_SERVED;
+    return node->data_state == DECIDE_SERVED;
 }
 
 static bool is_unserved(const struct decide_node *node)
 {
-    return node->bytes != DECIDE_SERVED;
+    return node->data_state != DECIDE_SERVED;
 }
 
-static bool misses_process(const struct decide_node *node)
+static bool is_other_process_down(const struct decide_node *node)
 {
-    return node->misses_process;
+    return node->other_process_down;
 }
 
-static bool has_problem(const struct decide_node *node)
+static bool has_snapshot_problem(const struct decide_node *node)
 {
-    return node->saved_problem;
+    return node->has_snapshot_problem;
 }
 
 /** Returns true if all nodes completed the same restore. Serving nodes count, since they are told to serve only after all are complete. */
 static bool all_completed(const struct decide_node *nodes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        if (nodes[i].bytes == DECIDE_PART || nodes[i].restore_id == 0 || nodes[i].restore_id != nodes[0].restore_id)
+        if (nodes[i].data_state == DECIDE_PARTIAL || nodes[i].restore_id == 0 || nodes[i].restore_id != nodes[0].restore_id)
             return false;
     return true;
 }
@@ -78,39 +78,39 @@ static struct decision assign_step(enum decide_step step, uint32_t actor, uint32
 static struct decision choose_snapshot(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t found;
-    if ((found = find_node(nodes, count, misses_process)) < count)
+    if ((found = find_node(nodes, count, is_other_process_down)) < count)
         return (struct decision){DECIDE_MISSING, found, 0};
-    if ((found = find_holder(nodes, count)) < count)
+    if ((found = find_snapshot_holder(nodes, count)) < count)
         return (struct decision){DECIDE_RESTORE, found, 0};
-    if ((found = find_node(nodes, count, has_problem)) < count)
+    if ((found = find_node(nodes, count, has_snapshot_problem)) < count)
         return (struct decision){DECIDE_STUCK, found, 0};
-    return (struct decision){DECIDE_ZEROS, 0, 0};
+    return (struct decision){DECIDE_START_EMPTY, 0, 0};
 }
 
-/** Converts a result of choose_snapshot() into this node's step. */
+/** Converts a result of choose_snapshot() into the action that this node must take. */
 static struct decision step_for_self(struct decision decision, uint32_t self)
 {
     return decision.step == DECIDE_STUCK || decision.step == DECIDE_MISSING ? decision : assign_step(decision.step, decision.node, self);
 }
 
-struct decision decide_for_lost(const struct decide_node *nodes, uint32_t count)
+struct decision decide_for_lost_nodes(const struct decide_node *nodes, uint32_t count)
 {
     uint32_t unreachable_node = find_node(nodes, count, is_unresponsive);
     return unreachable_node < count ? (struct decision){DECIDE_WAIT, unreachable_node, 0} : choose_snapshot(nodes, count);
 }
 
-bool decide_is_unchanged(const struct decide_node *node, uint32_t round)
+bool decide_node_is_unchanged(const struct decide_node *node, uint32_t round)
 {
     return node->answered && !node->restoring && is_served(node) && round != 0 && node->unchanged_since == round;
 }
 
-bool decide_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder)
+bool decide_all_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder)
 {
-    *holder = find_holder(nodes, count);
-    if (*holder == count || find_node(nodes, count, misses_process) < count)
+    *holder = find_snapshot_holder(nodes, count);
+    if (*holder == count || find_node(nodes, count, is_other_process_down) < count)
         return false;
     for (uint32_t i = 0; i < count; i++)
-        if (!(nodes[i].lost && nodes[i].answered && is_unserved(&nodes[i])) && !decide_is_unchanged(&nodes[i], nodes[*holder].saved_round))
+        if (!(nodes[i].lost && nodes[i].answered && is_unserved(&nodes[i])) && !decide_node_is_unchanged(&nodes[i], nodes[*holder].snapshot_round))
             return false;
     return true;
 }
@@ -135,7 +135,7 @@ static const struct decide_mark *find_mark(const struct decide_node *node, uint6
 }
 
 /** Returns true if every node has a mark covering `time_ns`. Sets *later_ns to the longest span of changes that a node would lose by rolling back. */
-static bool is_common(const struct decide_node *nodes, uint32_t count, uint64_t time_ns, uint64_t *later_ns)
+static bool is_common_time(const struct decide_node *nodes, uint32_t count, uint64_t time_ns, uint64_t *later_ns)
 {
     *later_ns = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -147,16 +147,17 @@ static bool is_common(const struct decide_node *nodes, uint32_t count, uint64_t 
     return true;
 }
 
-/** Returns the newest time that all nodes' marks cover, or 0. All journals order marks alike, regardless of clocks. So the result is in the newest mark of
- *  `with` that contains any common time, and it is the end of some node's mark. */
-static uint64_t find_common(const struct decide_node *nodes, uint32_t count, const struct decide_node *with, uint64_t *later_ns)
+/** Returns the newest time that a journal mark covers on every node, or 0. All journals order their marks alike, regardless of clocks. So it is enough to
+ *  search the marks of `reference`, newest first; the result is always the end of some node's mark. */
+static uint64_t find_common_time(const struct decide_node *nodes, uint32_t count, const struct decide_node *reference, uint64_t *later_ns)
 {
-    for (uint32_t m = 0; m < with->mark_count; m++) {
+    for (uint32_t m = 0; m < reference->mark_count; m++) {
         uint64_t best_ns = 0, later = 0;
         for (uint32_t i = 0; i < count; i++)
             for (uint32_t j = 0; j <= nodes[i].mark_count; j++) {
                 uint64_t time_ns = j < nodes[i].mark_count ? nodes[i].mark[j].last_ns : nodes[i].restore_id;
-                if (time_ns > best_ns && with->mark[m].first_ns <= time_ns && time_ns <= with->mark[m].last_ns && is_common(nodes, count, time_ns, &later)) {
+                if (time_ns > best_ns && reference->mark[m].first_ns <= time_ns && time_ns <= reference->mark[m].last_ns && is_common_time(nodes, count,
+                                                                                                                                           time_ns, &later)) {
                     best_ns = time_ns;
                     *later_ns = later;
                 }
@@ -176,18 +177,18 @@ static bool journals_are_new(const struct decide_node *nodes, uint32_t count)
     return i == count;
 }
 
-/** Chooses the mark to roll back to after all nodes lost their memory. Node `with` has a journal. */
-static struct decision choose_mark(const struct decide_node *nodes, uint32_t count, uint32_t with, uint32_t self)
+/** Chooses the journal mark to roll back to after all nodes lost their memory. Node `reference` must have a journal. */
+static struct decision choose_mark(const struct decide_node *nodes, uint32_t count, uint32_t reference, uint32_t self)
 {
-    uint64_t later_ns = 0, time_ns = find_common(nodes, count, &nodes[with], &later_ns);
+    uint64_t later_ns = 0, time_ns = find_common_time(nodes, count, &nodes[reference], &later_ns);
     uint32_t actor = 0;
     if (!time_ns && journals_are_new(nodes, count))
         return step_for_self(choose_snapshot(nodes, count), self);
     if (!time_ns || later_ns > MAX_ROLLBACK_NS)
-        return (struct decision){DECIDE_DIVERGED, with, 0};
+        return (struct decision){DECIDE_DIVERGED, reference, 0};
     while (decide_is_at_mark(&nodes[actor], time_ns))
         actor++;
-    struct decision decision = assign_step(DECIDE_MARK, actor, self);
+    struct decision decision = assign_step(DECIDE_ROLL_BACK, actor, self);
     decision.time_ns = time_ns;
     return decision;
 }
@@ -197,7 +198,7 @@ static struct decision choose_mark(const struct decide_node *nodes, uint32_t cou
  *  example from before a reset. */
 static struct decision choose_final_step(const struct decide_node *nodes, uint32_t count, uint32_t self)
 {
-    uint32_t holder = find_holder(nodes, count), round = holder < count ? nodes[holder].saved_round : 0, i = 0;
+    uint32_t holder = find_snapshot_holder(nodes, count), round = holder < count ? nodes[holder].snapshot_round : 0, i = 0;
     while (i < count && nodes[i].mark_round < round && round <= nodes[i].journal_round)
         i++;
     return i == count ? assign_step(DECIDE_RESTORE, holder, self) : assign_step(DECIDE_FINISH, find_node(nodes, count, is_unserved), self);
@@ -217,7 +218,7 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
     if (all_completed(nodes, count))
         return choose_final_step(nodes, count, self);
     if ((found = find_node(nodes, count, is_served)) < count)
-        return (struct decision){DECIDE_ASK, found, 0};
+        return (struct decision){DECIDE_ASK_OPERATOR, found, 0};
     if ((found = find_node(nodes, count, has_journal)) < count)
         return choose_mark(nodes, count, found, self);
     return step_for_self(choose_snapshot(nodes, count), self);

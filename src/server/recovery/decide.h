@@ -12,7 +12,7 @@
 
 enum decide_data_state {
     DECIDE_SERVED,  /* serving, or closed for a restore that has changed nothing yet */
-    DECIDE_PART,    /* no servable data */
+    DECIDE_PARTIAL, /* no servable data */
     DECIDE_COMPLETE /* has all data of restore_id, but does not serve it yet */
 };
 
@@ -26,15 +26,15 @@ struct decide_mark {
 /** One node's recovery state, as reported by that node. */
 struct decide_node {
     bool answered;
-    bool lost;           /* the node lost its memory and has not been restored */
-    bool restoring;      /* a restore is in progress, and its client is connected */
-    bool misses_process; /* the node's other process, which may have newer snapshots, is not responding */
-    bool saved_problem;  /* the snapshot directory is unreadable or has unusable snapshots */
-    enum decide_data_state bytes;
-    uint64_t restore_id; /* the restore that produced the node's data, or 0 */
-    uint32_t saved_round; /* round of the node's newest usable snapshot, or 0 */
-    uint32_t mark_round;   /* if rolled back to a mark and not serving yet, the last snapshot round before the mark; else 0 */
-    uint32_t journal_round; /* in the same state, the last snapshot round in the entire journal; else 0 */
+    bool lost;                 /* the node lost its memory and has not been restored */
+    bool restoring;            /* a restore is in progress, and its client is connected */
+    bool other_process_down;   /* the node's other process, which may have newer snapshots, is not responding */
+    bool has_snapshot_problem; /* the snapshot directory is unreadable or has unusable snapshots */
+    enum decide_data_state data_state;
+    uint64_t restore_id;       /* the restore that produced the node's data, or 0 */
+    uint32_t snapshot_round; /* round of the node's newest usable snapshot, or 0 */
+    uint32_t mark_round;   /* if the node has rolled back to a journal mark and is not serving yet: the last snapshot round before the mark; else 0 */
+    uint32_t journal_round; /* if mark_round applies: the last snapshot round in the entire journal; else 0 */
     bool has_journal;      /* the lost memory can be rebuilt from the journal at the marks below, newest first */
     uint64_t journal_ns;   /* time span of the changes in the journal */
     uint32_t mark_count;
@@ -43,30 +43,30 @@ struct decide_node {
 };
 
 enum decide_step {
-    DECIDE_IDLE,    /* nothing to do: this node is serving */
-    DECIDE_WAIT,    /* wait for `node`, which is not responding */
-    DECIDE_MISSING, /* wait for the other process of `node`, which may have the newest snapshot */
-    DECIDE_WATCH,   /* wait while `node` is being restored or runs the recovery */
-    DECIDE_ASK,     /* `node` is serving; the operator must choose, unless decide_unchanged() holds */
+    DECIDE_IDLE,         /* nothing to do: this node is serving */
+    DECIDE_WAIT,         /* wait for `node`, which is not responding */
+    DECIDE_MISSING,      /* wait for the other process of `node`, which may have the newest snapshot */
+    DECIDE_WATCH,        /* wait while `node` is being restored or runs the recovery */
+    DECIDE_ASK_OPERATOR, /* `node` is serving; the operator must choose, unless decide_all_unchanged() holds */
     DECIDE_MANUAL, /* no memory was lost; the operator must rerun an interrupted manual restore */
     DECIDE_STUCK,   /* all memory is lost and no snapshot on `node` is usable; needs the operator */
     DECIDE_FINISH,  /* all nodes completed the same restore; tell the remaining ones to serve */
     DECIDE_DIVERGED,   /* all memory is lost and the journals share no recent mark; needs the operator */
-    DECIDE_MARK,    /* this node rolls all nodes back to time_ns, their newest common mark */
-    DECIDE_RESTORE, /* this node restores its newest snapshot to all nodes */
-    DECIDE_ZEROS    /* no snapshot ever existed; this node starts all nodes empty */
+    DECIDE_ROLL_BACK,  /* this node rolls all nodes back to time_ns, their newest common mark */
+    DECIDE_RESTORE,    /* this node restores its newest snapshot to all nodes */
+    DECIDE_START_EMPTY /* no snapshot ever existed; this node starts all nodes empty */
 };
 
 struct decision {
     enum decide_step step;
     uint32_t node;
-    uint64_t time_ns; /* the mark's time, for DECIDE_MARK */
+    uint64_t time_ns; /* the mark's time, for DECIDE_ROLL_BACK */
 };
 
 /** Returns true if the node has already rolled back to the mark at `time_ns`. */
 static inline bool decide_is_at_mark(const struct decide_node *node, uint64_t time_ns)
 {
-    return node->answered && !node->has_journal && node->bytes == DECIDE_COMPLETE && node->restore_id == time_ns;
+    return node->answered && !node->has_journal && node->data_state == DECIDE_COMPLETE && node->restore_id == time_ns;
 }
 
 /** Returns the next step for node `self`, given the reports of all `count` nodes, including its own. */
@@ -74,14 +74,14 @@ struct decision decide(const struct decide_node *nodes, uint32_t count, uint32_t
 
 /** Chooses the data for the lost nodes when the configuration lets the other nodes keep theirs. Returns RESTORE with the node that has the snapshot, ZEROS
  *  if there never was one, WAIT or MISSING if an unresponsive node or process may have one, or STUCK if the operator is needed. */
-struct decision decide_for_lost(const struct decide_node *nodes, uint32_t count);
+struct decision decide_for_lost_nodes(const struct decide_node *nodes, uint32_t count);
 
 /** Returns true if the node serves exactly the data of the snapshot of `round`. */
-bool decide_is_unchanged(const struct decide_node *node, uint32_t round);
+bool decide_node_is_unchanged(const struct decide_node *node, uint32_t round);
 
-/** Refines DECIDE_ASK. Returns true if no serving node has changed since the newest snapshot, and sets *holder to the node that has it. Restoring only the
- *  lost nodes then yields a consistent grid without an operator's choice. The result can go stale, so the restorer must recheck it after it has claimed the
+/** Refines DECIDE_ASK_OPERATOR. Returns true if no serving node has changed since the newest snapshot, and sets *holder to the node that has it. Restoring only
+ *  the lost nodes then yields a consistent grid without an operator's choice. The result can go stale, so the restorer must recheck it after it has claimed the
  *  lost nodes. */
-bool decide_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder);
+bool decide_all_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder);
 
 #endif

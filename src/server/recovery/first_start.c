@@ -19,30 +19,30 @@
 
 /* ---- querying other nodes for snapshots of this node's data ---- */
 
-struct history {
+struct snapshot_evidence {
     uint64_t oldest_ns; /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
     uint32_t round;     /* that snapshot's round; 0 if its server is too old to report it */
     uint32_t node;      /* the node that has it */
     bool is_complete;   /* all nodes responded */
 };
 
-struct inquiry {
+struct snapshot_query {
     struct dialler dialler;
-    struct ev_loop *loop;     /* owned */
+    struct ev_loop *loop;              /* owned */
     ev_timer limit;
-    struct history *history;  /* borrowed */
-    uint32_t waiting, failed; /* number of nodes still pending, and that failed to respond */
-    bool *is_done;            /* owned; indexed by node */
+    struct snapshot_evidence *history; /* borrowed */
+    uint32_t waiting, failed;          /* number of nodes still pending, and that failed to respond */
+    bool *is_done;                     /* owned; indexed by node */
 };
 
-static void finish_node(struct inquiry *inquiry, uint32_t node, bool responded)
+static void finish_node(struct snapshot_query *survey, uint32_t node, bool responded)
 {
-    if (inquiry->is_done[node])
+    if (survey->is_done[node])
         return;
-    inquiry->is_done[node] = true;
-    inquiry->failed += !responded;
-    if (--inquiry->waiting == 0)
-        ev_break(inquiry->loop, EVBREAK_ALL);
+    survey->is_done[node] = true;
+    survey->failed += !responded;
+    if (--survey->waiting == 0)
+        ev_break(survey->loop, EVBREAK_ALL);
 }
 
 static struct outgoing *build_query(void)
@@ -58,10 +58,10 @@ static struct outgoing *build_query(void)
 
 /* Dialler callbacks. */
 
-static struct outgoing *greet_cb(void *arg, uint32_t node)
+static struct outgoing *build_hello_cb(void *arg, uint32_t node)
 {
-    const struct inquiry *inquiry = arg;
-    return txn_peers_hello(inquiry->dialler.config, node);
+    const struct snapshot_query *survey = arg;
+    return txn_peers_build_hello(survey->dialler.config, node);
 }
 
 static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
@@ -69,32 +69,32 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
     finish_node(arg, node, false);
 }
 
-static void handle_response(struct inquiry *inquiry, uint32_t node, const Mcomp__V1__Response *response)
+static void handle_response(struct snapshot_query *survey, uint32_t node, const Mcomp__V1__Response *response)
 {
-    struct history *history = inquiry->history;
+    struct snapshot_evidence *evidence = survey->history;
     uint64_t oldest_ns = response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER ? response->recover->history_ns : 0;
-    if (oldest_ns && (!history->oldest_ns || response->recover->history_round < history->round)) {
-        history->oldest_ns = oldest_ns;
-        history->round = response->recover->history_round;
-        history->node = node;
+    if (oldest_ns && (!evidence->oldest_ns || response->recover->history_round < evidence->round)) {
+        evidence->oldest_ns = oldest_ns;
+        evidence->round = response->recover->history_round;
+        evidence->node = node;
     }
-    finish_node(inquiry, node, true); /* an older server that cannot report snapshots also counts as a response */
+    finish_node(survey, node, true); /* an older server that cannot report snapshots also counts as a response */
 }
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
-    struct inquiry *inquiry = arg;
+    struct snapshot_query *survey = arg;
     struct err err;
-    if (dialler_is_greeting(&inquiry->dialler, node)) { /* accept any Hello response: a process can reply without serving the node */
-        dialler_accept(&inquiry->dialler, node);
+    if (dialler_is_greeting(&survey->dialler, node)) { /* accept any Hello response: a process can reply without serving the node */
+        dialler_accept(&survey->dialler, node);
         return;
     }
     Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
     if (response && response->id == QUERY_ID) {
-        handle_response(inquiry, node, response);
+        handle_response(survey, node, response);
     } else {
         err_set(&err, MCOMP_INTERNAL, "unexpected response");
-        dialler_refuse(&inquiry->dialler, node, &err);
+        dialler_refuse(&survey->dialler, node, &err);
     }
     mcomp__v1__response__free_unpacked(response, NULL);
 }
@@ -104,50 +104,50 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
     ev_break(loop, EVBREAK_ALL);
 }
 
-static void send_queries(struct inquiry *inquiry, uint32_t self, double seconds)
+static void send_queries(struct snapshot_query *survey, uint32_t self, double seconds)
 {
-    uint32_t nodes = inquiry->dialler.config->nodes;
-    inquiry->waiting = nodes - 1;
-    inquiry->is_done[self] = true;
+    uint32_t nodes = survey->dialler.config->nodes;
+    survey->waiting = nodes - 1;
+    survey->is_done[self] = true;
     for (uint32_t i = 0; i < nodes; i++) {
         struct outgoing *query = i == self ? NULL : build_query();
         if (query)
-            dialler_send(&inquiry->dialler, i, query);
+            dialler_send(&survey->dialler, i, query);
     }
-    ev_timer_init(&inquiry->limit, timeout_cb, seconds, 0.);
-    ev_timer_start(inquiry->loop, &inquiry->limit);
-    ev_run(inquiry->loop, 0);
+    ev_timer_init(&survey->limit, timeout_cb, seconds, 0.);
+    ev_timer_start(survey->loop, &survey->limit);
+    ev_run(survey->loop, 0);
 }
 
 /** Queries the home processes of all other nodes. Blocks for up to `seconds`, but only briefly if every machine responds or refuses the connection. */
-static void query_other_nodes(const struct config *config, uint32_t self, double seconds, struct history *history)
+static void query_other_nodes(const struct config *config, uint32_t self, double seconds, struct snapshot_evidence *evidence)
 {
-    struct inquiry inquiry = {.history = history};
-    const struct dialler_callbacks calls = {.greet = greet_cb, .frame = frame_cb, .lost = lost_cb, .arg = &inquiry};
+    struct snapshot_query survey = {.history = evidence};
+    const struct dialler_callbacks calls = {.greet = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
     struct err ignored;
-    *history = (struct history){.is_complete = config->nodes == 1};
+    *evidence = (struct snapshot_evidence){.is_complete = config->nodes == 1};
     if (config->nodes == 1)
         return;
-    inquiry.loop = ev_loop_new(EVFLAG_AUTO);
-    inquiry.is_done = calloc(config->nodes, sizeof *inquiry.is_done);
-    if (inquiry.loop && inquiry.is_done &&
-        dialler_open(&inquiry.dialler, config, LOOKUP_HOME_PROCESSES, inquiry.loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK) {
-        send_queries(&inquiry, self, seconds);
-        history->is_complete = inquiry.waiting == 0 && inquiry.failed == 0;
-        dialler_close(&inquiry.dialler);
+    survey.loop = ev_loop_new(EVFLAG_AUTO);
+    survey.is_done = calloc(config->nodes, sizeof *survey.is_done);
+    if (survey.loop && survey.is_done &&
+        dialler_open(&survey.dialler, config, LOOKUP_HOME_PROCESSES, survey.loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK) {
+        send_queries(&survey, self, seconds);
+        evidence->is_complete = survey.waiting == 0 && survey.failed == 0;
+        dialler_close(&survey.dialler);
     }
-    free(inquiry.is_done);
-    if (inquiry.loop)
-        ev_loop_destroy(inquiry.loop);
+    free(survey.is_done);
+    if (survey.loop)
+        ev_loop_destroy(survey.loop);
 }
 
 /* ---- acting on the result ---- */
 
-static void log_found_snapshot(const struct history *history, enum log_level level, const char *what)
+static void log_found_snapshot(const struct snapshot_evidence *evidence, enum log_level level, const char *what)
 {
     char when[CLOCK_TEXT_BYTES];
     log_line(level, "recover", "new", "", "this machine remembers no memory of the node, but node %" PRIu32 " has a snapshot of %s with data of it: %s",
-             history->node, clock_format_utc(history->oldest_ns, when), what);
+             evidence->node, clock_format_utc(evidence->oldest_ns, when), what);
 }
 
 static bool has_segment(const struct lost_memory *lost, bool second)
@@ -160,57 +160,57 @@ static bool has_segment(const struct lost_memory *lost, bool second)
 void first_start_check(struct lost_memory *lost, bool second)
 {
     const struct config *config = lost->config;
-    struct persistent_state *note = &lost->note;
+    struct persistent_state *state = &lost->state;
     const struct bad_snapshots none = {0};
-    struct rollback back = node_state_rollback(note);
-    struct local_snapshot saved;
-    struct history history = {.node = lost->node};
-    if (node_state_had_data(note) || note->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
+    struct rollback rollback = node_state_rollback(state);
+    struct local_snapshot snapshot;
+    struct snapshot_evidence evidence = {.node = lost->node};
+    if (node_state_had_data(state) || state->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
         return;
-    local_snapshots_find(config, &none, &back, &saved);
-    history.oldest_ns = saved.history_ns;
-    if (!history.oldest_ns)
-        query_other_nodes(config, lost->node, START_S, &history);
-    note->is_missed = history.oldest_ns != 0;
-    if (note->is_missed)
-        log_found_snapshot(&history, LOG_WARN, "that data counts as lost");
-    else if (!history.is_complete)
-        node_state_set_empty_start(note);
+    local_snapshots_find(config, &none, &rollback, &snapshot);
+    evidence.oldest_ns = snapshot.history_ns;
+    if (!evidence.oldest_ns)
+        query_other_nodes(config, lost->node, START_S, &evidence);
+    state->file_is_lost = evidence.oldest_ns != 0;
+    if (state->file_is_lost)
+        log_found_snapshot(&evidence, LOG_WARN, "that data counts as lost");
+    else if (!evidence.is_complete)
+        node_state_set_empty_start(state);
 }
 
 /** Returns true if the oldest snapshot predates this segment. A snapshot needs all nodes, so this compares rounds with those that the segment took part in.
  *  It falls back to timestamps only if an older version left the rounds unknown. */
-static bool predates_memory(const struct lost_memory *lost, const struct history *history, uint64_t zeros_ns)
+static bool predates_memory(const struct lost_memory *lost, const struct snapshot_evidence *evidence, uint64_t zeros_ns)
 {
     struct segment_found found;
-    if (segment_find(lost->config->grid, lost->node | (lost->note.node & STATE_FILE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
-        return history->oldest_ns <= zeros_ns;
-    if (found.max_round == 0 || history->round > found.max_round)
+    if (segment_find(lost->config->grid, lost->node | (lost->state.node & STATE_FILE_SECOND ? SEGMENT_SECOND : 0), &found, NULL) != MCOMP_OK)
+        return evidence->oldest_ns <= zeros_ns;
+    if (found.max_round == 0 || evidence->round > found.max_round)
         return true;
-    if (history->round && found.first_cut && lost->config->copies == 1)
-        return history->round < found.first_cut;
-    return history->oldest_ns <= zeros_ns;
+    if (evidence->round && found.first_cut && lost->config->copies == 1)
+        return evidence->round < found.first_cut;
+    return evidence->oldest_ns <= zeros_ns;
 }
 
 uint64_t first_start_recheck(struct lost_memory *lost)
 {
-    struct history history;
-    uint64_t zeros_ns = node_state_empty_start_ns(&lost->note);
+    struct snapshot_evidence evidence;
+    uint64_t zeros_ns = node_state_empty_start_ns(&lost->state);
     bool is_lost;
     if (!zeros_ns)
         return 0;
-    query_other_nodes(lost->config, lost->node, LATER_S, &history);
-    if (!history.oldest_ns || !predates_memory(lost, &history, zeros_ns)) {
-        if (history.is_complete)
-            node_state_resolve_empty_start(&lost->note, false);
-        return history.is_complete ? 0 : RETRY_NS;
+    query_other_nodes(lost->config, lost->node, LATER_S, &evidence);
+    if (!evidence.oldest_ns || !predates_memory(lost, &evidence, zeros_ns)) {
+        if (evidence.is_complete)
+            node_state_resolve_empty_start(&lost->state, false);
+        return evidence.is_complete ? 0 : RETRY_NS;
     }
-    if (lost->note.replaces_bytes)
+    if (lost->state.hides_old_data)
         return RECHECK_NS;
     if (!recovery_report_loss(lost->recovery, &is_lost))
         return RETRY_NS;
-    log_found_snapshot(&history, LOG_ERROR, is_lost ? "the node, which began with zeros before it could ask, refuses requests from now on"
+    log_found_snapshot(&evidence, LOG_ERROR, is_lost ? "the node, which began with zeros before it could ask, refuses requests from now on"
                                       : "the node began with zeros before it could ask, and has new data by now");
-    node_state_resolve_empty_start(&lost->note, !is_lost);
+    node_state_resolve_empty_start(&lost->state, !is_lost);
     return is_lost ? 0 : RECHECK_NS;
 }

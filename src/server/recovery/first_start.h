@@ -13,7 +13,7 @@ struct lost_memory;
  *  to 2 s, but only briefly if every machine responds or refuses the connection. */
 void first_start_check(struct lost_memory *lost, bool second);
 
-/** Repeats the check while the node is serving, if some nodes did not respond before. Implements recovery_options.settle. */
+/** Repeats the check while the node is serving, if some nodes did not respond before. Implements recovery_options.recheck_empty_start. */
 uint64_t first_start_recheck(struct lost_memory *lost);
 
 #endif

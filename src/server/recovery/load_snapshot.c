@@ -30,7 +30,7 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
         code = image_read(image, node * k + offset, length, buf, err);
         if (code == MCOMP_OK) {
             enum segment_outcome outcome = segment_write(segment, WRITER, offset, length, buf, true);
-            MC_ASSERT(outcome == SEGMENT_DONE); /* nothing freezes a segment whose agent has not started */
+            MC_ASSERT(outcome == SEGMENT_DONE); /* the segment cannot be frozen, because the snapshot agent has not started */
         }
         if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to end");

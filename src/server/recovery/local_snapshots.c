@@ -27,61 +27,61 @@ static bool is_bad(const struct bad_snapshots *bad, const char *name)
 }
 
 /** Selects the file if it is usable and was not abandoned. Otherwise stores the reason in saved->problem. */
-static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct rollback *back, struct local_snapshot *saved)
+static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct rollback *rollback, struct local_snapshot *snapshot)
 {
     struct snapshot_reader *reader;
     struct err err;
-    snprintf(saved->path, sizeof saved->path, "%s/%s", config->snapshot.directory, entry->name);
-    if (snapshot_reader_open_fitting(&reader, saved->path, config_grid_bytes(config), &err) != MCOMP_OK) {
-        snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
+    snprintf(snapshot->path, sizeof snapshot->path, "%s/%s", config->snapshot.directory, entry->name);
+    if (snapshot_reader_open_fitting(&reader, snapshot->path, config_grid_bytes(config), &err) != MCOMP_OK) {
+        snprintf(snapshot->problem, sizeof snapshot->problem, "%s", err.text);
         return;
     }
-    saved->identity = snapshot_reader_identity(reader);
+    snapshot->identity = snapshot_reader_identity(reader);
     snapshot_reader_close(reader);
-    bool chosen = back->file && snapshot_identity_of_copies(saved->identity) == snapshot_identity_of_copies(back->file);
-    if (entry->round <= back->round && !chosen) {
-        if (!strstr(saved->problem, ABANDONED)) /* name the newest one */
-            snprintf(saved->problem, sizeof saved->problem, ABANDONED "; 'mcomp snapshot restore %.150s' uses it anyway", entry->name);
+    bool chosen = rollback->file && snapshot_identity_of_copies(snapshot->identity) == snapshot_identity_of_copies(rollback->file);
+    if (entry->round <= rollback->round && !chosen) {
+        if (!strstr(snapshot->problem, ABANDONED)) /* report only the newest abandoned snapshot */
+            snprintf(snapshot->problem, sizeof snapshot->problem, ABANDONED "; 'mcomp snapshot restore %.150s' uses it anyway", entry->name);
         return;
     }
-    saved->round = entry->round;
-    saved->cut_ns = entry->cut_utc_ns;
+    snapshot->round = entry->round;
+    snapshot->cut_ns = entry->cut_utc_ns;
 }
 
-void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *back, struct local_snapshot *saved)
+void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *rollback, struct local_snapshot *snapshot)
 {
     struct snapshot_entry *entries;
     size_t count;
     struct err err;
-    *saved = (struct local_snapshot){0};
+    *snapshot = (struct local_snapshot){0};
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK) {
-        snprintf(saved->problem, sizeof saved->problem, "%s", err.text);
+        snprintf(snapshot->problem, sizeof snapshot->problem, "%s", err.text);
         return;
     }
     for (size_t i = 0; i < count; i++) { /* sorted by round, newest first */
         if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].nodes != config->nodes)
             continue;
-        saved->history_ns = entries[i].cut_utc_ns;
-        saved->history_round = entries[i].round;
+        snapshot->history_ns = entries[i].cut_utc_ns;
+        snapshot->history_round = entries[i].round;
     }
     size_t damaged = 0;
     while (damaged < count && !entries[damaged].sound)
         damaged++;
-    if (count > 0 && damaged == count) { /* their shape is unknown, but they must not be mistaken for a grid that never had data */
-        saved->history_ns = entries[count - 1].cut_utc_ns;
-        saved->history_round = entries[count - 1].round;
+    if (count > 0 && damaged == count) { /* damaged files do not reveal the grid's shape, but they prove that it had data */
+        snapshot->history_ns = entries[count - 1].cut_utc_ns;
+        snapshot->history_round = entries[count - 1].round;
     }
-    for (size_t i = 0; i < count && !saved->round; i++) {
+    for (size_t i = 0; i < count && !snapshot->round; i++) {
         if (is_bad(bad, entries[i].name))
-            snprintf(saved->problem, sizeof saved->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);
+            snprintf(snapshot->problem, sizeof snapshot->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);
         else if (!entries[i].sound)
-            snprintf(saved->problem, sizeof saved->problem, "%.150s: %.300s", entries[i].name, entries[i].problem);
+            snprintf(snapshot->problem, sizeof snapshot->problem, "%.150s: %.300s", entries[i].name, entries[i].problem);
         else
-            try_snapshot(config, &entries[i], back, saved);
+            try_snapshot(config, &entries[i], rollback, snapshot);
     }
-    if (!saved->round) {
-        saved->path[0] = 0;
-        saved->identity = 0;
+    if (!snapshot->round) {
+        snapshot->path[0] = 0;
+        snapshot->identity = 0;
     }
     free(entries);
 }

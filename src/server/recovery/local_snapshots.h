@@ -32,7 +32,8 @@ struct local_snapshot {
     uint32_t history_round; /* round of that file */
 };
 
-/** Finds the usable snapshot with the highest round, skipping files in `bad` and those abandoned by the rollback `back`. Blocks on file I/O. Thread-safe. */
-void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *back, struct local_snapshot *saved);
+/** Finds the usable snapshot with the highest round, skipping files in `bad` and those abandoned by the rollback `rollback`. Blocks on file I/O.
+ *  Thread-safe. */
+void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *rollback, struct local_snapshot *snapshot);
 
 #endif

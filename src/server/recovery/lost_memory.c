@@ -9,19 +9,19 @@
 static bool snapshot_cb(void *arg, bool now)
 {
     struct lost_memory *lost = arg;
-    return node_state_had_snapshot(&lost->note, now);
+    return node_state_had_snapshot(&lost->state, now);
 }
 
 static struct rollback get_rollback_cb(void *arg)
 {
     struct lost_memory *lost = arg;
-    return node_state_rollback(&lost->note);
+    return node_state_rollback(&lost->state);
 }
 
-static void merge_rollback_cb(void *arg, const struct rollback *back)
+static void merge_rollback_cb(void *arg, const struct rollback *rollback)
 {
     struct lost_memory *lost = arg;
-    node_state_merge_rollback(&lost->note, back);
+    node_state_merge_rollback(&lost->state, rollback);
 }
 
 static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
@@ -43,13 +43,13 @@ enum mcomp_status lost_memory_open(struct lost_memory *lost, const struct config
                                              .second = second,
                                              .listen_at = listen_at,
                                              .had_snapshot = snapshot_cb,
-                                             .back = get_rollback_cb,
-                                             .learn_back = merge_rollback_cb,
-                                             .come_back = replay_journal_cb,
-                                             .settle = recheck_cb,
+                                             .get_rollback = get_rollback_cb,
+                                             .merge_rollback = merge_rollback_cb,
+                                             .replay_journal = replay_journal_cb,
+                                             .recheck_empty_start = recheck_cb,
                                              .arg = lost};
     *lost = (struct lost_memory){.config = config, .node = node};
-    node_state_open(&lost->note, config, node | (second ? STATE_FILE_SECOND : 0));
+    node_state_open(&lost->state, config, node | (second ? STATE_FILE_SECOND : 0));
     return recovery_start(&lost->recovery, &options, err);
 }
 
@@ -64,58 +64,58 @@ void lost_memory_close(struct lost_memory *lost)
     lost->recovery = NULL;
 }
 
-static void fill_journal_fields(const struct journal_recovery *back, Mcomp__V1__RecoverResult *result, struct recover_buffers *texts)
+static void fill_journal_fields(const struct journal_recovery *recovery, Mcomp__V1__RecoverResult *result, struct recover_buffers *buffers)
 {
-    result->has_journal = back->waits;
-    result->journal_ns = back->waits ? back->age_ns : 0;
-    result->n_mark = back->waits ? back->count : 0;
-    result->mark = texts->mark;
+    result->has_journal = recovery->is_waiting;
+    result->journal_ns = recovery->is_waiting ? recovery->age_ns : 0;
+    result->n_mark = recovery->is_waiting ? recovery->count : 0;
+    result->mark = buffers->mark;
     for (uint32_t i = 0; i < result->n_mark; i++) {
-        texts->marks[i] = (Mcomp__V1__JournalMark)MCOMP__V1__JOURNAL_MARK__INIT;
-        texts->marks[i].first_ns = back->marks[i].mark.first_ns;
-        texts->marks[i].last_ns = back->marks[i].mark.last_ns;
-        texts->marks[i].later_ns = back->marks[i].later_ns;
-        texts->mark[i] = &texts->marks[i];
+        buffers->marks[i] = (Mcomp__V1__JournalMark)MCOMP__V1__JOURNAL_MARK__INIT;
+        buffers->marks[i].first_ns = recovery->marks[i].mark.first_ns;
+        buffers->marks[i].last_ns = recovery->marks[i].mark.last_ns;
+        buffers->marks[i].later_ns = recovery->marks[i].later_ns;
+        buffers->mark[i] = &buffers->marks[i];
     }
 }
 
-enum mcomp_status lost_memory_handle(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
-                                     struct recover_buffers *texts, struct err *err)
+enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
+                                             struct recover_buffers *buffers, struct err *err)
 {
     enum mcomp_status code = MCOMP_OK;
     if (request->back_round)
-        node_state_merge_rollback(&lost->note, &(struct rollback){request->back_file, request->back_round});
+        node_state_merge_rollback(&lost->state, &(struct rollback){request->back_file, request->back_round});
     if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
         code = journal_recovery_decide(&lost->journal, request->saved_file, err);
-    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.waits)
+    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.is_waiting)
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
         code = recovery_submit(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
     if (code != MCOMP_OK)
         return code;
-    texts->found = (struct recovery_source){0};
+    buffers->source = (struct recovery_source){0};
     if (request->look)
-        recovery_find(lost->recovery, &texts->found);
-    recovery_get_status(lost->recovery, &texts->work);
-    fill_journal_fields(&lost->journal, result, texts);
-    const struct local_snapshot *saved = &texts->found.saved;
-    struct rollback back = node_state_rollback(&lost->note);
-    result->working = texts->work.working;
-    result->failure = texts->work.failure;
-    result->doing = texts->work.doing;
-    result->state_problem = (char *)node_state_problem(&lost->note, texts->state_problem);
-    result->saved_round = saved->round;
-    result->saved_cut_ns = saved->cut_ns;
-    result->saved_file = saved->identity;
-    text_show(texts->saved_problem, sizeof texts->saved_problem, saved->problem, strlen(saved->problem)); /* may contain arbitrary paths */
-    result->saved_problem = texts->saved_problem;
-    result->missing = texts->found.missing;
-    result->history_ns = saved->history_ns;
-    result->history_round = saved->history_round;
-    result->zeros_ns = lost->note.replaces_bytes ? node_state_empty_start_ns(&lost->note) : 0;
-    result->returned_ns = lost->returned_ns;
-    result->returned_moment_ns = lost->returned_moment_ns;
-    result->back_file = back.file;
-    result->back_round = (uint32_t)back.round;
+        recovery_find_snapshot(lost->recovery, &buffers->source);
+    recovery_get_status(lost->recovery, &buffers->status);
+    fill_journal_fields(&lost->journal, result, buffers);
+    const struct local_snapshot *snapshot = &buffers->source.snapshot;
+    struct rollback rollback = node_state_rollback(&lost->state);
+    result->working = buffers->status.working;
+    result->failure = buffers->status.failure;
+    result->doing = buffers->status.activity;
+    result->state_problem = (char *)node_state_problem(&lost->state, buffers->state_problem);
+    result->saved_round = snapshot->round;
+    result->saved_cut_ns = snapshot->cut_ns;
+    result->saved_file = snapshot->identity;
+    text_show(buffers->saved_problem, sizeof buffers->saved_problem, snapshot->problem, strlen(snapshot->problem)); /* may contain arbitrary paths */
+    result->saved_problem = buffers->saved_problem;
+    result->missing = buffers->source.missing;
+    result->history_ns = snapshot->history_ns;
+    result->history_round = snapshot->history_round;
+    result->zeros_ns = lost->state.hides_old_data ? node_state_empty_start_ns(&lost->state) : 0;
+    result->returned_ns = lost->recovered_ns;
+    result->returned_moment_ns = lost->recovered_mark_ns;
+    result->back_file = rollback.file;
+    result->back_round = (uint32_t)rollback.round;
     return MCOMP_OK;
 }

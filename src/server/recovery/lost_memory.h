@@ -13,11 +13,11 @@
 struct lost_memory {
     const struct config *config; /* borrowed */
     uint32_t node;
-    struct persistent_state note;
+    struct persistent_state state;
     struct journal_recovery journal;
     struct recovery *recovery; /* owned */
-    _Atomic uint64_t returned_ns; /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
-    _Atomic uint64_t returned_moment_ns; /* time of the mark that the data was recovered to; 0 if it came from a snapshot */
+    _Atomic uint64_t recovered_ns; /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
+    _Atomic uint64_t recovered_mark_ns; /* time of the mark that the data was recovered to; 0 if it came from a snapshot */
 };
 
 /** Reads the state file and starts the recovery thread. `config` and `listen_at` are borrowed. Errors: see recovery_start(). */
@@ -30,14 +30,14 @@ void lost_memory_close(struct lost_memory *lost);
 
 /** Backing storage for the strings and marks of a RecoverResult. */
 struct recover_buffers {
-    struct recovery_status work;
-    struct recovery_source found;
+    struct recovery_status status;
+    struct recovery_source source;
     char state_problem[ERR_TEXT_BYTES], saved_problem[ERR_TEXT_BYTES];
     Mcomp__V1__JournalMark marks[JOURNAL_LISTED_MARKS], *mark[JOURNAL_LISTED_MARKS];
 };
 
-/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like recovery_find(). Errors: see recovery_submit(). */
-MUST_CHECK enum mcomp_status lost_memory_handle(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
-                                                struct recover_buffers *texts, struct err *err);
+/** Handles a Recover request, filling all fields that do not require serving the node. Blocks like recovery_find_snapshot(). Errors: see recovery_submit(). */
+MUST_CHECK enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result,
+                                                        struct recover_buffers *buffers, struct err *err);
 
 #endif

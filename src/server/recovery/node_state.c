@@ -8,17 +8,17 @@
 #include "base/log.h"
 #include "base/text.h"
 
-#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22) /* numbers reserved per file write; about half a minute's worth of the clock */
+#define LOCK_NUMBERS_AHEAD (UINT64_C(1) << 22) /* lock numbers reserved per file write; they follow the clock, so this lasts about half a minute */
 
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
     struct err err;
     *state = (struct persistent_state){.config = config, .node = node, .lock = PTHREAD_MUTEX_INITIALIZER};
-    state->found = state_file_read(config->state, config->grid, node, &state->note, &err);
-    state->written = state->found == STATE_FILE_VALID;
-    state->is_damaged = state->found == STATE_FILE_DAMAGED;
-    state->was_reset = state->found == STATE_FILE_NONE && state_file_was_reset(config, node);
-    if (state->found == STATE_FILE_DAMAGED)
+    state->file_status = state_file_read(config->state, config->grid, node, &state->contents, &err);
+    state->written = state->file_status == STATE_FILE_VALID;
+    state->is_damaged = state->file_status == STATE_FILE_DAMAGED;
+    state->was_reset = state->file_status == STATE_FILE_NONE && state_file_was_reset(config, node);
+    if (state->file_status == STATE_FILE_DAMAGED)
         log_line(LOG_WARN, "memory", "note", "", "%s: the node assumes that it had data", err.text);
 }
 
@@ -27,7 +27,7 @@ static enum mcomp_status write_file(struct persistent_state *state, struct err *
     const struct config *config = state->config;
     if (state->is_damaged)
         state_file_preserve_damaged(config->state, config->grid, state->node);
-    enum mcomp_status code = state_file_write(config->state, config->grid, state->node, &state->note, err);
+    enum mcomp_status code = state_file_write(config->state, config->grid, state->node, &state->contents, err);
     state->is_damaged = state->is_damaged && code != MCOMP_OK;
     return code;
 }
@@ -47,8 +47,8 @@ static void write_locked(struct persistent_state *state)
 void node_state_save(struct persistent_state *state, uint64_t segment_id)
 {
     LOCK_GUARD(&state->lock);
-    state->written = state->written && state->note.segment_id == segment_id;
-    state->note.segment_id = segment_id;
+    state->written = state->written && state->contents.segment_id == segment_id;
+    state->contents.segment_id = segment_id;
     state->served = true;
     if (!state->written)
         write_locked(state);
@@ -57,16 +57,16 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id)
 /** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. */
 static bool has_file_locked(const struct persistent_state *state)
 {
-    return state->found == STATE_FILE_VALID || state->served;
+    return state->file_status == STATE_FILE_VALID || state->served;
 }
 
 void node_state_set_journal(struct persistent_state *state, uint64_t journal)
 {
     LOCK_GUARD(&state->lock);
-    if (state->note.journal == journal)
+    if (state->contents.journal == journal)
         return;
-    state->note.journal = journal;
-    state->note.journal_position = 0;
+    state->contents.journal = journal;
+    state->contents.journal_position = 0;
     if (has_file_locked(state))
         write_locked(state);
 }
@@ -74,9 +74,9 @@ void node_state_set_journal(struct persistent_state *state, uint64_t journal)
 void node_state_set_journal_position(struct persistent_state *state, uint64_t position)
 {
     LOCK_GUARD(&state->lock);
-    if (position <= state->note.journal_position)
+    if (position <= state->contents.journal_position)
         return;
-    state->note.journal_position = position;
+    state->contents.journal_position = position;
     if (has_file_locked(state) && state->written) /* do not retry and log a failing directory each time */
         write_locked(state);
 }
@@ -84,8 +84,8 @@ void node_state_set_journal_position(struct persistent_state *state, uint64_t po
 enum mcomp_status node_state_replace_journal(struct persistent_state *state, uint64_t journal, struct err *err)
 {
     LOCK_GUARD(&state->lock);
-    state->note.journal = journal;
-    state->note.journal_position = 0;
+    state->contents.journal = journal;
+    state->contents.journal_position = 0;
     return write_file(state, err);
 }
 
@@ -103,15 +103,15 @@ enum mcomp_status node_state_check_intact(struct persistent_state *state, struct
 
 uint64_t node_state_reserve_lock_numbers(struct persistent_state *state, struct segment *segment, uint64_t least, uint64_t count)
 {
-    struct state_file *note = &state->note;
+    struct state_file *contents = &state->contents;
     uint64_t segment_id = segment_info(segment).id;
     LOCK_GUARD(&state->lock);
-    if (note->lock_segment != segment_id && least <= note->lock_number)
-        least = note->lock_number + 1;
+    if (contents->lock_segment != segment_id && least <= contents->lock_number)
+        least = contents->lock_number + 1;
     uint64_t first = segment_reserve_lock_numbers(segment, least, count);
-    if (first + count > note->lock_number) {
-        note->lock_number = first + count + LOCK_NUMBERS_AHEAD;
-        note->lock_segment = segment_id;
+    if (first + count > contents->lock_number) {
+        contents->lock_number = first + count + LOCK_NUMBERS_AHEAD;
+        contents->lock_segment = segment_id;
         write_locked(state);
     }
     return first;
@@ -123,9 +123,9 @@ static uint64_t hash_path(const char *path)
     return (uint64_t)crc32c(0, path, strlen(path)) | UINT64_C(1) << 32;
 }
 
-void node_state_add_start(struct persistent_state *state, uint64_t file, const char *path)
+void node_state_add_start_snapshot(struct persistent_state *state, uint64_t file, const char *path)
 {
-    struct start_snapshot *start = state->note.start;
+    struct start_snapshot *start = state->contents.start;
     size_t at = 0;
     LOCK_GUARD(&state->lock);
     while (at < STATE_STARTS_MAX - 1 && start[at].file && start[at].file != file)
@@ -138,31 +138,31 @@ void node_state_add_start(struct persistent_state *state, uint64_t file, const c
 void node_state_set_rollback(struct persistent_state *state, uint64_t file, uint32_t round)
 {
     LOCK_GUARD(&state->lock);
-    state->note.back = (struct rollback){file, round};
-    state->note.zeros_ns = 0;
+    state->contents.rollback = (struct rollback){file, round};
+    state->contents.empty_start_ns = 0;
     state->written = false;
-    state->replaces_bytes = false;
+    state->hides_old_data = false;
 }
 
 void node_state_set_empty_start(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
-    state->note.zeros_ns = clock_utc_ns();
+    state->contents.empty_start_ns = clock_utc_ns();
     state->written = false;
 }
 
 uint64_t node_state_empty_start_ns(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
-    return state->note.zeros_ns;
+    return state->contents.empty_start_ns;
 }
 
-void node_state_resolve_empty_start(struct persistent_state *state, bool replaces_bytes)
+void node_state_resolve_empty_start(struct persistent_state *state, bool hides_old_data)
 {
     LOCK_GUARD(&state->lock);
-    state->replaces_bytes = replaces_bytes;
-    if (!replaces_bytes && state->note.zeros_ns) {
-        state->note.zeros_ns = 0;
+    state->hides_old_data = hides_old_data;
+    if (!hides_old_data && state->contents.empty_start_ns) {
+        state->contents.empty_start_ns = 0;
         write_locked(state);
     }
 }
@@ -170,9 +170,9 @@ void node_state_resolve_empty_start(struct persistent_state *state, bool replace
 bool node_state_had_snapshot(struct persistent_state *state, bool now)
 {
     LOCK_GUARD(&state->lock);
-    bool had = state->note.snapshots || now;
-    bool is_first = now && !state->note.snapshots;
-    state->note.snapshots = had;
+    bool had = state->contents.snapshots || now;
+    bool is_first = now && !state->contents.snapshots;
+    state->contents.snapshots = had;
     if (is_first && has_file_locked(state)) /* otherwise the write could replace a damaged file, or omit a journal that is being read */
         write_locked(state);
     return had;
@@ -181,14 +181,14 @@ bool node_state_had_snapshot(struct persistent_state *state, bool now)
 struct rollback node_state_rollback(struct persistent_state *state)
 {
     LOCK_GUARD(&state->lock);
-    return state->note.back;
+    return state->contents.rollback;
 }
 
-void node_state_merge_rollback(struct persistent_state *state, const struct rollback *back)
+void node_state_merge_rollback(struct persistent_state *state, const struct rollback *rollback)
 {
     LOCK_GUARD(&state->lock);
-    if (back->round > state->note.back.round) {
-        state->note.back = *back;
+    if (rollback->round > state->contents.rollback.round) {
+        state->contents.rollback = *rollback;
         write_locked(state);
     }
 }
@@ -204,18 +204,18 @@ void node_state_sync_rollback(struct persistent_state *state, struct segment *se
         segment_set_back(segment, recorded.file, (uint32_t)recorded.round);
 }
 
-bool node_state_knows_file(const struct persistent_state *state, uint64_t file)
+bool node_state_started_with_file(const struct persistent_state *state, uint64_t file)
 {
     for (size_t i = 0; i < STATE_STARTS_MAX; i++)
-        if (state->note.start[i].file == file)
+        if (state->contents.start[i].file == file)
             return true;
     return false;
 }
 
-bool node_state_knows_path(const struct persistent_state *state, const char *path)
+bool node_state_started_with_path(const struct persistent_state *state, const char *path)
 {
     for (size_t i = 0; i < STATE_STARTS_MAX; i++)
-        if (state->note.start[i].path == hash_path(path))
+        if (state->contents.start[i].path == hash_path(path))
             return true;
     return false;
 }

@@ -13,20 +13,20 @@
 #define TEXTS_BYTES \
     (sizeof(struct recovery_status) + sizeof(struct recovery_source) - sizeof(struct local_snapshot) + 3 * ERR_TEXT_BYTES + JOURNAL_LISTED_MARKS * MARK_BYTES)
 
-uint64_t size_recover_reply(const struct wire_request *request UNUSED)
+uint64_t recover_reply_size(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + TEXTS_BYTES;
 }
 
-enum execute_result run_recover(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_recover(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
-    struct recover_buffers texts;
+    struct recover_buffers buffers;
     char oplog[ERR_TEXT_BYTES], oplog_shown[ERR_TEXT_BYTES];
     struct err err;
-    if (lost_memory_handle(node->lost, request->full->recover, &result, &texts, &err) != MCOMP_OK)
+    if (lost_memory_handle_recover(node->lost, request->full->recover, &result, &buffers, &err) != MCOMP_OK)
         return reply_fail(node, request, reply, err.code, err.text);
     restore_gate_fill_status(node->gate, &status);
     result.lost_ns = status.lost_ns;
@@ -36,7 +36,7 @@ enum execute_result run_recover(const struct executor *with, const struct wire_r
         result.mark_round = status.restore_round;
         result.journal_round = segment_max_round(node->segment);
     }
-    result.restoring = restore_gate_is_alive(node->gate);
+    result.restoring = restore_gate_has_active_restore(node->gate);
     result.unchanged_since = request->full->recover->look ? segment_unchanged_since(node->segment) : 0;
     oplog_problem(node->oplog, oplog);
     text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* may contain an arbitrary path */

@@ -11,9 +11,9 @@
 #include "server/request/lock_service.h"
 #include "storage/segment/changes/journaled.h"
 
-enum execute_result run_restore_begin(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const Mcomp__V1__RestoreBegin *begin = request->full->restore_begin;
     struct segment_restore params = {.id = begin->restore_id, .file = begin->file, .round = begin->round};
     bool lost = request->full->op_case == MCOMP__V1__REQUEST__OP_RESTORE_LOST;
@@ -26,9 +26,9 @@ enum execute_result run_restore_begin(const struct executor *with, const struct 
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_BEGIN, &result);
 }
 
-enum execute_result run_restore_data(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_data(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     uint64_t offset = request->length + request->desired ? request->address - node->base : 0; /* an empty request may have any address */
     Mcomp__V1__RestoreDataResult result = MCOMP__V1__RESTORE_DATA_RESULT__INIT;
     enum mcomp_status code;
@@ -37,25 +37,25 @@ enum execute_result run_restore_data(const struct executor *with, const struct w
     if (wire_restore_crc(request->address, request->desired, request->data, request->length) != request->crc32c)
         code = err_set(&err, MCOMP_DATA_LOSS, "data for 0x%" PRIx64 " does not match its checksum: it was changed in transit", request->address);
     else
-        code = restore_gate_store(node->gate, request->operand, offset, request->length, request->data, request->desired, !with->may_sleep, &busy, &err);
+        code = restore_gate_store(node->gate, request->operand, offset, request->length, request->data, request->desired, !executor->may_sleep, &busy, &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
     if (busy)
         return EXECUTED_WORKER;
-    waiting_unlocked_all(node->waiting); /* the first RestoreData closed all sessions and their transactions */
+    waiting_notify_unlock_all(node->waiting); /* the first RestoreData closed all sessions and their transactions */
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_DATA, &result);
 }
 
-enum execute_result run_new_region_epoch(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_new_region_epoch(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
     restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
 }
 
-/** Makes later snapshots use rounds above `round`. Ignores very high rounds, which may come from another grid and would exhaust the counter. */
+/** Makes later snapshots use round numbers above `round`. Ignores very high numbers, which may come from another grid and would exhaust the counter. */
 static void raise_round(const struct node *node, uint32_t round)
 {
     if (round_counter(round) < ROUND_COUNTER_MAX / 2)
@@ -66,7 +66,7 @@ static void raise_round(const struct node *node, uint32_t round)
  *  other restore, abandons a journal that is still waiting for a decision. */
 static enum mcomp_status update_journal(const struct node *node, const struct segment_restore *restore, struct err *err)
 {
-    if (node->lost->journal.waits)
+    if (node->lost->journal.is_waiting)
         return journal_recovery_discard(&node->lost->journal, node->config, node->number, err);
     if (restore->file != SEGMENT_RESTORE_JOURNAL || !node->journal)
         return MCOMP_OK;
@@ -85,7 +85,7 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         enum mcomp_status journal_code = update_journal(node, &restore, err);
         if (journal_code != MCOMP_OK)
             return journal_code;
-        lock_service_restored(node->locks, writer);
+        lock_service_revoke_all(node->locks, writer);
         raise_round(node, restore.round);
     }
     enum mcomp_status code = restore_gate_serve(node->gate, id, &manual, &restore, err);
@@ -93,28 +93,29 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         return code;
     if (lost) {
         raise_round(node, round_number_behind_gap(segment_max_round(node->segment)));
-        node->lost->returned_moment_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal ? journal_writer_mark_utc(node->journal, restore.id) : 0;
-        node->lost->returned_ns = restore.file ? clock_utc_ns() : 0;
+        node->lost->recovered_mark_ns = restore.file == SEGMENT_RESTORE_JOURNAL && node->journal ? journal_writer_mark_utc(node->journal, restore.id) : 0;
+        node->lost->recovered_ns = restore.file ? clock_utc_ns() : 0;
     }
     if (manual) { /* use a new round, so that each rollback has a distinct number */
         raise_round(node, round_number_after(segment_max_round(node->segment), 0));
-        node_state_set_rollback(&node->lost->note, restore.file, segment_max_round(node->segment));
+        node_state_set_rollback(&node->lost->state, restore.file, segment_max_round(node->segment));
     }
-    node_state_sync_rollback(&node->lost->note, node->segment);
-    node_state_save(&node->lost->note, segment_info(node->segment).id);
+    node_state_sync_rollback(&node->lost->state, node->segment);
+    node_state_save(&node->lost->state, segment_info(node->segment).id);
     return MCOMP_OK;
 }
 
-enum execute_result run_restore_end(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_restore_end(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     bool complete = request->full->restore_end->phase == MCOMP__V1__RESTORE_END__PHASE__PHASE_COMPLETE;
     Mcomp__V1__RestoreEndResult result = MCOMP__V1__RESTORE_END_RESULT__INIT;
     struct err err;
-    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : start_serving(node, with->writer, request->operand, &err);
+    enum mcomp_status code = complete ? restore_gate_complete(node->gate, request->operand, &err) : start_serving(node, executor->writer, request->operand,
+                                                                                                                  &err);
     if (code != MCOMP_OK)
         return reply_fail(node, request, reply, code, err.text);
-    if (node->journal && !feed_wait(node->feed)) /* wait even with journal = "1s", or a replay could yield a non-serving node */
+    if (node->journal && !feed_wait(node->feed)) /* wait for the disk even with journal = "1s", or a replay could leave the node unable to serve */
         return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the server stops");
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_RESTORE_END, &result);
 }

@@ -16,14 +16,15 @@ void other_process_describe(const struct other_process *other, char *text, size_
     snprintf(text, bytes, "the %s process at %s", other->second ? "home" : "second", other->second ? node->address.text : node->second_address.text);
 }
 
-enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *back, struct mcomp_recovery *report, struct mcomp_error *error)
+enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *rollback, struct mcomp_recovery *report,
+                                      struct mcomp_error *error)
 {
     struct mcomp *grid;
     enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
     if (status == MCOMP_OK) /* quick liveness check */
         status = mcomp_node_recovery(grid, other->self, 0, report, CONTACT_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
-        status = mcomp_node_recovery_back(grid, other->self, back->file, (uint32_t)back->round, report, SCAN_TIMEOUT_MS, error);
+        status = mcomp_node_recovery_back(grid, other->self, rollback->file, (uint32_t)rollback->round, report, SCAN_TIMEOUT_MS, error);
     mcomp_close(grid);
     return status;
 }
@@ -49,13 +50,13 @@ static enum mcomp_status await_restore(struct mcomp *grid, uint32_t self, bool (
     return error->status;
 }
 
-enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t saved_file,
+enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t snapshot_id,
                                         bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error)
 {
     struct mcomp *grid;
     enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
     if (status == MCOMP_OK)
-        status = mcomp_node_recover(grid, other->self, choice, saved_file, SCAN_TIMEOUT_MS, error);
+        status = mcomp_node_recover(grid, other->self, choice, snapshot_id, SCAN_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
         status = await_restore(grid, other->self, pause, arg, error);
     mcomp_close(grid);

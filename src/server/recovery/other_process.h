@@ -25,13 +25,13 @@ static inline bool other_process_exists(const struct other_process *other)
 /** Formats a description for messages, such as "the home process at HOST:PORT". */
 void other_process_describe(const struct other_process *other, char *text, size_t bytes);
 
-/** Queries the other process's snapshots, and informs it of the rollback `back`. Errors: see mcomp_node_recovery(). */
-MUST_CHECK enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *back, struct mcomp_recovery *report,
+/** Queries the other process's snapshots, and informs it of the rollback `rollback`. Errors: see mcomp_node_recovery(). */
+MUST_CHECK enum mcomp_status other_process_query(const struct other_process *other, const struct rollback *rollback, struct mcomp_recovery *report,
                                                 struct mcomp_error *error);
 
 /** Has the other process run a recovery choice with its newest snapshot, and waits for the result. `pause` receives its progress text, sleeps briefly, and
  *  returns false to cancel. Errors include UNAVAILABLE if the recovery failed, with the reason in *error, and CANCELLED. */
-MUST_CHECK enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t saved_file,
+MUST_CHECK enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t snapshot_id,
                                                    bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error);
 
 #endif

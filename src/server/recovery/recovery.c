@@ -28,33 +28,33 @@
 #define STEP_TIMEOUT_MS 20000u
 #define WATCH_MS 100 /* interval for polling the node's other process */
 
-struct order {
+struct recovery_order {
     enum mcomp_recover_choice choice; /* 0 if none */
-    uint64_t saved_file;
+    uint64_t snapshot_id;
 };
 
 struct recovery {
     struct recovery_options options;
     struct other_process other;
-    pthread_mutex_t serving;       /* protects `server`; held during its callbacks */
+    pthread_mutex_t server_lock;   /* protects `server`; held during its callbacks */
     struct recovery_server server; /* zeroed unless this process serves the node */
     pthread_t thread;
     bool started;
     int stop_fd; /* readable after recovery_stop() */
     _Atomic bool stopping;
-    pthread_mutex_t lock;   /* protects the fields below */
-    pthread_cond_t changed; /* uses the monotonic clock */
+    pthread_mutex_t lock;        /* protects the fields below */
+    pthread_cond_t changed;      /* uses the monotonic clock */
     bool woken;
-    struct order order;     /* the running or pending order */
-    struct order next;      /* an operator's order queued after an automatic UNCHANGED order */
+    struct recovery_order order; /* the running or pending order */
+    struct recovery_order next;  /* an operator's order queued after an automatic UNCHANGED order */
     struct bad_snapshots bad;
     char failure[RECOVERY_TEXT_BYTES]; /* why the last order failed */
-    char doing[RECOVERY_TEXT_BYTES];
+    char activity[RECOVERY_TEXT_BYTES];
     /* The fields below are private to the thread. */
-    uint64_t settle_ns; /* delay until the next call of options.settle, or 0 for none */
+    uint64_t recheck_ns; /* delay until the next call of options.recheck_empty_start, or 0 for none */
     char last_logged[RECOVERY_TEXT_BYTES];
     uint64_t total; /* size of the running restore in bytes */
-    const char *what; /* description of the running restore */
+    const char *description; /* description of the running restore */
     const struct restore_plan *plan;
     uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
     bool unchanged;   /* the last check found no changes */
@@ -65,17 +65,17 @@ struct recovery {
 
 static bool is_closed(struct recovery *recovery)
 {
-    pthread_mutex_lock(&recovery->serving);
+    pthread_mutex_lock(&recovery->server_lock);
     bool closed = recovery->server.is_closed && recovery->server.is_closed(recovery->server.gate);
-    pthread_mutex_unlock(&recovery->serving);
+    pthread_mutex_unlock(&recovery->server_lock);
     return closed;
 }
 
 static bool is_serving(struct recovery *recovery)
 {
-    pthread_mutex_lock(&recovery->serving);
+    pthread_mutex_lock(&recovery->server_lock);
     bool serving = recovery->server.is_closed != NULL;
-    pthread_mutex_unlock(&recovery->serving);
+    pthread_mutex_unlock(&recovery->server_lock);
     return serving;
 }
 
@@ -83,12 +83,12 @@ static bool is_serving(struct recovery *recovery)
 static void publish_status(struct recovery *recovery, const char *text)
 {
     pthread_mutex_lock(&recovery->lock);
-    snprintf(recovery->doing, sizeof recovery->doing, "%s", text);
+    snprintf(recovery->activity, sizeof recovery->activity, "%s", text);
     pthread_mutex_unlock(&recovery->lock);
-    pthread_mutex_lock(&recovery->serving);
-    if (recovery->server.say)
-        recovery->server.say(recovery->server.gate, text);
-    pthread_mutex_unlock(&recovery->serving);
+    pthread_mutex_lock(&recovery->server_lock);
+    if (recovery->server.set_status)
+        recovery->server.set_status(recovery->server.gate, text);
+    pthread_mutex_unlock(&recovery->server_lock);
 }
 
 static void log_status(struct recovery *recovery, const char *format, ...) PRINTF_LIKE(2, 3);
@@ -111,17 +111,17 @@ static void log_status(struct recovery *recovery, const char *format, ...)
 /* ---- finding snapshots ---- */
 
 /** Finds the newest usable snapshot in this machine's directory. */
-static void find_local(struct recovery *recovery, struct recovery_source *found)
+static void find_local_snapshot(struct recovery *recovery, struct recovery_source *source)
 {
-    struct local_snapshot *saved = &found->saved;
+    struct local_snapshot *snapshot = &source->snapshot;
     pthread_mutex_lock(&recovery->lock);
     struct bad_snapshots bad = recovery->bad;
     pthread_mutex_unlock(&recovery->lock);
-    struct rollback back = recovery->options.back(recovery->options.arg);
-    *found = (struct recovery_source){0};
-    local_snapshots_find(recovery->options.config, &bad, &back, saved);
-    if (recovery->options.had_snapshot(recovery->options.arg, saved->round != 0) && !saved->round && !saved->problem[0])
-        snprintf(saved->problem, sizeof saved->problem, "there were snapshots in %.300s, and now there are none: is its disk mounted?",
+    struct rollback rollback = recovery->options.get_rollback(recovery->options.arg);
+    *source = (struct recovery_source){0};
+    local_snapshots_find(recovery->options.config, &bad, &rollback, snapshot);
+    if (recovery->options.had_snapshot(recovery->options.arg, snapshot->round != 0) && !snapshot->round && !snapshot->problem[0])
+        snprintf(snapshot->problem, sizeof snapshot->problem, "there were snapshots in %.300s, and now there are none: is its disk mounted?",
                  recovery->options.config->snapshot.directory);
 }
 
@@ -138,7 +138,7 @@ static void show_progress(void *arg, uint64_t done)
     struct recovery *recovery = arg;
     char text[RECOVERY_TEXT_BYTES];
     uint64_t percent = recovery->total ? done / (recovery->total / 100 + 1) : 0;
-    snprintf(text, sizeof text, "%s: %" PRIu64 " %%", recovery->what, percent);
+    snprintf(text, sizeof text, "%s: %" PRIu64 " %%", recovery->description, percent);
     publish_status(recovery, text);
 }
 
@@ -174,7 +174,7 @@ static bool others_are_unchanged(void *arg, struct err *err)
         return false;
     }
     survey_query_all(&survey, true, &recovery->stopping);
-    while (node < survey.count && (plan->only[node] || decide_is_unchanged(&survey.nodes[node], snapshot_reader_header(plan->reader)->round)))
+    while (node < survey.count && (plan->only[node] || decide_node_is_unchanged(&survey.nodes[node], snapshot_reader_header(plan->reader)->round)))
         node++;
     bool unchanged = node == survey.count;
     survey_close(&survey);
@@ -183,8 +183,8 @@ static bool others_are_unchanged(void *arg, struct err *err)
     return unchanged;
 }
 
-/** Runs a restore of `saved`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and may_change. Returns true on success. */
-static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *saved, enum restore_mode mode, uint64_t id)
+/** Runs a restore of `snapshot`, or of zeros if that is NULL. The caller sets the plan's grid, only, lost and may_change. Returns true on success. */
+static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const struct local_snapshot *snapshot, enum restore_mode mode, uint64_t id)
 {
     struct restore_result result = {0};
     struct err err;
@@ -195,11 +195,11 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     plan->progress = show_progress;
     plan->arg = recovery;
     recovery->plan = plan;
-    enum mcomp_status status = saved ? snapshot_reader_open_fitting(&plan->reader, saved->path, mcomp_size(plan->grid), &err) : MCOMP_OK;
+    enum mcomp_status status = snapshot ? snapshot_reader_open_fitting(&plan->reader, snapshot->path, mcomp_size(plan->grid), &err) : MCOMP_OK;
     bool has_journal = recovery->options.config->journal.mode != CONFIG_JOURNAL_OFF;
-    if (saved && saved->problem[0])
-        log_line(LOG_WARN, "recover", "skip", "", "a newer snapshot cannot be used: %s", saved->problem);
-    if (status == MCOMP_OK && saved && (!plan->lost || recovery->is_at_mark || has_journal)) /* data in memory or in a journal is at stake */
+    if (snapshot && snapshot->problem[0])
+        log_line(LOG_WARN, "recover", "skip", "", "a newer snapshot cannot be used: %s", snapshot->problem);
+    if (status == MCOMP_OK && snapshot && (!plan->lost || recovery->is_at_mark || has_journal)) /* memory or a journal would be overwritten */
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
         invalidate_regions(plan->grid, plan->only);
@@ -210,57 +210,57 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     bool bad = status != MCOMP_OK ? status != MCOMP_CANCELLED && status != MCOMP_RESOURCE_EXHAUSTED : result.file_bad;
     if (bad) {
         pthread_mutex_lock(&recovery->lock);
-        local_snapshots_mark_bad(&recovery->bad, saved->path);
+        local_snapshots_mark_bad(&recovery->bad, snapshot->path);
         pthread_mutex_unlock(&recovery->lock);
     }
     if (result.effect == RESTORE_DONE && status == MCOMP_OK) {
         if (result.regions_problem[0])
             log_line(LOG_WARN, "recover", "regions", "", "%s", result.regions_problem);
         snprintf(keys, sizeof keys, "duration_ns=%" PRIu64, result.elapsed_ns);
-        log_line(LOG_WARN, "recover", "done", keys, "%s", recovery->what);
+        log_line(LOG_WARN, "recover", "done", keys, "%s", recovery->description);
         log_status(recovery, "%s", "");
         return true;
     }
     const char *reason = status != MCOMP_OK ? err.text : result.error.text;
-    log_line(LOG_WARN, "recover", "fail", "", "%s: %s", recovery->what, reason);
-    log_status(recovery, "%s: that failed: %s", recovery->what, reason);
+    log_line(LOG_WARN, "recover", "fail", "", "%s: %s", recovery->description, reason);
+    log_status(recovery, "%s: that failed: %s", recovery->description, reason);
     set_failure(recovery, reason);
     return false;
 }
 
 /** Publishes the other process's progress and sleeps briefly. Returns false if this thread should stop. */
-static bool watch_other_process(void *arg, const char *doing)
+static bool watch_other_process(void *arg, const char *activity)
 {
     struct recovery *recovery = arg;
     struct pollfd stop = {.fd = recovery->stop_fd, .events = POLLIN};
-    if (doing[0])
-        publish_status(recovery, doing);
+    if (activity[0])
+        publish_status(recovery, activity);
     (void)poll(&stop, 1, WATCH_MS);
     return !is_stopped(recovery);
 }
 
 /** Delegates the restore to the node's other process, which has the snapshot. */
-static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_source *found)
+static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choice choice, const struct recovery_source *source)
 {
     struct mcomp_error error;
     char peer[RECOVERY_TEXT_BYTES];
     other_process_describe(&recovery->other, peer, sizeof peer);
-    log_line(LOG_WARN, "recover", "begin", "", "%s; %s has it", recovery->what, peer);
-    if (other_process_restore(&recovery->other, choice, found->saved.identity, watch_other_process, recovery, &error) == MCOMP_OK) {
-        log_line(LOG_WARN, "recover", "done", "", "%s", recovery->what);
+    log_line(LOG_WARN, "recover", "begin", "", "%s; %s has it", recovery->description, peer);
+    if (other_process_restore(&recovery->other, choice, source->snapshot.identity, watch_other_process, recovery, &error) == MCOMP_OK) {
+        log_line(LOG_WARN, "recover", "done", "", "%s", recovery->description);
         log_status(recovery, "%s", "");
         return;
     }
-    log_line(LOG_WARN, "recover", "fail", "", "%s, by %s: %s", recovery->what, peer, error.text);
-    log_status(recovery, "%s, by %s: that failed: %s", recovery->what, peer, error.text);
+    log_line(LOG_WARN, "recover", "fail", "", "%s, by %s: %s", recovery->description, peer, error.text);
+    log_status(recovery, "%s, by %s: that failed: %s", recovery->description, peer, error.text);
     set_failure(recovery, error.text);
 }
 
-static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *peer, const struct local_snapshot *saved)
+static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *peer, const struct local_snapshot *snapshot)
 {
     char when[CLOCK_TEXT_BYTES];
-    if (saved)
-        snprintf(text, RECOVERY_TEXT_BYTES, "%s the snapshot of %s", peer, clock_format_utc(saved->cut_ns, when));
+    if (snapshot)
+        snprintf(text, RECOVERY_TEXT_BYTES, "%s the snapshot of %s", peer, clock_format_utc(snapshot->cut_ns, when));
     else
         snprintf(text, RECOVERY_TEXT_BYTES, "%s zeros", peer);
     return text;
@@ -272,27 +272,27 @@ static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *
 static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from_snapshot)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
-    struct recovery_source found;
+    struct recovery_source source;
     char what[RECOVERY_TEXT_BYTES];
     if (from_snapshot)
-        recovery_find(recovery, &found);
-    if (from_snapshot && !found.saved.round)
+        recovery_find_snapshot(recovery, &source);
+    if (from_snapshot && !source.snapshot.round)
         return; /* the file was deleted or found damaged; retry at the next poll */
     recovery->total = mcomp_size(grid);
-    recovery->what = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" : "all nodes lost their memory, have no snapshot, and get",
-                                      from_snapshot ? &found.saved : NULL);
-    if (from_snapshot && found.elsewhere) {
-        delegate_restore(recovery, MCOMP_RECOVER_ALL, &found);
+    recovery->description = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" :
+                                             "all nodes lost their memory, have no snapshot, and get", from_snapshot ? &source.snapshot : NULL);
+    if (from_snapshot && source.on_other_process) {
+        delegate_restore(recovery, MCOMP_RECOVER_ALL, &source);
         return;
     }
-    log_line(LOG_WARN, "recover", "begin", "", "%s", recovery->what);
-    (void)run_plan(recovery, &plan, from_snapshot ? &found.saved : NULL, RESTORE_FULL, 0);
+    log_line(LOG_WARN, "recover", "begin", "", "%s", recovery->description);
+    (void)run_plan(recovery, &plan, from_snapshot ? &source.snapshot : NULL, RESTORE_FULL, 0);
 }
 
-static void finish_all(struct recovery *recovery, struct mcomp *grid, uint64_t id)
+static void finish_restore_on_all(struct recovery *recovery, struct mcomp *grid, uint64_t id)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
-    recovery->what = "all nodes have their data and serve it";
+    recovery->description = "all nodes have their data and serve it";
     (void)run_plan(recovery, &plan, NULL, RESTORE_FINISH, id);
 }
 
@@ -333,7 +333,7 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         log_status(recovery, "node %" PRIu32 " %s", decision.node,
                    survey->nodes[decision.node].restoring ? "is being restored" : "is about to restore all nodes");
         break;
-    case DECIDE_ASK:
+    case DECIDE_ASK_OPERATOR:
         log_status(recovery, "node %" PRIu32 " has its data, so you must decide: run 'mcomp recover'", decision.node);
         break;
     case DECIDE_MANUAL:
@@ -347,14 +347,14 @@ static void apply_decision(struct recovery *recovery, struct mcomp *grid, const 
         log_status(recovery, "all nodes lost their memory, and their journals have no moment of the last seconds in common, as when a node was down "
                    "before or lost its journal. You must decide: run 'mcomp recover'");
         break;
-    case DECIDE_MARK:
+    case DECIDE_ROLL_BACK:
         roll_back_to_mark(recovery, grid, survey, decision.time_ns);
         break;
     case DECIDE_FINISH:
-        finish_all(recovery, grid, survey->nodes[self].restore_id);
+        finish_restore_on_all(recovery, grid, survey->nodes[self].restore_id);
         break;
     case DECIDE_RESTORE:
-    case DECIDE_ZEROS:
+    case DECIDE_START_EMPTY:
         restore_all(recovery, grid, decision.step == DECIDE_RESTORE);
         break;
     }
@@ -372,7 +372,7 @@ static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, str
     if (first != recovery->options.node)
         return true;
     survey_query_all(survey, true, &recovery->stopping);
-    struct decision decision = decide_for_lost(survey->nodes, survey->count);
+    struct decision decision = decide_for_lost_nodes(survey->nodes, survey->count);
     if (decision.step == DECIDE_STUCK)
         return false;
     if (decision.step == DECIDE_WAIT || decision.step == DECIDE_MISSING) {
@@ -382,7 +382,7 @@ static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, str
     bool found = decision.step == DECIDE_RESTORE;
     uint32_t actor = found ? decision.node : first;
     enum mcomp_recover_choice choice = found ? MCOMP_RECOVER_SNAPSHOT : MCOMP_RECOVER_EMPTY;
-    if (mcomp_node_recover(grid, actor, choice, found ? survey->saved_file[actor] : 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
+    if (mcomp_node_recover(grid, actor, choice, found ? survey->snapshot_ids[actor] : 0, STEP_TIMEOUT_MS, &error) == MCOMP_OK)
         log_status(recovery, "on_loss = \"snapshot\": node %" PRIu32 " brings the lost nodes their bytes", actor);
     else
         log_status(recovery, "on_loss = \"snapshot\": %s", error.text);
@@ -393,7 +393,7 @@ static bool apply_loss_policy(struct recovery *recovery, struct mcomp *grid, str
 static bool is_any_served(const struct survey *survey, uint64_t except_id)
 {
     for (uint32_t i = 0; i < survey->count; i++)
-        if (survey->nodes[i].answered && survey->nodes[i].bytes == DECIDE_SERVED && (!except_id || survey->nodes[i].restore_id != except_id))
+        if (survey->nodes[i].answered && survey->nodes[i].data_state == DECIDE_SERVED && (!except_id || survey->nodes[i].restore_id != except_id))
             return true;
     return false;
 }
@@ -417,7 +417,7 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
     bool *only = calloc(survey->count, sizeof *only);
     const struct decide_node *local = &survey->nodes[recovery->options.node];
     bool lost = only && survey_query_node(survey, recovery->options.node) && local->lost;
-    if (lost && (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or is already rolling back */
+    if (lost && (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or is rolling back to a mark */
         survey_query_each(survey, &recovery->stopping);
         lost = is_any_served(survey, local->restore_id);
     }
@@ -425,7 +425,7 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
         only[recovery->options.node] = true;
         plan.only = only;
         recovery->total = mcomp_segment_size(grid);
-        recovery->what = "on_loss = \"empty\": this node begins with zeros";
+        recovery->description = "on_loss = \"empty\": this node begins with zeros";
         (void)run_plan(recovery, &plan, NULL, RESTORE_FULL, 0);
     }
     free(only);
@@ -442,11 +442,11 @@ static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, stru
     if (clock_mono_ns() < recovery->check_ns)
         return recovery->unchanged;
     survey_query_all(survey, true, &recovery->stopping);
-    bool unchanged = decide_unchanged(survey->nodes, survey->count, &holder);
+    bool unchanged = decide_all_unchanged(survey->nodes, survey->count, &holder);
     if (unchanged && recovery->unchanged && mcomp_node_recovery(grid, holder, 0, &report, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
-        report.failure[0] = 0; /* otherwise it has the last attempt's error, which the next order clears */
+        report.failure[0] = 0; /* drop the previous attempt's error, which the next order clears anyway */
     recovery->unchanged = unchanged &&
-                          mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->saved_file[holder], STEP_TIMEOUT_MS, &error) == MCOMP_OK;
+                          mcomp_node_recover(grid, holder, MCOMP_RECOVER_UNCHANGED, survey->snapshot_ids[holder], STEP_TIMEOUT_MS, &error) == MCOMP_OK;
     recovery->check_ns = clock_mono_ns() + CHECK_PAUSE_NS;
     if (recovery->unchanged && report.failure[0])
         log_status(recovery, "node %" PRIu32 " tries again to restore its part of the newest snapshot; solve the problem or run 'mcomp recover': %s", holder,
@@ -470,17 +470,17 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
         survey_close(&survey);
         return;
     }
-    survey.back = recovery->options.back(recovery->options.arg);
+    survey.rollback = recovery->options.get_rollback(recovery->options.arg);
     survey_query_all(&survey, false, &recovery->stopping);
-    recovery->options.learn_back(recovery->options.arg, &survey.back);
+    recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
-    bool chooses = decision.step == DECIDE_ZEROS || (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
+    bool chooses = decision.step == DECIDE_START_EMPTY || (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
     if (chooses || (decision.step == DECIDE_WATCH && !survey.nodes[decision.node].restoring)) {
         survey_query_all(&survey, true, &recovery->stopping); /* all memory is lost, so query the snapshots too */
         decision = decide(survey.nodes, survey.count, recovery->options.node);
     }
     recovery->is_at_mark = survey.nodes[recovery->options.node].journal_round != 0;
-    bool handled = decision.step == DECIDE_ASK && (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
+    bool handled = decision.step == DECIDE_ASK_OPERATOR && (apply_loss_policy(recovery, grid, &survey) || try_auto_restore(recovery, grid, &survey));
     if (!is_stopped(recovery) && !handled)
         apply_decision(recovery, grid, &survey, decision);
     survey_close(&survey);
@@ -490,7 +490,7 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
 
 /** Flags the non-serving nodes in `lost` and returns their count. If `memory` is set, ignores nodes that only have an interrupted restore. Sets
  *  *unreachable_node to the first node that does not respond, or to the node count. */
-static uint32_t find_lost(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost, uint32_t *unreachable_node)
+static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, bool memory, bool *lost, uint32_t *unreachable_node)
 {
     struct survey survey;
     uint32_t count = 0;
@@ -499,7 +499,7 @@ static uint32_t find_lost(struct recovery *recovery, struct mcomp *grid, bool me
         return 0;
     survey_query_each(&survey, &recovery->stopping);
     for (uint32_t i = 0; i < survey.count; i++) {
-        lost[i] = survey.nodes[i].answered && survey.nodes[i].bytes != DECIDE_SERVED && (survey.nodes[i].lost || !memory);
+        lost[i] = survey.nodes[i].answered && survey.nodes[i].data_state != DECIDE_SERVED && (survey.nodes[i].lost || !memory);
         count += lost[i];
         *unreachable_node = !survey.nodes[i].answered && i < *unreachable_node ? i : *unreachable_node;
     }
@@ -507,7 +507,7 @@ static uint32_t find_lost(struct recovery *recovery, struct mcomp *grid, bool me
     return count;
 }
 
-/** Fails the order because a node is unreachable. It may be the lost node itself, on a new machine whose address this node does not know. */
+/** Fails the recovery order because a node is unreachable. That may be the lost node itself, on a new machine whose address this node does not know. */
 static void fail_unreachable(struct recovery *recovery, struct mcomp *grid, uint32_t node)
 {
     char reason[ERR_TEXT_BYTES];
@@ -531,24 +531,24 @@ static const char *describe_choice(enum mcomp_recover_choice choice)
     }
 }
 
-/** Runs the restore for an order. `found` is its snapshot, or NULL to restore zeros. */
-static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct order *order, const struct recovery_source *found)
+/** Runs the restore for a recovery order. `source` is the snapshot, or NULL to restore zeros. */
+static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order, const struct recovery_source *source)
 {
     struct restore_plan plan = {.grid = grid, .lost = order->choice != MCOMP_RECOVER_REWIND};
     char what[RECOVERY_TEXT_BYTES];
     bool all = order->choice == MCOMP_RECOVER_REWIND || order->choice == MCOMP_RECOVER_ALL;
     bool unchanged = order->choice == MCOMP_RECOVER_UNCHANGED;
     bool *only = calloc(mcomp_nodes(grid), sizeof *only);
-    uint32_t unreachable_node = 0, lost = only ? find_lost(recovery, grid, unchanged, only, &unreachable_node) : 0;
+    uint32_t unreachable_node = 0, lost = only ? find_lost_nodes(recovery, grid, unchanged, only, &unreachable_node) : 0;
     if (!only)
         set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = all ? mcomp_size(grid) : lost * mcomp_segment_size(grid);
-    recovery->what = describe_restore(what, describe_choice(order->choice), found ? &found->saved : NULL);
+    recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);
     if (only && (all || lost > 0)) {
-        log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->what, unchanged ? "; what was written to them after it is gone" : "");
-        (void)run_plan(recovery, &plan, found ? &found->saved : NULL, RESTORE_FULL, 0);
+        log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->description, unchanged ? "; what was written to them after it is gone" : "");
+        (void)run_plan(recovery, &plan, source ? &source->snapshot : NULL, RESTORE_FULL, 0);
     } else if (only && unreachable_node < mcomp_nodes(grid)) {
         fail_unreachable(recovery, grid, unreachable_node);
     }
@@ -561,16 +561,16 @@ static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
     struct err err;
     bool *only = calloc(mcomp_nodes(grid), sizeof *only);
     uint32_t unreachable_node;
-    if (only && find_lost(recovery, grid, false, only, &unreachable_node) > 0)
+    if (only && find_lost_nodes(recovery, grid, false, only, &unreachable_node) > 0)
         invalidate_regions(grid, only);
     free(only);
-    if (recovery->options.come_back(recovery->options.arg, &err) != MCOMP_OK)
+    if (recovery->options.replay_journal(recovery->options.arg, &err) != MCOMP_OK)
         set_failure(recovery, err.text);
 }
 
-static void execute_order(struct recovery *recovery, struct mcomp *grid, const struct order *order)
+static void execute_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order)
 {
-    struct recovery_source found;
+    struct recovery_source source;
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
         replay_own_journal(recovery, grid);
         return;
@@ -579,36 +579,36 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
         restore_for_order(recovery, grid, order, NULL);
         return;
     }
-    recovery_find(recovery, &found);
-    if (!found.saved.round || found.saved.identity != order->saved_file) {
+    recovery_find_snapshot(recovery, &source);
+    if (!source.snapshot.round || source.snapshot.identity != order->snapshot_id) {
         set_failure(recovery, "the snapshot is gone, or there is a newer one by now: look again");
-    } else if (found.elsewhere) {
-        recovery->what = "as chosen, nodes are restored from a snapshot";
-        delegate_restore(recovery, order->choice, &found);
+    } else if (source.on_other_process) {
+        recovery->description = "as chosen, nodes are restored from a snapshot";
+        delegate_restore(recovery, order->choice, &source);
     } else {
-        restore_for_order(recovery, grid, order, &found);
+        restore_for_order(recovery, grid, order, &source);
     }
 }
 
 /* ---- the thread ---- */
 
 /** Records that a snapshot exists, so that an empty directory after a reboot can be recognized as an unmounted disk. */
-static void remember_snapshots(struct recovery *recovery)
+static void record_snapshot_seen(struct recovery *recovery)
 {
-    struct recovery_source found;
+    struct recovery_source source;
     if (!recovery->options.had_snapshot(recovery->options.arg, false))
-        find_local(recovery, &found);
+        find_local_snapshot(recovery, &source);
 }
 
 /** Waits for an order, a wakeup or the next poll. Returns false if the thread should stop. */
-static bool wait_for_work(struct recovery *recovery, uint64_t pause_ns, struct order *order)
+static bool wait_for_work(struct recovery *recovery, uint64_t pause_ns, struct recovery_order *order)
 {
     bool had_snapshot = recovery->options.had_snapshot(recovery->options.arg, false);
     bool closed = is_closed(recovery);
-    uint64_t until_ns = clock_mono_ns() + (closed ? pause_ns : recovery->settle_ns ? recovery->settle_ns : SNAPSHOT_PAUSE_NS);
+    uint64_t until_ns = clock_mono_ns() + (closed ? pause_ns : recovery->recheck_ns ? recovery->recheck_ns : SNAPSHOT_PAUSE_NS);
     pthread_mutex_lock(&recovery->lock);
     while (!is_stopped(recovery) && !recovery->order.choice && !recovery->woken) {
-        bool idle = !closed && had_snapshot && !recovery->settle_ns;
+        bool idle = !closed && had_snapshot && !recovery->recheck_ns;
         if (!clock_cond_wait(&recovery->changed, &recovery->lock, idle ? UINT64_MAX : until_ns))
             break;
     }
@@ -623,7 +623,7 @@ static void advance_order(struct recovery *recovery)
 {
     pthread_mutex_lock(&recovery->lock);
     recovery->order = recovery->next;
-    recovery->next = (struct order){0};
+    recovery->next = (struct recovery_order){0};
     if (recovery->order.choice)
         recovery->failure[0] = 0;
     pthread_mutex_unlock(&recovery->lock);
@@ -635,14 +635,14 @@ static void *recovery_main(void *arg)
     const struct recovery_options *options = &recovery->options;
     uint64_t pause_ns = 0;
     (void)pthread_setname_np(pthread_self(), "recovery");
-    struct order order;
+    struct recovery_order order;
     while (wait_for_work(recovery, pause_ns, &order)) {
         struct mcomp_error error;
         struct mcomp *grid;
         pause_ns = PAUSE_NS + PAUSE_PER_NODE_NS * options->config->nodes;
         if (!order.choice && !is_closed(recovery)) {
-            remember_snapshots(recovery);
-            recovery->settle_ns = is_serving(recovery) ? options->settle(options->arg) : 0;
+            record_snapshot_seen(recovery);
+            recovery->recheck_ns = is_serving(recovery) ? options->recheck_empty_start(options->arg) : 0;
             continue;
         }
         if (survey_connect(&grid, options->config, options->node, options->second, options->listen_at, &error) != MCOMP_OK) {
@@ -669,7 +669,7 @@ enum mcomp_status recovery_start(struct recovery **out, const struct recovery_op
     recovery->options = *options;
     recovery->other = (struct other_process){options->config, options->node, options->second};
     recovery->woken = true;
-    pthread_mutex_init(&recovery->serving, NULL);
+    pthread_mutex_init(&recovery->server_lock, NULL);
     pthread_mutex_init(&recovery->lock, NULL);
     clock_cond_init(&recovery->changed);
     recovery->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -706,7 +706,7 @@ void recovery_free(struct recovery *recovery)
         close(recovery->stop_fd);
     pthread_cond_destroy(&recovery->changed);
     pthread_mutex_destroy(&recovery->lock);
-    pthread_mutex_destroy(&recovery->serving);
+    pthread_mutex_destroy(&recovery->server_lock);
     free(recovery);
 }
 
@@ -720,67 +720,67 @@ void recovery_wake(struct recovery *recovery)
 
 void recovery_set_server(struct recovery *recovery, const struct recovery_server *server)
 {
-    struct recovery_status work;
-    recovery_get_status(recovery, &work);
-    pthread_mutex_lock(&recovery->serving);
+    struct recovery_status status;
+    recovery_get_status(recovery, &status);
+    pthread_mutex_lock(&recovery->server_lock);
     recovery->server = server ? *server : (struct recovery_server){0};
     if (server)
-        server->say(server->gate, work.doing);
-    pthread_mutex_unlock(&recovery->serving);
+        server->set_status(server->gate, status.activity);
+    pthread_mutex_unlock(&recovery->server_lock);
     recovery_wake(recovery);
 }
 
 bool recovery_report_loss(struct recovery *recovery, bool *lost)
 {
-    pthread_mutex_lock(&recovery->serving);
-    bool may = recovery->server.lose && recovery->server.lose(recovery->server.gate, lost);
-    pthread_mutex_unlock(&recovery->serving);
+    pthread_mutex_lock(&recovery->server_lock);
+    bool may = recovery->server.report_loss && recovery->server.report_loss(recovery->server.gate, lost);
+    pthread_mutex_unlock(&recovery->server_lock);
     return may;
 }
 
-void recovery_find(struct recovery *recovery, struct recovery_source *found)
+void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *source)
 {
     struct mcomp_recovery report;
     struct mcomp_error error;
-    find_local(recovery, found);
+    find_local_snapshot(recovery, source);
     if (!other_process_exists(&recovery->other) || !is_serving(recovery))
         return;
-    struct rollback back = recovery->options.back(recovery->options.arg);
-    if (other_process_query(&recovery->other, &back, &report, &error) != MCOMP_OK) {
-        other_process_describe(&recovery->other, found->missing, sizeof found->missing);
+    struct rollback rollback = recovery->options.get_rollback(recovery->options.arg);
+    if (other_process_query(&recovery->other, &rollback, &report, &error) != MCOMP_OK) {
+        other_process_describe(&recovery->other, source->missing, sizeof source->missing);
         return;
     }
-    struct local_snapshot *saved = &found->saved;
-    struct local_snapshot oldest = *saved;
-    if (!saved->history_ns || (report.history_round && report.history_round < saved->history_round))
+    struct local_snapshot *snapshot = &source->snapshot;
+    struct local_snapshot oldest = *snapshot;
+    if (!snapshot->history_ns || (report.history_round && report.history_round < snapshot->history_round))
         oldest = (struct local_snapshot){.history_ns = report.history_ns, .history_round = report.history_round};
-    if (report.saved_round > saved->round) {
-        found->elsewhere = true;
-        *saved = (struct local_snapshot){.round = report.saved_round, .cut_ns = report.saved_cut_ns, .identity = report.saved_file};
+    if (report.saved_round > snapshot->round) {
+        source->on_other_process = true;
+        *snapshot = (struct local_snapshot){.round = report.saved_round, .cut_ns = report.saved_cut_ns, .identity = report.saved_file};
     }
-    saved->history_ns = oldest.history_ns;
-    saved->history_round = oldest.history_round;
-    if (!saved->problem[0])
-        snprintf(saved->problem, sizeof saved->problem, "%s", report.saved_problem);
+    snapshot->history_ns = oldest.history_ns;
+    snapshot->history_round = oldest.history_round;
+    if (!snapshot->problem[0])
+        snprintf(snapshot->problem, sizeof snapshot->problem, "%s", report.saved_problem);
 }
 
-enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err)
+enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t snapshot_id, struct err *err)
 {
-    struct recovery_source found;
+    struct recovery_source source;
     if (choice != MCOMP_RECOVER_EMPTY && choice != MCOMP_RECOVER_JOURNAL) {
-        recovery_find(recovery, &found);
-        if (!found.saved.round)
+        recovery_find_snapshot(recovery, &source);
+        if (!source.snapshot.round)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has no snapshot that can be used", recovery->options.node);
-        if (found.saved.identity != saved_file)
+        if (source.snapshot.identity != snapshot_id)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot of node %" PRIu32 " has been replaced by a newer one: look again",
                            recovery->options.node);
     }
     pthread_mutex_lock(&recovery->lock);
     bool is_automatic = recovery->order.choice == MCOMP_RECOVER_UNCHANGED && choice != MCOMP_RECOVER_UNCHANGED;
-    struct order *order = is_automatic ? &recovery->next : &recovery->order;
-    bool same = order->choice == choice && order->saved_file == saved_file, free_now = !order->choice;
+    struct recovery_order *order = is_automatic ? &recovery->next : &recovery->order;
+    bool same = order->choice == choice && order->snapshot_id == snapshot_id, free_now = !order->choice;
     if (free_now) {
-        *order = (struct order){choice, saved_file};
+        *order = (struct recovery_order){choice, snapshot_id};
         recovery->failure[0] = 0;
     }
     pthread_cond_signal(&recovery->changed);
@@ -790,11 +790,11 @@ enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_
     return MCOMP_OK;
 }
 
-void recovery_get_status(struct recovery *recovery, struct recovery_status *work)
+void recovery_get_status(struct recovery *recovery, struct recovery_status *status)
 {
     pthread_mutex_lock(&recovery->lock);
-    work->working = recovery->order.choice != 0;
-    memcpy(work->doing, recovery->doing, sizeof recovery->doing);
-    memcpy(work->failure, recovery->failure, sizeof recovery->failure);
+    status->working = recovery->order.choice != 0;
+    memcpy(status->activity, recovery->activity, sizeof recovery->activity);
+    memcpy(status->failure, recovery->failure, sizeof recovery->failure);
     pthread_mutex_unlock(&recovery->lock);
 }

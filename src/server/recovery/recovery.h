@@ -24,14 +24,14 @@ struct recovery_options {
     /** Returns true if the snapshot directory ever held a snapshot. If `now` is set, records that it holds one. */
     bool (*had_snapshot)(void *arg, bool now);
     /** Returns the last rollback recorded in the state file. */
-    struct rollback (*back)(void *arg);
+    struct rollback (*get_rollback)(void *arg);
     /** Records a rollback reported by another node, if it is later than the known one. */
-    void (*learn_back)(void *arg, const struct rollback *back);
+    void (*merge_rollback)(void *arg, const struct rollback *rollback);
     /** Tells a node that awaits a decision about its journal to replay all of it. Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
      *  waits. */
-    enum mcomp_status (*come_back)(void *arg, struct err *err);
+    enum mcomp_status (*replay_journal)(void *arg, struct err *err);
     /** Checks, while the node is serving, whether an empty start hid lost data. Returns the delay until the next check in ns, or 0 for none. */
-    uint64_t (*settle)(void *arg);
+    uint64_t (*recheck_empty_start)(void *arg);
     void *arg;
 };
 
@@ -42,9 +42,9 @@ struct recovery_server {
     /** Returns true if the node currently refuses data requests. Never blocks. */
     bool (*is_closed)(const struct restore_gate *gate);
     /** Publishes a human-readable recovery status. */
-    void (*say)(struct restore_gate *gate, const char *text);
+    void (*set_status)(struct restore_gate *gate, const char *text);
     /** See restore_gate_report_loss(). */
-    bool (*lose)(struct restore_gate *gate, bool *lost);
+    bool (*report_loss)(struct restore_gate *gate, bool *lost);
     struct restore_gate *gate; /* borrowed; opaque to this module */
 };
 
@@ -64,28 +64,28 @@ MUST_CHECK bool recovery_report_loss(struct recovery *recovery, bool *lost);
 /** Wakes the thread to check whether the node has been closed. */
 void recovery_wake(struct recovery *recovery);
 
-/** Starts executing a recovery choice with the snapshot from recovery_find(), and blocks like that function. Succeeds if the same choice is already running.
- *  Errors: FAILED_PRECONDITION if that snapshot is not `saved_file`, or another choice is running. */
-MUST_CHECK enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t saved_file, struct err *err);
+/** Starts executing a recovery choice with the snapshot from recovery_find_snapshot(), and blocks like that function. Succeeds if the same choice is already
+ *  running. Errors: FAILED_PRECONDITION if that snapshot is not `snapshot_id`, or another choice is running. */
+MUST_CHECK enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t snapshot_id, struct err *err);
 
 #define RECOVERY_TEXT_BYTES 256u
 
 struct recovery_status {
-    bool working;                      /* a recovery choice is being executed */
-    char doing[RECOVERY_TEXT_BYTES];   /* human-readable status of the thread */
-    char failure[RECOVERY_TEXT_BYTES]; /* why the last choice failed, or empty */
+    bool working;                       /* a recovery choice is being executed */
+    char activity[RECOVERY_TEXT_BYTES]; /* human-readable status of the thread */
+    char failure[RECOVERY_TEXT_BYTES];  /* why the last choice failed, or empty */
 };
-void recovery_get_status(struct recovery *recovery, struct recovery_status *work);
+void recovery_get_status(struct recovery *recovery, struct recovery_status *status);
 
 /** The newest snapshot available for recovery, excluding files found to be damaged. */
 struct recovery_source {
-    struct local_snapshot saved;
-    bool elsewhere;    /* the node's other process has the file; saved.path is empty */
-    char missing[160]; /* describes the other process if it does not respond; else empty */
+    struct local_snapshot snapshot;
+    bool on_other_process; /* the node's other process has the file; saved.path is empty */
+    char missing[160];     /* describes the other process if it does not respond; else empty */
 };
 
 /** Finds the newest usable snapshot. The process that serves the node also queries the other process. Blocks on file I/O, and for several seconds if the
  *  other process is slow. */
-void recovery_find(struct recovery *recovery, struct recovery_source *found);
+void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *source);
 
 #endif

@@ -107,7 +107,7 @@ static bool is_claimed_locked(const struct restore_gate *gate, uint64_t id)
     return false;
 }
 
-static bool is_alive_locked(const struct restore_gate *gate)
+static bool has_active_restore_locked(const struct restore_gate *gate)
 {
     uint64_t now_ns = clock_mono_ns();
     return gate->session.id && is_claimed_locked(gate, gate->session.id) &&
@@ -121,7 +121,7 @@ static void log_restore(const struct restore_gate *gate, const char *op, const c
     log_line(LOG_INFO, "restore", op, keys, "%s", what);
 }
 
-static void forget_session_locked(struct restore_gate *gate)
+static void clear_session_locked(struct restore_gate *gate)
 {
     gate->session = (struct segment_restore){0};
     free(gate->stored);
@@ -133,7 +133,7 @@ static void abandon_locked(struct restore_gate *gate)
 {
     struct segment_restore last;
     log_restore(gate, "given_up", "the client disconnected before any change");
-    forget_session_locked(gate);
+    clear_session_locked(gate);
     if (segment_restore_get(gate->segment, &last) == SEGMENT_RESTORE_NONE)
         gate_open(&gate->gate);
 }
@@ -178,7 +178,7 @@ static enum mcomp_status check_begin_locked(const struct restore_gate *gate, con
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is serving its data: it has lost nothing");
     if (last.id == params->id && state != SEGMENT_RESTORE_PART)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is already complete here: a new one needs its own restore_id", params->id);
-    if (gate->session.id != params->id && is_alive_locked(gate))
+    if (gate->session.id != params->id && has_active_restore_locked(gate))
         return err_set(err, MCOMP_UNAVAILABLE, "another restore is in progress, of the snapshot of round %08" PRIx32 ": wait until it completes, or stop it",
                        gate->session.round);
     uint32_t round = segment_last_cut(gate->segment, &live);
@@ -221,7 +221,7 @@ enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct seg
 {
     pthread_mutex_lock(&gate->lock);
     enum mcomp_status code = check_begin_locked(gate, params, lost, err);
-    while (code == MCOMP_OK && gate->session.id != params->id && gate->storing > 0) { /* wait for the replaced session's stores */
+    while (code == MCOMP_OK && gate->session.id != params->id && gate->storing > 0) { /* wait until the replaced restore session has finished its writes */
         pthread_cond_wait(&gate->idle, &gate->lock);
         code = check_begin_locked(gate, params, lost, err);
     }
@@ -311,7 +311,7 @@ static enum mcomp_status complete_locked(struct restore_gate *gate, uint64_t id,
 {
     struct segment_restore last;
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
-    if (last.id == id && state != SEGMENT_RESTORE_PART) { /* repeated request */
+    if (last.id == id && state != SEGMENT_RESTORE_PART) { /* a retry of a request that already succeeded */
         gate->used_ns = clock_mono_ns();
         return MCOMP_OK;
     }
@@ -343,15 +343,15 @@ static enum mcomp_status serve_locked(struct restore_gate *gate, uint64_t id, bo
     if (last.id != id || state == SEGMENT_RESTORE_PART || other)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "restore %016" PRIx64 " is not complete here", id);
     if (state == SEGMENT_RESTORE_NONE)
-        return MCOMP_OK; /* repeated request */
+        return MCOMP_OK; /* a retry of a request that already succeeded */
     /* If an earlier server process started the restore, assume that it is a recovery exactly if memory was lost. */
     *manual = gate->session.id ? !gate->lost : segment_lost_s(gate->segment) == 0;
     *restore = last;
-    gate->session = last; /* may be from an earlier server process */
+    gate->session = last; /* the session may have been started by an earlier server process */
     segment_renew_region_epoch(gate->segment);
     segment_restored(gate->segment);
     log_restore(gate, "serve", "the data of the snapshot is served");
-    forget_session_locked(gate);
+    clear_session_locked(gate);
     gate_open(&gate->gate);
     return MCOMP_OK;
 }
@@ -366,10 +366,10 @@ enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, boo
 
 /* ---- status ---- */
 
-bool restore_gate_is_alive(struct restore_gate *gate)
+bool restore_gate_has_active_restore(struct restore_gate *gate)
 {
     pthread_mutex_lock(&gate->lock);
-    bool alive = is_alive_locked(gate);
+    bool alive = has_active_restore_locked(gate);
     pthread_mutex_unlock(&gate->lock);
     return alive;
 }
@@ -400,12 +400,12 @@ static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s
     return text;
 }
 
-const char *restore_gate_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES])
+const char *restore_gate_format_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES])
 {
     struct segment_restore last;
     uint32_t lost_s = segment_lost_s(gate->segment);
     pthread_mutex_lock(&gate->lock);
-    bool alive = is_alive_locked(gate);
+    bool alive = has_active_restore_locked(gate);
     uint32_t round = gate->session.round;
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
     pthread_mutex_unlock(&gate->lock);
@@ -429,7 +429,7 @@ void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult
     struct segment_restore last;
     pthread_mutex_lock(&gate->lock);
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
-    bool begun = state == SEGMENT_RESTORE_NONE && gate->session.id, alive = is_alive_locked(gate);
+    bool begun = state == SEGMENT_RESTORE_NONE && gate->session.id, alive = has_active_restore_locked(gate);
     if (begun)
         last = gate->session;
     pthread_mutex_unlock(&gate->lock);

@@ -32,9 +32,9 @@ void restore_gate_close(struct restore_gate *gate);
 uint32_t restore_gate_enter(struct restore_gate *gate, uint32_t writer);
 void restore_gate_leave(struct restore_gate *gate, uint32_t writer, uint32_t ticket);
 
-/** restore_gate_reason() formats why the gate is closed and how to reopen it, and returns `text`. */
+/** restore_gate_format_reason() formats why the gate is closed and how to reopen it, and returns `text`. */
 #define RESTORE_REASON_BYTES 480u
-const char *restore_gate_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES]);
+const char *restore_gate_format_reason(struct restore_gate *gate, char text[RESTORE_REASON_BYTES]);
 
 /** Starts a new region epoch (segment_region_epoch), and waits until all requests that saw an older one have left the gate. */
 void restore_gate_renew_region_epoch(struct restore_gate *gate);
@@ -85,7 +85,7 @@ MUST_CHECK enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint6
 void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult *result);
 
 /** Returns true if a restore is in progress and its client is still active. */
-bool restore_gate_is_alive(struct restore_gate *gate);
+bool restore_gate_has_active_restore(struct restore_gate *gate);
 
 /* ---- for the snapshot agent ---- */
 

@@ -46,40 +46,40 @@ const char *state_file_path(char path[STATE_PATH_BYTES], const char *dir, const 
 #define LOCKS "\nlocks "
 #define JOURNAL_POSITION "\njournal_position "
 
-static void parse_fields(struct state_file *note, const char *text)
+static void parse_fields(struct state_file *contents, const char *text)
 {
     const char *at = strstr(text, SEGMENT);
-    note->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
-    note->snapshots = strstr(text, SNAPSHOTS) != NULL;
+    contents->segment_id = at ? strtoull(at + sizeof SEGMENT - 1, NULL, 16) : 0;
+    contents->snapshots = strstr(text, SNAPSHOTS) != NULL;
     at = strstr(text, ZEROS);
-    note->zeros_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
+    contents->empty_start_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
     at = strstr(text, JOURNAL);
-    note->journal = at ? strtoull(at + sizeof JOURNAL - 1, NULL, 16) : 0;
+    contents->journal = at ? strtoull(at + sizeof JOURNAL - 1, NULL, 16) : 0;
     at = strstr(text, LOCKS);
     if (at) {
         char *end;
-        note->lock_number = strtoull(at + sizeof LOCKS - 1, &end, 16);
-        note->lock_segment = strtoull(end, NULL, 16);
+        contents->lock_number = strtoull(at + sizeof LOCKS - 1, &end, 16);
+        contents->lock_segment = strtoull(end, NULL, 16);
     }
     at = strstr(text, JOURNAL_POSITION);
-    note->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
+    contents->journal_position = at ? strtoull(at + sizeof JOURNAL_POSITION - 1, NULL, 16) : 0;
     at = strstr(text, BACK);
     if (at) {
         char *end;
-        note->back.file = strtoull(at + sizeof BACK - 1, &end, 16);
-        note->back.round = strtoull(end, NULL, 16);
+        contents->rollback.file = strtoull(at + sizeof BACK - 1, &end, 16);
+        contents->rollback.round = strtoull(end, NULL, 16);
     }
     at = strstr(text, STARTED);
     for (size_t i = 0; i < STATE_STARTS_MAX && at; i++) {
         char *end;
-        note->start[i].file = strtoull(at + sizeof STARTED - 1, &end, 16);
-        note->start[i].path = strtoull(end, NULL, 16);
+        contents->start[i].file = strtoull(at + sizeof STARTED - 1, &end, 16);
+        contents->start[i].path = strtoull(end, NULL, 16);
         at = strstr(end, STARTED);
     }
 }
 
 /** Validates and parses a state file. `text` is its entire contents, NUL-terminated. */
-static bool parse_file(struct state_file *note, const char *text, size_t bytes)
+static bool parse_file(struct state_file *contents, const char *text, size_t bytes)
 {
     char expected[LAST_LINE_BYTES + 1];
     if (bytes < sizeof FIRST_LINE - 1 + LAST_LINE_BYTES || strlen(text) != bytes || strncmp(text, FIRST_LINE, sizeof FIRST_LINE - 1) != 0)
@@ -88,15 +88,15 @@ static bool parse_file(struct state_file *note, const char *text, size_t bytes)
     snprintf(expected, sizeof expected, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, body));
     if (strcmp(text + body, expected) != 0)
         return false;
-    parse_fields(note, text);
+    parse_fields(contents, text);
     return true;
 }
 
-enum state_file_status state_file_read(const char *dir, const char *grid, uint32_t node, struct state_file *note, struct err *err)
+enum state_file_status state_file_read(const char *dir, const char *grid, uint32_t node, struct state_file *contents, struct err *err)
 {
     char path[STATE_PATH_BYTES], text[FILE_BYTES_MAX + 1];
     struct stat st;
-    *note = (struct state_file){0};
+    *contents = (struct state_file){0};
     state_file_path(path, dir, grid, node);
     if (lstat(path, &st) != 0) {
         if (errno == ENOENT || errno == ENOTDIR)
@@ -113,7 +113,7 @@ enum state_file_status state_file_read(const char *dir, const char *grid, uint32
     if (bytes < 0)
         return STATE_FILE_DAMAGED;
     text[bytes] = 0;
-    if (parse_file(note, text, (size_t)bytes))
+    if (parse_file(contents, text, (size_t)bytes))
         return STATE_FILE_VALID;
     err_set(err, MCOMP_DATA_LOSS, "%s is damaged, or of a later version", path);
     return STATE_FILE_DAMAGED;
@@ -121,22 +121,23 @@ enum state_file_status state_file_read(const char *dir, const char *grid, uint32
 
 /* ---- writing ---- */
 
-enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t node, const struct state_file *note, struct err *err)
+enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t node, const struct state_file *contents, struct err *err)
 {
     char path[STATE_PATH_BYTES], text[1024];
-    int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", note->segment_id, note->snapshots ? SNAPSHOTS : "\n");
-    if (note->zeros_ns)
-        body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", note->zeros_ns);
-    if (note->journal)
-        body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", note->journal);
-    if (note->lock_number)
-        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n", note->lock_number, note->lock_segment);
-    if (note->journal_position)
-        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", note->journal_position);
-    if (note->back.round)
-        body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", note->back.file, note->back.round);
-    for (size_t i = 0; i < STATE_STARTS_MAX && note->start[i].file; i++)
-        body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", note->start[i].file, note->start[i].path);
+    int body = snprintf(text, sizeof text, FIRST_LINE "segment %016" PRIx64 "%s", contents->segment_id, contents->snapshots ? SNAPSHOTS : "\n");
+    if (contents->empty_start_ns)
+        body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", contents->empty_start_ns);
+    if (contents->journal)
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal %016" PRIx64 "\n", contents->journal);
+    if (contents->lock_number)
+        body += snprintf(text + body, sizeof text - (size_t)body, "locks %016" PRIx64 " %016" PRIx64 "\n", contents->lock_number, contents->lock_segment);
+    if (contents->journal_position)
+        body += snprintf(text + body, sizeof text - (size_t)body, "journal_position %016" PRIx64 "\n", contents->journal_position);
+    if (contents->rollback.round)
+        body += snprintf(text + body, sizeof text - (size_t)body, "back_to %016" PRIx64 " %016" PRIx64 "\n", contents->rollback.file, contents->rollback.round);
+    for (size_t i = 0; i < STATE_STARTS_MAX && contents->start[i].file; i++)
+        body += snprintf(text + body, sizeof text - (size_t)body, "started_with %016" PRIx64 " %016" PRIx64 "\n", contents->start[i].file,
+                         contents->start[i].path);
     int end = snprintf(text + body, sizeof text - (size_t)body, LAST_LINE "%08" PRIx32 "\n", crc32c(0, text, (size_t)body));
     state_file_path(path, dir, grid, node);
     enum mcomp_status code = durable_file_write(dir, strrchr(path, '/') + 1, text, (size_t)body + (size_t)end, err);

@@ -31,11 +31,11 @@ struct rollback {
 };
 
 struct state_file {
-    struct rollback back;
-    uint64_t snapshots;  /* 1 if this machine's snapshot directory ever held a snapshot */
-    uint64_t segment_id; /* the segment that holds the data, or held it until it was lost */
-    uint64_t zeros_ns;   /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
-    uint64_t journal;    /* id of the node's journal, or 0 if none */
+    struct rollback rollback;
+    uint64_t snapshots;      /* 1 if this machine's snapshot directory ever held a snapshot */
+    uint64_t segment_id;     /* the segment that holds the data, or held it until it was lost */
+    uint64_t empty_start_ns; /* time of an unconfirmed or mistaken empty start, in ns since 1970; else 0 */
+    uint64_t journal;        /* id of the node's journal, or 0 if none */
     uint64_t journal_position; /* the journal had all records before this position; a shorter file is an old copy */
     uint64_t lock_number;  /* upper bound on the lock numbers issued, or 0 if none were */
     uint64_t lock_segment; /* id of the segment that has the exact number */
@@ -49,11 +49,11 @@ enum state_file_status {
     STATE_FILE_UNKNOWN  /* the directory cannot be searched; err has the reason */
 };
 
-enum state_file_status state_file_read(const char *directory, const char *grid, uint32_t node, struct state_file *note, struct err *err);
+enum state_file_status state_file_read(const char *directory, const char *grid, uint32_t node, struct state_file *contents, struct err *err);
 
 /** Creates or replaces the state file atomically and durably, creating the directory if needed. Errors: those of open(2), write(2), fsync(2) and rename(2),
  *  with the path. */
-MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char *grid, uint32_t node, const struct state_file *note, struct err *err);
+MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char *grid, uint32_t node, const struct state_file *contents, struct err *err);
 
 /** Hard-links a damaged state file as GRID.NODE.memory.damaged, so that state_file_write() does not destroy it. Best effort. */
 void state_file_preserve_damaged(const char *directory, const char *grid, uint32_t node);

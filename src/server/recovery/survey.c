@@ -115,9 +115,9 @@ bool survey_open(struct survey *survey, struct mcomp *grid)
 {
     *survey = (struct survey){.grid = grid, .count = mcomp_nodes(grid)};
     survey->nodes = calloc(survey->count, sizeof *survey->nodes);
-    survey->saved_file = calloc(survey->count, sizeof *survey->saved_file);
+    survey->snapshot_ids = calloc(survey->count, sizeof *survey->snapshot_ids);
     survey->missing = calloc(survey->count, sizeof *survey->missing);
-    if (survey->nodes && survey->saved_file && survey->missing)
+    if (survey->nodes && survey->snapshot_ids && survey->missing)
         return true;
     survey_close(survey);
     return false;
@@ -126,10 +126,10 @@ bool survey_open(struct survey *survey, struct mcomp *grid)
 void survey_close(struct survey *survey)
 {
     free(survey->nodes);
-    free(survey->saved_file);
+    free(survey->snapshot_ids);
     free(survey->missing);
     survey->nodes = NULL;
-    survey->saved_file = NULL;
+    survey->snapshot_ids = NULL;
     survey->missing = NULL;
 }
 
@@ -142,7 +142,7 @@ static enum decide_data_state to_data_state(enum mcomp_restore_state state)
     case MCOMP_RESTORE_STATE_COMPLETE:
         return DECIDE_COMPLETE;
     default:
-        return DECIDE_PART;
+        return DECIDE_PARTIAL;
     }
 }
 
@@ -160,8 +160,8 @@ static enum mcomp_status query_old_server(struct survey *survey, uint32_t node, 
     if (status == MCOMP_OK)
         survey->nodes[node] = (struct decide_node){.answered = true,
                                                    .restoring = report.restore_state == MCOMP_RESTORE_STATE_BEGUN,
-                                                   .saved_problem = scan,
-                                                   .bytes = to_data_state(report.restore_state),
+                                                   .has_snapshot_problem = scan,
+                                                   .data_state = to_data_state(report.restore_state),
                                                    .restore_id = report.restore_id};
     if (status == MCOMP_OK && scan)
         set_problem(survey, "a server of an earlier version does not report its snapshots: upgrade it");
@@ -186,7 +186,7 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
     struct mcomp_recovery report;
     survey->nodes[node] = (struct decide_node){0};
     enum mcomp_status status =
-        scan ? mcomp_node_recovery_back(survey->grid, node, survey->back.file, (uint32_t)survey->back.round, &report, SCAN_TIMEOUT_MS, &survey->error)
+        scan ? mcomp_node_recovery_back(survey->grid, node, survey->rollback.file, (uint32_t)survey->rollback.round, &report, SCAN_TIMEOUT_MS, &survey->error)
              : mcomp_node_recovery(survey->grid, node, 0, &report, REPLY_TIMEOUT_MS, &survey->error);
     if (status == MCOMP_UNIMPLEMENTED)
         return query_old_server(survey, node, scan) == MCOMP_OK;
@@ -195,20 +195,20 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
     survey->nodes[node] = (struct decide_node){.answered = true,
                                                .lost = report.lost_ns != 0,
                                                .restoring = report.restoring,
-                                               .misses_process = report.missing[0] != 0,
-                                               .saved_problem = report.saved_problem[0] != 0,
-                                               .bytes = to_data_state(report.restore_state),
+                                               .other_process_down = report.missing[0] != 0,
+                                               .has_snapshot_problem = report.saved_problem[0] != 0,
+                                               .data_state = to_data_state(report.restore_state),
                                                .restore_id = report.restore_id,
-                                               .saved_round = report.saved_round,
+                                               .snapshot_round = report.saved_round,
                                                .mark_round = report.mark_round,
                                                .journal_round = report.journal_round,
                                                .has_journal = report.has_journal != 0,
                                                .journal_ns = report.journal_ns,
                                                .unchanged_since = report.unchanged_since};
-    survey->saved_file[node] = report.saved_file;
+    survey->snapshot_ids[node] = report.saved_file;
     memcpy(survey->missing[node], report.missing, sizeof report.missing);
-    if (report.back_round > survey->back.round)
-        survey->back = (struct rollback){report.back_file, report.back_round};
+    if (report.back_round > survey->rollback.round)
+        survey->rollback = (struct rollback){report.back_file, report.back_round};
     set_problem(survey, report.saved_problem);
     if (report.has_journal && !query_marks(survey, node)) {
         survey->nodes[node] = (struct decide_node){0};

@@ -24,9 +24,9 @@ MUST_CHECK enum mcomp_status survey_connect_other(struct mcomp **grid, const str
 struct survey {
     struct mcomp *grid;        /* borrowed */
     struct decide_node *nodes; /* owned */
-    uint64_t *saved_file;      /* owned; identity of each node's newest snapshot */
+    uint64_t *snapshot_ids;    /* owned; identity of each node's newest snapshot */
     char (*missing)[sizeof ((struct mcomp_recovery *)NULL)->missing]; /* owned; each node's unresponsive process, if any */
-    struct rollback back;     /* the latest rollback reported so far; sent with every snapshot query */
+    struct rollback rollback;     /* the latest rollback reported so far; sent with every snapshot query */
     uint32_t count;
     struct mcomp_error error;  /* error from the last node that did not respond */
     char problem[MCOMP_RECOVERY_TEXT_BYTES]; /* the first reported problem with a node's snapshots */

@@ -20,7 +20,7 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
-#define DIFFER_MAX 8192u /* Differing stripes per reply; more than one message has checksums for. */
+#define DIFFER_MAX 8192u /* Maximum differing stripes per reply. One message has fewer checksums than this. */
 #define SWEEP_S 1.
 #define PRIMARY_DOWN_SWEEPS 3u /* Sweeps after which a primary that has not connected is reported as down. */
 #define IDLE_TIMEOUT_NS UINT64_C(60000000000) /* Idle client connections are closed after this long. */
@@ -29,8 +29,8 @@ typedef Mcomp__Copies__V1__Request Request;
 typedef Mcomp__Copies__V1__Response Response;
 typedef Mcomp__Copies__V1__Records Records;
 
-struct backup_caller {
-    LIST_ENTRY(backup_caller) link;
+struct backup_conn {
+    LIST_ENTRY(backup_conn) link;
     struct backup *backup; /* borrowed */
     uint64_t number;           /* Unique ID of the connection. */
     bool is_excess;            /* Over max_connections: a client is disconnected after one reply. */
@@ -55,12 +55,12 @@ static struct outgoing *build_error(uint64_t id, enum mcomp_status code, const c
 }
 
 /** Checks that the sender is the primary named in the council's table. Records from any other process would corrupt the copy. */
-static enum mcomp_status check_sender(const struct backup_caller *caller, const Records *records, struct err *err)
+static enum mcomp_status check_sender(const struct backup_conn *conn, const Records *records, struct err *err)
 {
-    const struct backup *backup = caller->backup;
+    const struct backup *backup = conn->backup;
     const struct config *config = backup->config;
     const Mcomp__Copies__V1__Sender *sender = records->sender;
-    const struct identity *identity = channel_peer(&caller->stream.channel);
+    const struct identity *identity = channel_peer(&conn->stream.channel);
     if (identity && (identity->role != IDENTITY_NODE || identity->node != backup->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the other process of node %" PRIu32 " may send records", backup->node);
     if (strcmp(sender->grid, config->grid) != 0 || sender->node != backup->node || sender->nodes != config->nodes ||
@@ -69,8 +69,8 @@ static enum mcomp_status check_sender(const struct backup_caller *caller, const 
                        "this is the %s process of node %" PRIu32 " of grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the "
                        "same mcomp.cfg", backup->side == COUNCIL_SECOND ? "second" : "home", backup->node, config->grid, config->nodes,
                        config->segment_size);
-    if (!backup->segment && backup->waits[0])
-        return err_set(err, MCOMP_UNAVAILABLE, "%s", backup->waits);
+    if (!backup->segment && backup->wait_reason[0])
+        return err_set(err, MCOMP_UNAVAILABLE, "%s", backup->wait_reason);
     if (!backup->segment || sender->row > backup->row.entry)
         return err_set(err, MCOMP_UNAVAILABLE, "this process does not know yet which process serves the node; try again");
     if (records->reign != backup->row.reign)
@@ -78,32 +78,32 @@ static enum mcomp_status check_sender(const struct backup_caller *caller, const 
     return MCOMP_OK;
 }
 
-static void clear_partner(struct backup_caller *caller)
+static void clear_partner(struct backup_conn *conn)
 {
-    if (caller->backup->partner == caller)
-        caller->backup->partner = NULL;
+    if (conn->backup->partner == conn)
+        conn->backup->partner = NULL;
 }
 
 /** Makes this the primary's only connection. Delayed messages on an older one could otherwise restart a resync that has completed. */
-static void set_partner(struct backup_caller *caller)
+static void set_partner(struct backup_conn *conn)
 {
-    struct backup *backup = caller->backup;
+    struct backup *backup = conn->backup;
     if (backup->partner)
         stream_close(&backup->partner->stream); /* sweep_cb() frees it */
-    backup->partner = caller;
-    caller->stream.frame_limit = server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
+    backup->partner = conn;
+    conn->stream.frame_limit = server_segment_options(backup->config, backup->node, backup->side).record_bytes + FRAME_OVERHEAD_BYTES;
 }
 
-static enum mcomp_status apply_records(struct backup_caller *caller, const Records *records, struct err *err)
+static enum mcomp_status apply_records(struct backup_conn *conn, const Records *records, struct err *err)
 {
-    struct backup *backup = caller->backup;
+    struct backup *backup = conn->backup;
     enum mcomp_status code = MCOMP_OK;
     if (records->sender) {
-        clear_partner(caller);
-        code = check_sender(caller, records, err);
+        clear_partner(conn);
+        code = check_sender(conn, records, err);
         if (code == MCOMP_OK)
-            set_partner(caller);
-    } else if (backup->partner != caller) {
+            set_partner(conn);
+    } else if (backup->partner != conn) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say whose records these are");
     }
     if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.reign))
@@ -115,15 +115,15 @@ static enum mcomp_status apply_records(struct backup_caller *caller, const Recor
     return code;
 }
 
-static struct outgoing *handle_records(struct backup_caller *caller, const Request *request)
+static struct outgoing *handle_records(struct backup_conn *conn, const Request *request)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__RecordsResult result = MCOMP__COPIES__V1__RECORDS_RESULT__INIT;
-    struct backup *backup = caller->backup;
+    struct backup *backup = conn->backup;
     uint32_t differ[DIFFER_MAX];
     uint64_t reign;
     struct err err;
-    if (apply_records(caller, request->records, &err) != MCOMP_OK) /* the primary logs it */
+    if (apply_records(conn, request->records, &err) != MCOMP_OK) /* the primary logs the error */
         return build_error(request->id, err.code, err.text);
     result.applied = segment_applied(backup->segment, &reign);
     result.follows = reign == request->records->reign;
@@ -158,8 +158,8 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
 {
     const struct config_node *node = &backup->config->node[backup->node];
     bool second = backup->row.side == COUNCIL_SECOND, primary_is_down = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS && !backup->row.has_backup;
-    if (backup->waits[0])
-        snprintf(text, REPLY_TEXT_BYTES, "%s", backup->waits);
+    if (backup->wait_reason[0])
+        snprintf(text, REPLY_TEXT_BYTES, "%s", backup->wait_reason);
     else
         snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
                  second ? node->second_address.text : node->address.text,
@@ -222,9 +222,9 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
 static struct outgoing *run_query(const struct backup_query *query)
 {
     Mcomp__V1__RecoverResult result = MCOMP__V1__RECOVER_RESULT__INIT;
-    struct recover_buffers texts;
+    struct recover_buffers buffers;
     struct err err;
-    if (lost_memory_handle(query->backup->lost, &query->params, &result, &texts, &err) != MCOMP_OK)
+    if (lost_memory_handle_recover(query->backup->lost, &query->params, &result, &buffers, &err) != MCOMP_OK)
         return build_error(query->id, err.code, err.text);
     return build_response(query->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
 }
@@ -241,11 +241,11 @@ static void *query_main(void *arg)
 /** Sends the reply to a finished query, or drops it if the connection has closed. */
 static void send_query_reply(const struct backup *backup, const struct backup_query *query)
 {
-    struct backup_caller *caller = LIST_FIRST(&backup->callers);
-    while (caller && caller->number != query->caller)
-        caller = LIST_NEXT(caller, link);
-    if (caller && query->out && stream_is_open(&caller->stream))
-        stream_send(&caller->stream, query->out);
+    struct backup_conn *conn = LIST_FIRST(&backup->callers);
+    while (conn && conn->number != query->caller)
+        conn = LIST_NEXT(conn, link);
+    if (conn && query->out && stream_is_open(&conn->stream))
+        stream_send(&conn->stream, query->out);
     else
         free(query->out);
 }
@@ -262,21 +262,21 @@ static void collect_queries(struct backup *backup, bool all)
     }
 }
 
-static void answered_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+static void query_done_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     collect_queries(watcher->data, false);
 }
 
 /** Starts a thread for a Recover request. Returns NULL, or an error response if no slot or thread is available. */
-static struct outgoing *start_query(const struct backup_caller *caller, const Mcomp__V1__Request *request)
+static struct outgoing *start_query(const struct backup_conn *conn, const Mcomp__V1__Request *request)
 {
-    struct backup *backup = caller->backup;
+    struct backup *backup = conn->backup;
     struct backup_query *query = backup->query, *end = query + BACKUP_QUERIES_MAX;
     while (query < end && query->backup)
         query++;
     if (query == end)
         return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
-    *query = (struct backup_query){.backup = backup, .caller = caller->number, .id = request->id, .params = *request->recover};
+    *query = (struct backup_query){.backup = backup, .caller = conn->number, .id = request->id, .params = *request->recover};
     if (pthread_create(&query->thread, NULL, query_main, query) == 0)
         return NULL;
     query->backup = NULL;
@@ -286,23 +286,23 @@ static struct outgoing *start_query(const struct backup_caller *caller, const Mc
 /* ---- client requests ---- */
 
 /** Returns true if the caller may send Recover. Ordinary clients send it to the primary, which queries this process. */
-static bool may_query_snapshots(const struct backup_caller *caller)
+static bool may_query_snapshots(const struct backup_conn *conn)
 {
-    const struct identity *identity = channel_peer(&caller->stream.channel);
+    const struct identity *identity = channel_peer(&conn->stream.channel);
     return !identity || identity->role == IDENTITY_NODE || identity->role == IDENTITY_ADMIN;
 }
 
 /** Returns the response to a client request. Returns NULL with *later set if it will be sent asynchronously. */
-static struct outgoing *handle_client(struct backup_caller *caller, const uint8_t *body, size_t bytes, bool *later)
+static struct outgoing *handle_client(struct backup_conn *conn, const uint8_t *body, size_t bytes, bool *later)
 {
-    struct backup *backup = caller->backup;
+    struct backup *backup = conn->backup;
     struct outgoing *out;
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, bytes, body);
     if (!request)
         return build_error(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request");
-    *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_query_snapshots(caller);
+    *later = request->op_case == MCOMP__V1__REQUEST__OP_RECOVER && may_query_snapshots(conn);
     if (*later)
-        out = start_query(caller, request);
+        out = start_query(conn, request);
     else
         out = (request->op_case == MCOMP__V1__REQUEST__OP_STATUS ? build_status : build_redirect)(backup, request->id);
     mcomp__v1__request__free_unpacked(request, NULL);
@@ -312,67 +312,67 @@ static struct outgoing *handle_client(struct backup_caller *caller, const uint8_
 /* ---- connections ---- */
 
 /** Hands a council connection over to the council member, together with this frame and any input after it. */
-static void hand_to_council(struct backup_caller *caller, const uint8_t *body, size_t bytes)
+static void hand_to_council(struct backup_conn *conn, const uint8_t *body, size_t bytes)
 {
     struct channel channel;
-    const uint8_t *frame = body - varint_size(bytes), *end = caller->stream.in + caller->stream.in_used;
-    stream_release(&caller->stream, &channel);
-    council_member_accept(caller->backup->council, &channel, frame, (size_t)(end - frame));
+    const uint8_t *frame = body - varint_size(bytes), *end = conn->stream.in + conn->stream.in_used;
+    stream_release(&conn->stream, &channel);
+    council_member_accept(conn->backup->council, &channel, frame, (size_t)(end - frame));
 }
 
 /** Handles one frame. May close the connection. */
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
-    struct backup_caller *caller = arg;
+    struct backup_conn *conn = arg;
     struct outgoing *out;
     Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
     if (request && (request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN)) {
         mcomp__copies__v1__request__free_unpacked(request, NULL);
-        hand_to_council(caller, body, bytes);
+        hand_to_council(conn, body, bytes);
         return;
     }
     bool records = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS, later = false;
     if (records)
-        spin_end(&caller->backup->spin, clock_mono_ns());
+        spin_end(&conn->backup->spin, clock_mono_ns());
     if (records)
-        out = handle_records(caller, request);
+        out = handle_records(conn, request);
     else
-        out = handle_client(caller, body, bytes, &later);
+        out = handle_client(conn, body, bytes, &later);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
     if (out)
-        stream_send(&caller->stream, out);
+        stream_send(&conn->stream, out);
     if (records)
-        start_spinning(caller->backup);
-    if ((!out && !later) || (caller->is_excess && caller->backup->partner != caller)) /* if out of memory, close so that the peer does not wait forever */
-        stream_finish(&caller->stream);
+        start_spinning(conn->backup);
+    if ((!out && !later) || (conn->is_excess && conn->backup->partner != conn)) /* if out of memory, close so that the peer does not wait forever */
+        stream_finish(&conn->stream);
 }
 
-static void free_caller(struct backup_caller *caller)
+static void free_conn(struct backup_conn *conn)
 {
-    struct backup *backup = caller->backup;
-    clear_partner(caller);
-    LIST_REMOVE(caller, link);
+    struct backup *backup = conn->backup;
+    clear_partner(conn);
+    LIST_REMOVE(conn, link);
     backup->count--;
-    stream_close(&caller->stream);
-    free(caller);
+    stream_close(&conn->stream);
+    free(conn);
 }
 
 /** Reports an oversized frame. A primary with a larger max_message must be told, or it would resend the frame forever. */
-static void bad_cb(void *arg, const struct err *err)
+static void oversized_frame_cb(void *arg, const struct err *err)
 {
-    struct backup_caller *caller = arg;
+    struct backup_conn *conn = arg;
     char text[ERR_TEXT_BYTES];
-    snprintf(text, sizeof text, "%.400s%s", err->text, caller->backup->partner == caller ? ": give both processes of the node the same max_message" : "");
+    snprintf(text, sizeof text, "%.400s%s", err->text, conn->backup->partner == conn ? ": give both processes of the node the same max_message" : "");
     struct outgoing *out = build_error(0, err->code, text);
-    clear_partner(caller);
+    clear_partner(conn);
     if (out)
-        stream_send(&caller->stream, out);
-    stream_finish(&caller->stream);
+        stream_send(&conn->stream, out);
+    stream_finish(&conn->stream);
 }
 
 static void ended_cb(void *arg, const struct err *err UNUSED)
 {
-    free_caller(arg);
+    free_conn(arg);
 }
 
 static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
@@ -380,31 +380,31 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
     struct backup *backup = watcher->data;
     uint64_t now_ns = clock_mono_ns();
     backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
-    for (struct backup_caller *caller = LIST_FIRST(&backup->callers), *next; caller; caller = next) {
-        next = LIST_NEXT(caller, link);
-        if (!stream_is_open(&caller->stream) || (caller != backup->partner && now_ns > caller->stream.active_ns + IDLE_TIMEOUT_NS))
-            free_caller(caller);
+    for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
+        next = LIST_NEXT(conn, link);
+        if (!stream_is_open(&conn->stream) || (conn != backup->partner && now_ns > conn->stream.active_ns + IDLE_TIMEOUT_NS))
+            free_conn(conn);
     }
 }
 
 const struct listener_refusal *backup_serve(struct backup *backup, struct channel *channel)
 {
-    static const struct stream_calls calls = {.frame = frame_cb, .bad = bad_cb, .ended = ended_cb};
+    static const struct stream_calls calls = {.frame = frame_cb, .bad = oversized_frame_cb, .ended = ended_cb};
     static const struct listener_refusal full = {"the process has reached max_connections; try again later",
                                                  "max_connections is reached: connections are being refused"};
     uint32_t limit = backup->config->server.max_connections;
     if (backup->count >= limit + council_member_connections_max(backup->config))
         return &full;
-    struct backup_caller *caller = calloc(1, sizeof *caller);
-    if (!caller || !stream_open(&caller->stream, &calls, caller, backup->loop, channel, FRAME_OVERHEAD_BYTES)) {
-        free(caller);
+    struct backup_conn *conn = calloc(1, sizeof *conn);
+    if (!conn || !stream_open(&conn->stream, &calls, conn, backup->loop, channel, FRAME_OVERHEAD_BYTES)) {
+        free(conn);
         return &listener_no_memory;
     }
-    caller->backup = backup;
-    caller->is_excess = backup->count >= limit;
-    LIST_INSERT_HEAD(&backup->callers, caller, link);
+    conn->backup = backup;
+    conn->is_excess = backup->count >= limit;
+    LIST_INSERT_HEAD(&backup->callers, conn, link);
     backup->count++;
-    caller->number = ++backup->accepted;
+    conn->number = ++backup->accepted;
     return NULL;
 }
 
@@ -435,7 +435,7 @@ enum mcomp_status backup_follow(struct backup *backup, const struct council_row 
     if (is_equal)
         segment_follow_equal(backup->segment, row->reign);
     backup->row = *row;
-    backup->waits[0] = 0;
+    backup->wait_reason[0] = 0;
     backup->sweeps_without_primary = 0;
     describe_role(backup, text);
     log_line(LOG_INFO, "copies", "follow", "", "%s; this one keeps a copy", text);
@@ -444,7 +444,7 @@ enum mcomp_status backup_follow(struct backup *backup, const struct council_row 
 
 void backup_set_reason(struct backup *backup, const char *reason)
 {
-    snprintf(backup->waits, sizeof backup->waits, "%s", reason);
+    snprintf(backup->wait_reason, sizeof backup->wait_reason, "%s", reason);
 }
 
 bool backup_is_complete(const struct backup *backup)
@@ -455,7 +455,7 @@ bool backup_is_complete(const struct backup *backup)
 void backup_stop_following(struct backup *backup)
 {
     while (!LIST_EMPTY(&backup->callers))
-        free_caller(LIST_FIRST(&backup->callers));
+        free_conn(LIST_FIRST(&backup->callers));
     segment_close(backup->segment);
     backup->segment = NULL;
 }
@@ -464,7 +464,7 @@ void backup_open(struct backup *backup)
 {
     ev_timer_init(&backup->sweep, sweep_cb, SWEEP_S, SWEEP_S);
     ev_idle_init(&backup->spin_watcher, spin_cb);
-    ev_async_init(&backup->answered, answered_cb);
+    ev_async_init(&backup->answered, query_done_cb);
     backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup;
     ev_timer_start(backup->loop, &backup->sweep);
     ev_async_start(backup->loop, &backup->answered);

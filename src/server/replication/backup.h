@@ -38,12 +38,12 @@ struct backup {
     struct lost_memory *lost;    /* borrowed */
     uint64_t started_ns;         /* Monotonic start time of the process. */
 
-    struct segment *segment;     /* owned; NULL while not following a primary */
-    struct council_row row;      /* Valid while following a primary. */
-    char waits[ERR_TEXT_BYTES];  /* Why no primary is being followed, or empty. */
-    LIST_HEAD(, backup_caller) callers; /* owned */
-    uint32_t count;              /* Number of callers. */
-    struct backup_caller *partner; /* The primary's connection, or NULL. */
+    struct segment *segment;          /* owned; NULL while not following a primary */
+    struct council_row row;           /* This node's row of the council's table. Valid while following a primary. */
+    char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why no primary is being followed, or empty. */
+    LIST_HEAD(, backup_conn) callers; /* owned */
+    uint32_t count;              /* Number of connections. */
+    struct backup_conn *partner; /* The primary's connection, or NULL. */
     uint64_t accepted;
     ev_timer sweep;              /* Frees closed and idle connections. */
     uint32_t sweeps_without_primary;           /* Sweeps without a connection from the primary. */
@@ -57,7 +57,7 @@ void backup_open(struct backup *backup);
 void backup_close(struct backup *backup);
 
 /** Sets the reason that clients are given while this process neither serves nor follows. */
-void backup_set_reason(struct backup *backup, const char *why);
+void backup_set_reason(struct backup *backup, const char *reason);
 
 /** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
  *  segment_open(). */

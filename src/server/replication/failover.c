@@ -32,43 +32,43 @@
 struct failover {
     struct failover_options options;
     struct node stub_node;      /* Minimal node for encoding refusals while there is no server. */
-    struct listeners ports;
+    struct listeners listeners;
     bool exposed;            /* listeners_are_exposed() */
-    struct process running;
+    struct process process;
     struct ev_loop *loop;    /* borrowed */
     struct council_member *council;       /* owned */
     struct backup backup;
     struct lost_memory lost;
     struct server *server;   /* owned; NULL while not serving */
     struct changes_ring ring; /* owned; reused by each server */
-    struct council_row row;  /* Newest row that was acted on. Its entry is 0 if there is none. */
-    uint64_t served;         /* Last epoch in which this process was the primary. */
-    bool is_equal;           /* Both copies were identical when it stopped serving. */
+    struct council_row row;  /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
+    uint64_t served_epoch;   /* Last epoch in which this process was the primary. */
+    bool is_equal;           /* Both copies were identical when this process stopped serving. */
     bool copies_ended;       /* Two copies have been switched off. */
-    bool switching;            /* It has stopped serving, and is waiting for the council to promote the partner. */
+    bool switching;            /* This process has stopped serving, and is waiting for the council to promote the partner. */
     bool stopping;           /* A shutdown was requested. */
     bool exiting;               /* The main loop is exiting. */
-    ev_async row_changed;           /* Signalled when there is a newer row. */
+    ev_async row_changed;           /* Signalled when the council has a newer row for this node. */
     ev_async failback_now;       /* Requests an immediate failback, because copies are being switched off. */
     ev_timer failback_timer, switch_timer;
     ev_timer retry;          /* Runs while the copy cannot be allocated. */
-    bool logged_error;     /* That failure has been logged. */
+    bool logged_error;     /* The allocation failure has been logged. */
     enum mcomp_status code;  /* Exit status. */
     struct err *err;         /* borrowed */
 };
 
-static void exit_loop(struct failover *role, enum mcomp_status code)
+static void exit_loop(struct failover *failover, enum mcomp_status code)
 {
-    if (role->exiting) /* keep the first reason */
+    if (failover->exiting) /* keep the first reason */
         return;
-    role->code = code;
-    role->exiting = true;
-    ev_async_stop(role->loop, &role->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
-    ev_async_stop(role->loop, &role->failback_now);
-    ev_timer_stop(role->loop, &role->failback_timer);
-    ev_timer_stop(role->loop, &role->switch_timer);
-    ev_timer_stop(role->loop, &role->retry);
-    ev_break(role->loop, EVBREAK_ALL);
+    failover->code = code;
+    failover->exiting = true;
+    ev_async_stop(failover->loop, &failover->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
+    ev_async_stop(failover->loop, &failover->failback_now);
+    ev_timer_stop(failover->loop, &failover->failback_timer);
+    ev_timer_stop(failover->loop, &failover->switch_timer);
+    ev_timer_stop(failover->loop, &failover->retry);
+    ev_break(failover->loop, EVBREAK_ALL);
 }
 
 /* ---- serving ---- */
@@ -76,15 +76,15 @@ static void exit_loop(struct failover *role, enum mcomp_status code)
 /** Signals the ev_async watcher in `arg`. Called on any thread. */
 static void wake_cb(void *arg)
 {
-    const struct failover *role = ((ev_async *)arg)->data;
-    ev_async_send(role->loop, arg);
+    const struct failover *failover = ((ev_async *)arg)->data;
+    ev_async_send(failover->loop, arg);
 }
 
-/** Starts a server for the current row, which is all zero if the council has not answered yet. */
-static enum mcomp_status start_serving(struct failover *role, struct err *err)
+/** Starts a server as the primary named in the council's table. The row is all zero if the council has not answered yet. */
+static enum mcomp_status start_serving(struct failover *failover, struct err *err)
 {
-    const struct failover_options *options = &role->options;
-    const struct council_row *row = &role->row;
+    const struct failover_options *options = &failover->options;
+    const struct council_row *row = &failover->row;
     uint64_t begin_ns = clock_mono_ns();
     char keys[96];
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
@@ -92,90 +92,91 @@ static enum mcomp_status start_serving(struct failover *role, struct err *err)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
     if (options->config->security.on && row->reign != 0) /* only the previous primary may have been told to reload rights */
         (void)rights_reload();
-    *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = role->council, .ring = &role->ring,
-                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = role->copies_ended};
-    server->node = (struct node){.number = options->node, .unix_socket = role->ports.unix_socket, .unix_key = role->ports.unix_key, .lost = &role->lost,
-                                 .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &role->failback_now};
+    *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = failover->council, .ring = &failover->ring,
+                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended};
+    server->node = (struct node){.number = options->node, .unix_socket = failover->listeners.unix_socket, .unix_key = failover->listeners.unix_key,
+                                 .lost = &failover->lost,
+                                 .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &failover->failback_now};
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
         server_stop(server);
         free(server);
         return code;
     }
-    role->options.restore_path = NULL; /* restore only once */
-    atomic_store(&server->exposed, role->exposed);
-    role->server = role->running.server = server;
-    role->served = row->reign;
-    metrics_set_server(role->ports.metrics, server);
+    failover->options.restore_path = NULL; /* restore only once */
+    atomic_store(&server->exposed, failover->exposed);
+    failover->server = failover->process.server = server;
+    failover->served_epoch = row->reign;
+    metrics_set_server(failover->listeners.metrics, server);
     snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->reign, (clock_mono_ns() - begin_ns) / 1000);
     log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node, options->config->grid,
              options->listen_at->text, row->has_backup ? "with a backup" : "alone");
     return MCOMP_OK;
 }
 
-static void stop_serving(struct failover *role)
+static void stop_serving(struct failover *failover)
 {
     uint64_t begin_ns = clock_mono_ns();
     char keys[48];
-    ev_timer_stop(role->loop, &role->failback_timer); /* the timer refers to this server, and may expire while it stops */
-    metrics_set_server(role->ports.metrics, NULL);
-    role->running.server = NULL;
-    server_stop(role->server);
-    role->is_equal = role->server->primary_is_equal;
-    role->copies_ended = role->server->copies_ended;
-    free(role->server);
-    role->server = NULL;
+    ev_timer_stop(failover->loop, &failover->failback_timer); /* the timer refers to this server, and may expire while it stops */
+    metrics_set_server(failover->listeners.metrics, NULL);
+    failover->process.server = NULL;
+    server_stop(failover->server);
+    failover->is_equal = failover->server->primary_partner_is_identical;
+    failover->copies_ended = failover->server->copies_ended;
+    free(failover->server);
+    failover->server = NULL;
     snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
     log_line(LOG_INFO, "copies", "stop", keys, "this process does not serve the node any more");
 }
 
 /* ---- the council ---- */
 
-/** Rejoins the council as if after a restart, because the row does not match the state of our memory. */
-static void rejoin_council(struct failover *role)
+/** Rejoins the council as if after a restart, because its table does not match the state of our memory. */
+static void rejoin_council(struct failover *failover)
 {
-    bool has_copy = role->backup.segment ? backup_is_complete(&role->backup) : true;
-    backup_stop_following(&role->backup);
-    backup_set_reason(&role->backup, SWITCHING_TEXT);
-    council_member_restart(role->council, has_copy);
+    bool has_copy = failover->backup.segment ? backup_is_complete(&failover->backup) : true;
+    backup_stop_following(&failover->backup);
+    backup_set_reason(&failover->backup, SWITCHING_TEXT);
+    council_member_restart(failover->council, has_copy);
 }
 
 /** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
-static void cancel_restore(struct failover *role)
+static void cancel_restore(struct failover *failover)
 {
-    if (role->options.restore_path)
+    if (failover->options.restore_path)
         log_line(LOG_WARN, "segment", "restore", "", "--restore=%s is ignored: the node's other process serves it, and has newer bytes. To restore "
-                 "the grid nevertheless, run 'mcomp snapshot restore FILE'", role->options.restore_path);
-    role->options.restore_path = NULL;
+                 "the grid nevertheless, run 'mcomp snapshot restore FILE'", failover->options.restore_path);
+    failover->options.restore_path = NULL;
 }
 
-/** Becomes primary or backup, as the current row requires. No server may be running. */
-static enum mcomp_status apply_row(struct failover *role, struct err *err)
+/** Becomes primary or backup, as the council's table requires. No server may be running. */
+static enum mcomp_status apply_row(struct failover *failover, struct err *err)
 {
-    const struct council_row *row = &role->row;
-    struct backup *backup = &role->backup;
-    if (row->side == role->options.side) {
-        if (row->reign == role->served) { /* a new server would restart the record positions of this epoch */
-            rejoin_council(role);
+    const struct council_row *row = &failover->row;
+    struct backup *backup = &failover->backup;
+    if (row->side == failover->options.side) {
+        if (row->reign == failover->served_epoch) { /* a new server would restart the record positions of this epoch */
+            rejoin_council(failover);
             return MCOMP_OK;
         }
         backup_stop_following(backup);
-        return start_serving(role, err);
+        return start_serving(failover, err);
     }
-    cancel_restore(role);
+    cancel_restore(failover);
     uint64_t reign = 0;
     if (backup->segment)
         reign = backup->row.reign;
-    else if (role->is_equal && row->has_backup)
+    else if (failover->is_equal && row->has_backup)
         reign = row->reign;
     if (row->has_backup && (reign != row->reign || (backup->segment && !backup_is_complete(backup)))) {
-        rejoin_council(role);
+        rejoin_council(failover);
         return MCOMP_OK;
     }
-    role->copies_ended = false;
+    failover->copies_ended = false;
     if (!backup->segment) {
         enum mcomp_status code = backup_follow(backup, row, reign != 0, err);
-        role->logged_error = role->logged_error && code != MCOMP_OK;
+        failover->logged_error = failover->logged_error && code != MCOMP_OK;
         return code;
     }
     backup->row = *row;
@@ -184,263 +185,263 @@ static enum mcomp_status apply_row(struct failover *role, struct err *err)
 }
 
 /** Keeps running after the copy could not be allocated, since this process may be a voter. Retries later. */
-static void continue_without_copy(struct failover *role)
+static void continue_without_copy(struct failover *failover)
 {
-    if (!role->logged_error)
-        log_err(LOG_ERROR, "copies", "follow", "", role->err);
-    role->logged_error = true;
-    backup_set_reason(&role->backup, role->err->text);
-    ev_timer_again(role->loop, &role->retry);
+    if (!failover->logged_error)
+        log_err(LOG_ERROR, "copies", "follow", "", failover->err);
+    failover->logged_error = true;
+    backup_set_reason(&failover->backup, failover->err->text);
+    ev_timer_again(failover->loop, &failover->retry);
 }
 
-/** Applies the current row with signals blocked, so that new threads inherit the mask. Allocating new memory takes up to a second per GiB;
- *  a signal during that time aborts it and stops the process. */
-static void assume_role(struct failover *role)
+/** Takes the role that the council's table assigns. Blocks signals meanwhile, so that new threads inherit the mask. Allocating new memory takes up to a second
+ *  per GiB; a signal during that time aborts it and stops the process. */
+static void assume_role(struct failover *failover)
 {
     sigset_t before;
     signals_block(&before);
     notify_long_work(true);
-    metrics_expect_long_work(role->ports.metrics);
-    enum mcomp_status code = apply_row(role, role->err);
+    metrics_expect_long_work(failover->listeners.metrics);
+    enum mcomp_status code = apply_row(failover, failover->err);
     notify_long_work(false);
     if (code == MCOMP_ABORTED && signals_stop_pending())
         code = MCOMP_OK;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && role->row.side != role->options.side)
-        continue_without_copy(role);
+    if (code == MCOMP_RESOURCE_EXHAUSTED && failover->row.side != failover->options.side)
+        continue_without_copy(failover);
     else if (code != MCOMP_OK)
-        exit_loop(role, code);
+        exit_loop(failover, code);
 }
 
-static void start_timer(struct failover *role, ev_timer *timer, double seconds)
+static void start_timer(struct failover *failover, ev_timer *timer, double seconds)
 {
-    ev_timer_stop(role->loop, timer);
+    ev_timer_stop(failover->loop, timer);
     ev_timer_set(timer, seconds, 0.);
-    ev_timer_start(role->loop, timer);
+    ev_timer_start(failover->loop, timer);
 }
 
 /** Schedules a failback after `seconds` if the second process is the primary and has a backup. */
-static void schedule_failback(struct failover *role, double seconds)
+static void schedule_failback(struct failover *failover, double seconds)
 {
-    ev_timer_stop(role->loop, &role->failback_timer);
-    if (role->server && role->options.side == COUNCIL_SECOND && role->row.has_backup)
-        start_timer(role, &role->failback_timer, seconds);
+    ev_timer_stop(failover->loop, &failover->failback_timer);
+    if (failover->server && failover->options.side == COUNCIL_SECOND && failover->row.has_backup)
+        start_timer(failover, &failover->failback_timer, seconds);
 }
 
 /** Prepares to exit. A backup sends another START, so that the council removes it without waiting for a timeout. It keeps following until
  *  that is applied. */
-static void start_exit(struct failover *role)
+static void start_exit(struct failover *failover)
 {
-    bool is_backup = role->row.has_backup && role->row.side != role->options.side;
-    role->switching = true;
+    bool is_backup = failover->row.has_backup && failover->row.side != failover->options.side;
+    failover->switching = true;
     if (is_backup)
-        council_member_restart(role->council, true);
-    start_timer(role, &role->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
+        council_member_restart(failover->council, true);
+    start_timer(failover, &failover->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
 }
 
 static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
-    struct failover *role = watcher->data;
+    struct failover *failover = watcher->data;
     struct council_row row;
     char text[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
-    if (!council_member_row(role->council, &row, text)) {
-        snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", role->options.node, text);
-        if (!role->server && !role->switching && !role->backup.segment)
-            backup_set_reason(&role->backup, waits);
+    if (!council_member_row(failover->council, &row, text)) {
+        snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", failover->options.node, text);
+        if (!failover->server && !failover->switching && !failover->backup.segment)
+            backup_set_reason(&failover->backup, waits);
         return;
     }
-    if (role->row.entry == row.entry && role->row.reign == row.reign) /* a new council restarts the entry numbers */
+    if (failover->row.entry == row.entry && failover->row.reign == row.reign) /* a new council restarts the entry numbers */
         return;
-    role->row = row;
-    if (role->switching && role->stopping) {
-        start_exit(role);
+    failover->row = row;
+    if (failover->switching && failover->stopping) {
+        start_exit(failover);
         return;
     }
-    role->switching = false;
-    ev_timer_stop(role->loop, &role->switch_timer);
-    ev_timer_stop(role->loop, &role->retry);
-    if (role->server && role->served == 0 && row.side != role->options.side) {
+    failover->switching = false;
+    ev_timer_stop(failover->loop, &failover->switch_timer);
+    ev_timer_stop(failover->loop, &failover->retry);
+    if (failover->server && failover->served_epoch == 0 && row.side != failover->options.side) {
         /* Memory that is served before the council answers holds the node's only copy. A table that names the other process predates that,
          * so only an operator can decide which data to keep. */
-        uint32_t node = role->options.node;
-        exit_loop(role, err_set(role->err, MCOMP_FAILED_PRECONDITION,
-                                "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
+        uint32_t node = failover->options.node;
+        exit_loop(failover, err_set(failover->err, MCOMP_FAILED_PRECONDITION,
+                                    "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
                           "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32 " --reset' here; for "
-                                "the others see docs/run/two-copies.md", node, node));
+                                    "the others see docs/run/two-copies.md", node, node));
         return;
     }
-    bool serves = role->server && server_set_row(role->server, &row);
+    bool serves = failover->server && server_set_row(failover->server, &row);
     if (serves)
-        role->served = row.reign; /* the first epoch, if we started serving before the council answered */
-    else if (role->server)
-        stop_serving(role);
+        failover->served_epoch = row.reign; /* the first epoch, if we started serving before the council answered */
+    else if (failover->server)
+        stop_serving(failover);
     if (!serves)
-        assume_role(role);
-    if (!role->exiting)
-        schedule_failback(role, FAILBACK_DELAY_S);
+        assume_role(failover);
+    if (!failover->exiting)
+        schedule_failback(failover, FAILBACK_DELAY_S);
 }
 
 static void retry_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
-    struct failover *role = watcher->data;
+    struct failover *failover = watcher->data;
     ev_timer_stop(loop, watcher);
-    if (!role->switching && !role->server && !role->backup.segment)
-        assume_role(role);
+    if (!failover->switching && !failover->server && !failover->backup.segment)
+        assume_role(failover);
 }
 
 /* ---- switchover ---- */
 
 /** Hands the node over to the backup without failing requests: finishes those in flight, then proposes a switch to the council. */
-static void switch_over(struct failover *role)
+static void switch_over(struct failover *failover)
 {
-    stop_serving(role);
-    backup_set_reason(&role->backup, SWITCHING_TEXT);
-    role->switching = true;
-    if (role->is_equal)
-        council_member_propose(role->council, COUNCIL_SWITCH, role->row.entry);
-    start_timer(role, &role->switch_timer, role->is_equal ? SWITCH_TIMEOUT_S : 0.);
+    stop_serving(failover);
+    backup_set_reason(&failover->backup, SWITCHING_TEXT);
+    failover->switching = true;
+    if (failover->is_equal)
+        council_member_propose(failover->council, COUNCIL_SWITCH, failover->row.entry);
+    start_timer(failover, &failover->switch_timer, failover->is_equal ? SWITCH_TIMEOUT_S : 0.);
 }
 
 static void failback_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
-    struct failover *role = watcher->data;
-    if (restore_gate_is_alive(role->server->node.gate)) { /* a failback would restart this node's part of the restore */
-        schedule_failback(role, RESTORE_POLL_S);
+    struct failover *failover = watcher->data;
+    if (restore_gate_has_active_restore(failover->server->node.gate)) { /* a failback would restart this node's part of the restore */
+        schedule_failback(failover, RESTORE_POLL_S);
         return;
     }
     log_line(LOG_INFO, "copies", "switch", "", "the home process has all data again, and takes over");
-    switch_over(role);
+    switch_over(failover);
 }
 
 static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
-    struct failover *role = watcher->data;
-    if (!role->server || !role->row.has_backup || role->stopping)
+    struct failover *failover = watcher->data;
+    if (!failover->server || !failover->row.has_backup || failover->stopping)
         return;
     log_line(LOG_INFO, "copies", "switch", "", "two copies are being switched off: the home process takes over");
-    switch_over(role);
+    switch_over(failover);
 }
 
 /** Handles a timeout of the council: exits if stopping, otherwise rejoins as if after a restart. */
 static void switch_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
-    struct failover *role = watcher->data;
-    role->switching = false;
-    if (role->stopping) {
-        exit_loop(role, MCOMP_OK);
+    struct failover *failover = watcher->data;
+    failover->switching = false;
+    if (failover->stopping) {
+        exit_loop(failover, MCOMP_OK);
         return;
     }
-    rejoin_council(role);
+    rejoin_council(failover);
 }
 
 /** Handles a termination signal. A second one stops the process immediately. */
 static void stop_cb(void *arg)
 {
-    struct failover *role = arg;
-    bool repeated = role->stopping;
-    role->stopping = true;
-    if (!repeated && role->server && role->row.has_backup)
-        switch_over(role);
-    else if (!repeated && role->backup.segment && role->row.has_backup && !role->switching)
-        start_exit(role);
-    else if (repeated || !role->switching)
-        exit_loop(role, MCOMP_OK);
+    struct failover *failover = arg;
+    bool repeated = failover->stopping;
+    failover->stopping = true;
+    if (!repeated && failover->server && failover->row.has_backup)
+        switch_over(failover);
+    else if (!repeated && failover->backup.segment && failover->row.has_backup && !failover->switching)
+        start_exit(failover);
+    else if (repeated || !failover->switching)
+        exit_loop(failover, MCOMP_OK);
 }
 
 /* ---- connections ---- */
 
 static const struct listener_refusal *serve_cb(void *arg, struct channel *channel)
 {
-    struct failover *role = arg;
-    return role->server ? server_serve(role->server, channel) : backup_serve(&role->backup, channel);
+    struct failover *failover = arg;
+    return failover->server ? server_serve(failover->server, channel) : backup_serve(&failover->backup, channel);
 }
 
 /** Listener callback that sends a refusal. May run on another thread. */
 static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code, const char *reason)
 {
-    const struct failover *role = arg;
-    server_tell_refused(&role->stub_node, channel, code, reason);
+    const struct failover *failover = arg;
+    server_tell_refused(&failover->stub_node, channel, code, reason);
 }
 
 /* ---- startup and shutdown ---- */
 
-static enum mcomp_status start_components(struct failover *role, struct err *err)
+static enum mcomp_status start_components(struct failover *failover, struct err *err)
 {
-    const struct failover_options *options = &role->options;
-    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = role};
+    const struct failover_options *options = &failover->options;
+    const struct listener_calls calls = {.serve = serve_cb, .admit = rights_admit, .refuse = refuse_cb, .urgent = true, .arg = failover};
     struct segment_found found;
     struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb,
-                                             .arg = &role->row_changed};
+                                             .arg = &failover->row_changed};
     enum mcomp_status code = segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
     council.has_copy = found.whole;
     if (code == MCOMP_OK && options->side == COUNCIL_HOME)
-        code = node_journal_retire(options->config, options->node, &role->lost.note, err);
+        code = node_journal_mark_outdated(options->config, options->node, &failover->lost.state, err);
     if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
-        code = changes_ring_open(&role->ring, feed_capacity(options->config), err);
+        code = changes_ring_open(&failover->ring, feed_capacity(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
         code = oplog_check(options->config->oplog.file, err);
     if (code == MCOMP_OK)
-        code = council_member_open(&role->council, &council, err);
-    role->backup.council = role->council;
-    if (code == MCOMP_OK && found.exists && !found.marked) /* it is the only copy */
-        code = start_serving(role, err);
+        code = council_member_open(&failover->council, &council, err);
+    failover->backup.council = failover->council;
+    if (code == MCOMP_OK && found.exists && !found.marked) /* this segment is the node's only copy */
+        code = start_serving(failover, err);
     if (code == MCOMP_OK)
-        code = metrics_start(role->ports.metrics, options->config, options->node, role->loop, err);
-    return code == MCOMP_OK ? listener_start(&role->ports.listener, &calls, role->loop, err) : code;
+        code = metrics_start(failover->listeners.metrics, options->config, options->node, failover->loop, err);
+    return code == MCOMP_OK ? listener_start(&failover->listeners.listener, &calls, failover->loop, err) : code;
 }
 
-static void run_loop(struct failover *role)
+static void run_loop(struct failover *failover)
 {
-    const struct failover_options *options = &role->options;
-    process_start(&role->running);
+    const struct failover_options *options = &failover->options;
+    process_start(&failover->process);
     log_line(LOG_INFO, "main", "ready", "", "%s process of node %" PRIu32 " of grid \"%s\" on %s", options->side == COUNCIL_SECOND ? "second" : "home",
              options->node, options->config->grid, options->listen_at->text);
     notify_ready();
-    ev_async_send(role->loop, &role->row_changed);
-    ev_run(role->loop, 0);
-    process_stop(&role->running);
+    ev_async_send(failover->loop, &failover->row_changed);
+    ev_run(failover->loop, 0);
+    process_stop(&failover->process);
 }
 
 enum mcomp_status failover_run(const struct failover_options *options, struct err *err)
 {
-    struct failover role = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
-    if (!role.loop)
+    struct failover failover = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
+    if (!failover.loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
-    enum mcomp_status code = listeners_bind(&role.ports, options->listen_at, options->metrics_port, err);
+    enum mcomp_status code = listeners_bind(&failover.listeners, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    code = lost_memory_open(&role.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
+    code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
     if (code != MCOMP_OK) {
-        listeners_close(&role.ports);
+        listeners_close(&failover.listeners);
         return code;
     }
-    role.exposed = listeners_are_exposed(&role.ports, options->config);
-    role.running = (struct process){.metrics = role.ports.metrics, .loop = role.loop, .stop = stop_cb, .arg = &role};
-    role.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = role.loop,
-                                  .started_ns = clock_mono_ns(), .lost = &role.lost};
-    ev_async_init(&role.row_changed, row_changed_cb);
-    ev_timer_init(&role.failback_timer, failback_cb, 0., 0.);
-    ev_timer_init(&role.switch_timer, switch_timeout_cb, 0., 0.);
-    ev_timer_init(&role.retry, retry_cb, 0., ALLOCATE_RETRY_S);
-    ev_async_init(&role.failback_now, failback_now_cb);
-    role.row_changed.data = role.failback_now.data = role.failback_timer.data = role.switch_timer.data = role.retry.data = &role;
-    ev_async_start(role.loop, &role.row_changed);
-    ev_async_start(role.loop, &role.failback_now);
-    backup_open(&role.backup);
-    code = start_components(&role, err);
+    failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
+    failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .arg = &failover};
+    failover.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = failover.loop,
+                                      .started_ns = clock_mono_ns(), .lost = &failover.lost};
+    ev_async_init(&failover.row_changed, row_changed_cb);
+    ev_timer_init(&failover.failback_timer, failback_cb, 0., 0.);
+    ev_timer_init(&failover.switch_timer, switch_timeout_cb, 0., 0.);
+    ev_timer_init(&failover.retry, retry_cb, 0., ALLOCATE_RETRY_S);
+    ev_async_init(&failover.failback_now, failback_now_cb);
+    failover.row_changed.data = failover.failback_now.data = failover.failback_timer.data = failover.switch_timer.data = failover.retry.data = &failover;
+    ev_async_start(failover.loop, &failover.row_changed);
+    ev_async_start(failover.loop, &failover.failback_now);
+    backup_open(&failover.backup);
+    code = start_components(&failover, err);
     if (code == MCOMP_OK) {
-        run_loop(&role);
-        code = role.code;
+        run_loop(&failover);
+        code = failover.code;
     }
-    listeners_close(&role.ports);
-    lost_memory_stop(&role.lost); /* it uses the server */
-    if (role.server)
-        stop_serving(&role);
-    backup_close(&role.backup);
-    lost_memory_close(&role.lost);
-    changes_ring_close(&role.ring);
-    council_member_close(role.council);
-    listeners_release(&role.ports);
+    listeners_close(&failover.listeners);
+    lost_memory_stop(&failover.lost); /* stop the recovery thread first, since it uses the server */
+    if (failover.server)
+        stop_serving(&failover);
+    backup_close(&failover.backup);
+    lost_memory_close(&failover.lost);
+    changes_ring_close(&failover.ring);
+    council_member_close(failover.council);
+    listeners_release(&failover.listeners);
     return code;
 }

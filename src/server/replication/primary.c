@@ -40,37 +40,37 @@
 #define SLOW_PAUSE_NS UINT64_C(5000000000)
 
 struct primary {
-    struct receiver receiver; /* Must be first, for casts. The partner has all records before `taken`. */
+    struct receiver receiver; /* Must be first, for casts. The partner has all records before receiver.consumed. */
     struct primary_options options;
-    struct resync *resync;   /* owned */
-    pthread_mutex_t awake;   /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
+    struct resync *resync;      /* owned */
+    pthread_mutex_t awake_lock; /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
     /* Owned by the replication thread until it exits. */
-    struct ev_loop *loop;    /* owned */
+    struct ev_loop *loop;       /* owned */
     ev_async wake;
     ev_timer retry_timer, health_timer;
     struct record_sender sender;
     pthread_t thread;
     bool started;
-    enum { ABOUT_NOTHING, ABOUT_COPY, ABOUT_WAITING } last_warning;
-    bool records;            /* Changes are being recorded. */
-    uint64_t hold_at;        /* HOLDING: the partner can become the backup once it reaches this position. */
-    uint64_t entry;          /* Entry of the last row that was acted on. */
-    bool out;                /* OUT has been proposed. */
+    enum { WARNED_NOTHING, WARNED_COPY, WARNED_WAITING } last_warning;
+    bool recording;             /* Changes are being recorded. */
+    uint64_t hold_at;           /* HOLDING: the partner can become the backup once it reaches this position. */
+    uint64_t entry;             /* Log entry of the last council row that was acted on. */
+    bool removal_proposed;      /* The backup's removal (OUT) has been proposed. */
     uint64_t reconnect_ns, pause_ns; /* Reconnect backoff. */
     uint64_t acks;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
     uint64_t checked_acks, checked_position, checked_taken_ns; /* Values at the last health check. */
-    uint32_t quiet, slow;    /* Consecutive health checks that found the partner unresponsive, or slow. */
-    bool follows;            /* The handshake on this connection has succeeded. */
-    bool refuses;            /* The partner rejected records after the handshake, and must be removed as backup. */
-    bool soon;               /* The retry timer was started while the thread was asleep, so it must be woken. */
+    uint32_t unresponsive_checks, slow_checks; /* Consecutive health checks that found the partner unresponsive, or slow. */
+    bool handshake_done;                       /* The handshake on this connection has succeeded. */
+    bool partner_rejected;                     /* The partner rejected records after the handshake, and must be removed as backup. */
+    bool must_wake;                            /* The retry timer was started while the thread was asleep, so it must be woken. */
 
     pthread_mutex_t lock;    /* Guards `row`, `proposed` and changes of `mode`. */
-    struct council_row row;  /* Newest row. */
+    struct council_row row;  /* Newest row of the council's table. */
     bool proposed;             /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
-    _Atomic bool must_notify;       /* Waiters must recheck their tickets. */
-    _Atomic bool ends, ended; /* Switching two copies off was requested, and has completed. */
+    _Atomic bool must_notify;       /* Waiting replies must check again whether they are confirmed. */
+    _Atomic bool disable_requested, disabled; /* Switching two copies off was requested, and has completed. */
 };
 
 /* ---- queries and wakeups ---- */
@@ -83,12 +83,12 @@ static bool is_deposed(const struct primary *primary)
 /** Returns the position before which the partner has all records. */
 static uint64_t applied_position(const struct primary *primary)
 {
-    return atomic_load(&primary->receiver.taken);
+    return atomic_load(&primary->receiver.consumed);
 }
 
 static bool can_send(const struct primary *primary)
 {
-    return primary->records && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary);
+    return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary);
 }
 
 /** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
@@ -96,10 +96,10 @@ static void flush_cb(struct receiver *receiver, bool polls)
 {
     struct primary *primary = (struct primary *)receiver;
     bool wake = true;
-    if (pthread_mutex_trylock(&primary->awake) == 0) {
+    if (pthread_mutex_trylock(&primary->awake_lock) == 0) {
         if (can_send(primary))
             wake = record_sender_send_inline(&primary->sender, feed_request_count(primary->options.feed), polls);
-        pthread_mutex_unlock(&primary->awake);
+        pthread_mutex_unlock(&primary->awake_lock);
     }
     if (wake)
         ev_async_send(primary->loop, &primary->wake);
@@ -107,13 +107,13 @@ static void flush_cb(struct receiver *receiver, bool polls)
 
 void primary_poll_acks(struct primary *primary)
 {
-    if (pthread_mutex_trylock(&primary->awake) != 0) /* another thread is already reading */
+    if (pthread_mutex_trylock(&primary->awake_lock) != 0) /* another thread is already reading */
         return;
     bool wake = false;
-    primary->soon = false;
+    primary->must_wake = false;
     if (can_send(primary) && atomic_load(&primary->mode) == PARTNER_PAIRED)
-        wake = record_sender_poll(&primary->sender) || primary->soon;
-    pthread_mutex_unlock(&primary->awake);
+        wake = record_sender_poll(&primary->sender) || primary->must_wake;
+    pthread_mutex_unlock(&primary->awake_lock);
     if (wake)
         ev_async_send(primary->loop, &primary->wake);
 }
@@ -130,13 +130,13 @@ enum primary_mode primary_mode(const struct primary *primary)
 
 void primary_disable_copies(struct primary *primary)
 {
-    atomic_store(&primary->ends, true);
+    atomic_store(&primary->disable_requested, true);
     ev_async_send(primary->loop, &primary->wake);
 }
 
 bool primary_copies_disabled(const struct primary *primary)
 {
-    return atomic_load(&primary->ended);
+    return atomic_load(&primary->disabled);
 }
 
 uint64_t primary_resynced_bytes(const struct primary *primary)
@@ -147,7 +147,7 @@ uint64_t primary_resynced_bytes(const struct primary *primary)
 /* ---- state changes; the lock is held ---- */
 
 /** Switches to ALONE, which releases all waiting replies. */
-static void set_alone(struct primary *primary)
+static void enter_alone_state(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_ALONE);
     primary->proposed = false;
@@ -170,13 +170,14 @@ void primary_set_row(struct primary *primary, const struct council_row *row)
 {
     LOCK_GUARD(&primary->lock);
     if (row->entry > primary->row.entry && !is_deposed(primary)) {
-        bool expected = primary->proposed || atomic_load(&primary->mode) == PARTNER_PAIRED; /* otherwise its copy is in an unknown state */
+        /* a backup that we did not propose has a copy in an unknown state */
+        bool expected = primary->proposed || atomic_load(&primary->mode) == PARTNER_PAIRED;
         if (is_deposed_by(primary, row) || (row->has_backup && !expected))
             feed_set_deposed(primary->options.feed);
         else if (row->has_backup)
             atomic_store(&primary->mode, PARTNER_PAIRED);
         else
-            set_alone(primary);
+            enter_alone_state(primary);
         primary->row = *row;
     }
     ev_async_send(primary->loop, &primary->wake);
@@ -189,23 +190,23 @@ static void schedule_retry(struct primary *primary, double seconds)
     ev_timer_stop(primary->loop, &primary->retry_timer);
     ev_timer_set(&primary->retry_timer, seconds, 0.);
     ev_timer_start(primary->loop, &primary->retry_timer);
-    primary->soon = true;
+    primary->must_wake = true;
 }
 
 /** Sends all pending records. Writers do not notify this thread, but a reply normally requests their records soon. That is not so during a
  *  resync or shutdown, so poll then. */
 static void send_all(struct primary *primary)
 {
-    if (primary->records && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
-                             atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
+    if (primary->recording && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
+                               atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
         schedule_retry(primary, POLL_RECORDS_S);
 }
 
 static void stop_recording(struct primary *primary)
 {
-    if (!primary->records)
+    if (!primary->recording)
         return;
-    primary->records = false;
+    primary->recording = false;
     resync_cancel(primary->resync);
     feed_unsubscribe(primary->options.feed, &primary->receiver);
 }
@@ -216,7 +217,7 @@ static bool drop_partner(struct primary *primary)
     LOCK_GUARD(&primary->lock);
     bool can = can_drop_partner(primary);
     if (can)
-        set_alone(primary);
+        enter_alone_state(primary);
     return can;
 }
 
@@ -225,7 +226,7 @@ static void connect_to_partner(struct primary *primary, const struct council_row
 {
     uint64_t now_ns = clock_mono_ns();
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    if (row->reign == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->ends))))
+    if (row->reign == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->disable_requested))))
         return;
     if (alone && segment_lost_s(primary->options.segment)) /* the partner's copy may be more valuable than ours */
         schedule_retry(primary, LOST_MEMORY_POLL_S);
@@ -239,38 +240,38 @@ static void connect_to_partner(struct primary *primary, const struct council_row
 static void reset_backoff(struct primary *primary)
 {
     primary->pause_ns = PAUSE_FIRST_NS;
-    primary->refuses = false;
-    if (primary->last_warning != ABOUT_NOTHING)
-        log_line(LOG_INFO, "copies", "partner", "", "the node's other process at %s follows again", record_sender_partner(&primary->sender));
-    primary->last_warning = ABOUT_NOTHING;
+    primary->partner_rejected = false;
+    if (primary->last_warning != WARNED_NOTHING)
+        log_line(LOG_INFO, "copies", "partner", "", "the node's other process at %s follows again", record_sender_partner_address(&primary->sender));
+    primary->last_warning = WARNED_NOTHING;
 }
 
 /** Switches to HOLDING after the resync has completed. Replies wait for the partner from now on. */
-static void start_holding(struct primary *primary)
+static void enter_holding_state(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
     if (atomic_load(&primary->mode) == PARTNER_RESYNCING) {
         atomic_store(&primary->mode, PARTNER_HOLDING);
-        primary->hold_at = feed_await(primary->options.feed, &primary->receiver);
+        primary->hold_at = feed_start_awaiting(primary->options.feed, &primary->receiver);
     }
 }
 
-/** Proposes the partner as backup, now that it has all records of the replies that did not wait for it. */
+/** Proposes the partner as backup. By now it has the records of all replies that were sent without waiting for it. */
 static void propose_backup(struct primary *primary)
 {
     LOCK_GUARD(&primary->lock);
     if (atomic_load(&primary->mode) != PARTNER_HOLDING || primary->proposed)
         return;
     primary->proposed = true;
-    segment_mark_replicated(primary->options.segment); /* mark first: from now on, only the table decides whether this copy is served */
-    primary->options.wish(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
+    segment_mark_replicated(primary->options.segment); /* set the flag first: from now on, only the council decides whether this copy is served */
+    primary->options.propose(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
 /** Advances the state machine after the resync or the partner has made progress. */
 static void check_progress(struct primary *primary)
 {
-    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_applied(primary->resync, applied_position(primary))) {
-        start_holding(primary);
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_report_applied(primary->resync, applied_position(primary))) {
+        enter_holding_state(primary);
         reset_backoff(primary);
     }
     if (atomic_load(&primary->mode) == PARTNER_HOLDING && applied_position(primary) >= primary->hold_at)
@@ -282,23 +283,23 @@ static bool may_exit(const struct primary *primary)
 {
     return atomic_load(&primary->stopped) &&
            (atomic_load(&primary->mode) != PARTNER_PAIRED || is_deposed(primary) || record_sender_state(&primary->sender) != DIAL_OPEN ||
-            primary->quiet >= CHECKS_SLOW || applied_position(primary) == feed_position(primary->options.feed));
+            primary->unresponsive_checks >= CHECKS_SLOW || applied_position(primary) == feed_position(primary->options.feed));
 }
 
 /** Turns the segment into an unreplicated one. The partner has no copy, and only this thread could start one. */
-static void end_copies(struct primary *primary)
+static void finish_disabling_copies(struct primary *primary)
 {
-    if (atomic_load(&primary->ended))
+    if (atomic_load(&primary->disabled))
         return;
     segment_unmark_replicated(primary->options.segment);
-    atomic_store(&primary->ended, true);
+    atomic_store(&primary->disabled, true);
     log_line(LOG_INFO, "copies", "off", "", "this process has the only copy of the node's bytes, until it is started again with copies = 2");
 }
 
 /** Takes the next action for the current state, row and connection. Must not be called from a sender callback. */
 static void run_state_machine(struct primary *primary)
 {
-    bool ends = atomic_load(&primary->ends);
+    bool ends = atomic_load(&primary->disable_requested);
     if (ends)
         (void)drop_partner(primary);
     pthread_mutex_lock(&primary->lock);
@@ -307,15 +308,15 @@ static void run_state_machine(struct primary *primary)
     bool deposed = is_deposed(primary), alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     if (row.entry != primary->entry) { /* a partner that rejected us may accept now */
         primary->entry = row.entry;
-        primary->out = false;
-        primary->refuses = false;
-        primary->quiet = 0;
+        primary->removal_proposed = false;
+        primary->partner_rejected = false;
+        primary->unresponsive_checks = 0;
         primary->reconnect_ns = 0;
         primary->pause_ns = PAUSE_FIRST_NS;
     }
     if (atomic_exchange(&primary->must_notify, false) || deposed)
         feed_notify(primary->options.feed);
-    if (deposed || (alone && (primary->records || ends)))
+    if (deposed || (alone && (primary->recording || ends)))
         record_sender_disconnect(&primary->sender, "the council's table has changed");
     if (may_exit(primary))
         ev_break(primary->loop, EVBREAK_ALL);
@@ -324,10 +325,10 @@ static void run_state_machine(struct primary *primary)
     if (alone)
         stop_recording(primary);
     if (alone && ends)
-        end_copies(primary);
+        finish_disabling_copies(primary);
     if (record_sender_state(&primary->sender) == DIAL_OPEN) {
         check_progress(primary);
-        record_sender_listen(&primary->sender);
+        record_sender_resume_reading(&primary->sender);
         send_all(primary);
     } else if (record_sender_state(&primary->sender) == DIAL_CLOSED) {
         connect_to_partner(primary, &row);
@@ -371,14 +372,14 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
 {
     pthread_mutex_lock(&primary->lock);
     bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
-               !primary->records && !resync_is_busy(primary->resync) && !atomic_load(&primary->ends);
+               !primary->recording && !resync_is_busy(primary->resync) && !atomic_load(&primary->disable_requested);
     if (can)
         atomic_store(&primary->mode, PARTNER_RESYNCING);
     pthread_mutex_unlock(&primary->lock);
     if (!can)
         return err_set(err, MCOMP_UNAVAILABLE, "this process is not ready yet to fill its copy");
-    primary->records = true;
-    primary->quiet = primary->slow = 0;
+    primary->recording = true;
+    primary->unresponsive_checks = primary->slow_checks = 0;
     record_sender_seek(&primary->sender, feed_subscribe(primary->options.feed, &primary->receiver, false), true);
     resync_begin(primary->resync);
     return MCOMP_OK;
@@ -389,25 +390,26 @@ static enum mcomp_status handshake_cb(void *arg, bool follows, uint64_t next, st
     struct primary *primary = arg;
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, follows, next, err);
-    primary->follows = code == MCOMP_OK;
+    primary->handshake_done = code == MCOMP_OK;
     return code;
 }
 
-static void ack_cb(void *arg, uint64_t position, uint64_t question)
+static void ack_cb(void *arg, uint64_t position, uint64_t confirmation)
 {
     struct primary *primary = arg;
     struct receiver *receiver = &primary->receiver;
-    bool more = primary->records && position > applied_position(primary); /* may be lower in the reply to the message that was queued before connecting */
-    bool acks = question > atomic_load(&receiver->answered);
+    /* the position may be old if this acknowledges the message that was queued before connecting */
+    bool more = primary->recording && position > applied_position(primary);
+    bool acks = confirmation > atomic_load(&receiver->answered);
     primary->acks += more || acks;
     if (more) {
-        atomic_store(&receiver->taken, position);
-        atomic_store(&receiver->has, position);
+        atomic_store(&receiver->consumed, position);
+        atomic_store(&receiver->stored, position);
         if (atomic_load(&primary->mode) >= PARTNER_HOLDING)
             reset_backoff(primary);
     }
     if (acks)
-        atomic_store(&receiver->answered, question);
+        atomic_store(&receiver->answered, confirmation);
     if (more || acks)
         feed_advance(primary->options.feed, receiver);
     check_progress(primary);
@@ -417,24 +419,24 @@ static void ack_cb(void *arg, uint64_t position, uint64_t question)
         send_all(primary);
 }
 
-static void differ_cb(void *arg, const uint32_t *stripes, size_t count)
+static void differing_stripes_cb(void *arg, const uint32_t *stripes, size_t count)
 {
     struct primary *primary = arg;
     resync_mark_differing(primary->resync, stripes, count);
 }
 
-static void lost_cb(void *arg, const struct err *err)
+static void connection_lost_cb(void *arg, const struct err *err)
 {
     struct primary *primary = arg;
-    primary->refuses |= primary->follows && err->code == MCOMP_FAILED_PRECONDITION;
-    primary->follows = false;
+    primary->partner_rejected |= primary->handshake_done && err->code == MCOMP_FAILED_PRECONDITION;
+    primary->handshake_done = false;
     if (drop_partner(primary) || atomic_load(&primary->mode) == PARTNER_ALONE)
         stop_recording(primary);
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE, soon = alone && primary->pause_ns < PAUSE_QUIET_NS;
-    if (!soon && primary->last_warning != (alone ? ABOUT_COPY : ABOUT_WAITING) && !is_deposed(primary)) {
+    if (!soon && primary->last_warning != (alone ? WARNED_COPY : WARNED_WAITING) && !is_deposed(primary)) {
         log_line(LOG_WARN, "copies", "partner", "", "%s the node's other process at %s: %s", alone ? "there is no second copy in" : "all answers wait for",
-                 record_sender_partner(&primary->sender), err->text);
-        primary->last_warning = alone ? ABOUT_COPY : ABOUT_WAITING;
+                 record_sender_partner_address(&primary->sender), err->text);
+        primary->last_warning = alone ? WARNED_COPY : WARNED_WAITING;
     }
     if (!alone && primary->pause_ns > PAUSE_HELD_NS)
         primary->pause_ns = PAUSE_HELD_NS;
@@ -454,11 +456,11 @@ static bool has_waiting_replies(const struct primary *primary)
 static void check_slow_partner(struct primary *primary, uint64_t moved)
 {
     bool writers = segment_changes_has_waiters(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
-    primary->slow = writers || (primary->quiet > 0 && has_waiting_replies(primary)) ? primary->slow + 1 : 0;
-    if ((primary->slow < CHECKS_SLOW && primary->quiet < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
+    primary->slow_checks = writers || (primary->unresponsive_checks > 0 && has_waiting_replies(primary)) ? primary->slow_checks + 1 : 0;
+    if ((primary->slow_checks < CHECKS_SLOW && primary->unresponsive_checks < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
         return;
-    const char *reason = primary->slow < CHECKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
-    primary->slow = 0;
+    const char *reason = primary->slow_checks < CHECKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
+    primary->slow_checks = 0;
     primary->pause_ns = SLOW_PAUSE_NS;
     record_sender_disconnect(&primary->sender, reason);
 }
@@ -467,11 +469,11 @@ static void check_slow_partner(struct primary *primary, uint64_t moved)
  *  Withdraws the proposal if it recovers. */
 static void check_lost_backup(struct primary *primary)
 {
-    bool lost = primary->quiet >= CHECKS_LOST || primary->refuses || atomic_load(&primary->ends);
-    if (lost == primary->out || atomic_load(&primary->mode) != PARTNER_PAIRED)
+    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected || atomic_load(&primary->disable_requested);
+    if (lost == primary->removal_proposed || atomic_load(&primary->mode) != PARTNER_PAIRED)
         return;
-    primary->out = lost;
-    primary->options.wish(primary->options.arg, lost ? COUNCIL_OUT : COUNCIL_NOTHING, primary->entry);
+    primary->removal_proposed = lost;
+    primary->options.propose(primary->options.arg, lost ? COUNCIL_OUT : COUNCIL_NOTHING, primary->entry);
 }
 
 static void abandon_partner(struct primary *primary)
@@ -485,17 +487,17 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
 {
     struct primary *primary = watcher->data;
     bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || primary->sender.in_flight > 0;
-    uint64_t moved = applied_position(primary) - primary->checked_position, taken_ns = record_sender_taken_ns(&primary->sender);
+    uint64_t moved = applied_position(primary) - primary->checked_position, taken_ns = record_sender_last_progress_ns(&primary->sender);
     bool takes = taken_ns > primary->checked_taken_ns; /* a single large record may take long to send */
-    primary->quiet = waited_for && !takes && primary->acks == primary->checked_acks ? primary->quiet + 1 : 0;
+    primary->unresponsive_checks = waited_for && !takes && primary->acks == primary->checked_acks ? primary->unresponsive_checks + 1 : 0;
     primary->checked_taken_ns = taken_ns;
     primary->checked_acks = primary->acks;
     primary->checked_position = applied_position(primary);
-    if (primary->quiet > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
-        record_sender_listen(&primary->sender); /* the thread that was polling for the response may have stopped */
+    if (primary->unresponsive_checks > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
+        record_sender_resume_reading(&primary->sender); /* the thread that was polling for the response may have stopped */
     if (atomic_load(&primary->stopped))
         run_state_machine(primary);
-    if (!primary->records)
+    if (!primary->recording)
         return;
     pthread_mutex_lock(&primary->lock);
     bool can = can_drop_partner(primary);
@@ -504,30 +506,30 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
         check_slow_partner(primary, moved);
     else
         check_lost_backup(primary);
-    bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->quiet >= CHECKS_SLOW);
+    bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->unresponsive_checks >= CHECKS_SLOW);
     if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary)))
         abandon_partner(primary);
 }
 
 /* ---- startup and shutdown ---- */
 
-/** Starts in the PAIRED state, because the row already names a backup. */
+/** Starts in the PAIRED state, because the council's table already names a backup. */
 static void start_paired(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_PAIRED);
-    primary->records = true;
+    primary->recording = true;
     segment_mark_replicated(primary->options.segment);
     (void)feed_subscribe(primary->options.feed, &primary->receiver, true);
-    (void)feed_await(primary->options.feed, &primary->receiver);
+    (void)feed_start_awaiting(primary->options.feed, &primary->receiver);
 }
 
-/** libev calls this and awake_cb() just before and after it blocks. */
-static void sleep_cb(struct ev_loop *loop)
+/** libev calls this and after_poll_cb() just before and after it blocks. */
+static void before_poll_cb(struct ev_loop *loop)
 {
     pthread_mutex_unlock(ev_userdata(loop));
 }
 
-static void awake_cb(struct ev_loop *loop)
+static void after_poll_cb(struct ev_loop *loop)
 {
     pthread_mutex_lock(ev_userdata(loop));
 }
@@ -537,12 +539,13 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     struct primary *primary = aligned_alloc(_Alignof(struct primary), sizeof *primary);
     if (!primary)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the node's other process");
-    *primary = (struct primary){.receiver.hurry = flush_cb, .options = *options, .row = options->row, .entry = options->row.entry, .ends = options->ended,
-                                .pause_ns = PAUSE_FIRST_NS};
+    *primary = (struct primary){.receiver.wake = flush_cb, .options = *options, .row = options->row, .entry = options->row.entry,
+                                .disable_requested = options->copies_disabled, .pause_ns = PAUSE_FIRST_NS};
     primary->sender = (struct record_sender){.config = options->config, .node = options->node, .side = options->side, .segment = options->segment,
-                                             .greeted = handshake_cb, .answered = ack_cb, .differ = differ_cb, .lost = lost_cb, .arg = primary};
+                                             .on_handshake = handshake_cb, .on_ack = ack_cb, .on_differing = differing_stripes_cb,
+                                             .on_lost = connection_lost_cb, .arg = primary};
     primary->loop = ev_loop_new(EVFLAG_AUTO);
-    pthread_mutex_init(&primary->awake, NULL);
+    pthread_mutex_init(&primary->awake_lock, NULL);
     pthread_mutex_init(&primary->lock, NULL);
     enum mcomp_status code = primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make an event loop");
     if (code == MCOMP_OK)
@@ -551,11 +554,11 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
         primary_free(primary);
         return code;
     }
-    feed_add(options->feed, &primary->receiver);
+    feed_add_receiver(options->feed, &primary->receiver);
     if (options->row.has_backup)
         start_paired(primary);
-    ev_set_userdata(primary->loop, &primary->awake);
-    ev_set_loop_release_cb(primary->loop, sleep_cb, awake_cb);
+    ev_set_userdata(primary->loop, &primary->awake_lock);
+    ev_set_loop_release_cb(primary->loop, before_poll_cb, after_poll_cb);
     ev_async_init(&primary->wake, wake_cb);
     ev_timer_init(&primary->retry_timer, retry_cb, 0., 0.);
     ev_timer_init(&primary->health_timer, health_check_cb, HEALTH_CHECK_S, HEALTH_CHECK_S);
@@ -571,7 +574,7 @@ static void *primary_main(void *arg)
     struct primary *primary = arg;
     (void)pthread_setname_np(pthread_self(), "partner");
     priority_prompt(); /* clients wait for this thread */
-    LOCK_GUARD(&primary->awake);
+    LOCK_GUARD(&primary->awake_lock);
     run_state_machine(primary);
     ev_run(primary->loop, 0);
     return NULL;
@@ -609,14 +612,14 @@ void primary_stop(struct primary *primary)
     ev_async_send(primary->loop, &primary->wake);
     pthread_join(primary->thread, NULL);
     primary->started = false;
-    feed_abandon(primary->options.feed, &primary->receiver); /* keep counting changes, for primary_is_equal() */
+    feed_abandon(primary->options.feed, &primary->receiver); /* keep counting changes, for primary_partner_is_identical() */
     resync_stop(primary->resync);
     primary->resync = NULL;
 }
 
-bool primary_is_equal(const struct primary *primary)
+bool primary_partner_is_identical(const struct primary *primary)
 {
-    return primary->records && atomic_load(&primary->mode) == PARTNER_PAIRED && applied_position(primary) == feed_position(primary->options.feed);
+    return primary->recording && atomic_load(&primary->mode) == PARTNER_PAIRED && applied_position(primary) == feed_position(primary->options.feed);
 }
 
 void primary_free(struct primary *primary)
@@ -629,6 +632,6 @@ void primary_free(struct primary *primary)
     if (primary->loop)
         ev_loop_destroy(primary->loop);
     pthread_mutex_destroy(&primary->lock);
-    pthread_mutex_destroy(&primary->awake);
+    pthread_mutex_destroy(&primary->awake_lock);
     free(primary);
 }

@@ -22,12 +22,12 @@ struct primary_options {
     enum council_side side;      /* Side of this process. */
     /** The newest row, which names this process as primary. All zero if it is serving before the council has answered. */
     struct council_row row;
-    bool ended;                  /* primary_disable_copies() was called earlier in this process. */
+    bool copies_disabled;        /* primary_disable_copies() was called earlier in this process. */
     struct segment *segment;     /* borrowed; not in use yet */
     struct feed *feed;           /* borrowed; the segment's feed */
-    /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `seen` is the entry that it is based on. Called
+    /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `entry` is the entry that it is based on. Called
      *  on the replication thread. */
-    void (*wish)(void *arg, enum council_kind wish, uint64_t seen);
+    void (*propose)(void *arg, enum council_kind proposal, uint64_t entry);
     void *arg;
 };
 
@@ -52,7 +52,7 @@ void primary_set_row(struct primary *primary, const struct council_row *row);
 
 /** Returns true if the partner has identical data, so that this process can become the backup without a resync (segment_follow_equal()).
  *  Call it after primary_stop(), when no thread writes to the segment. */
-bool primary_is_equal(const struct primary *primary);
+bool primary_partner_is_identical(const struct primary *primary);
 
 /** Switches two copies off: drops the partner, removing it from the table if it is the backup, and turns the segment into an unreplicated
  *  one. Home process only. Thread-safe and idempotent. */

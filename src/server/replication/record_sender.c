@@ -33,7 +33,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     self.second = sender->side == COUNCIL_SECOND;
     self.row = sender->row;
     records.sender = &self;
-    records.reign = sender->reign;
+    records.reign = sender->epoch;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
     request.records = &records;
     return outgoing_message(&request.base);
@@ -47,22 +47,22 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
     if (!message)
         return NULL;
     *in++ = 2 << 3 | 1; /* Records.reign */
-    le64_put(in, sender->reign);
-    in = varint_put(in + 8, 3 << 3); /* .first */
+    le64_put(in, sender->epoch);
+    in = varint_put(in + 8, 3 << 3); /* Records.first */
     in = varint_put(in, sender->next);
-    if (sender->anew) {
-        *in++ = 5 << 3; /* .anew */
+    if (sender->starts_resync) {
+        *in++ = 5 << 3; /* Records.anew */
         *in++ = 1;
     }
     if (bytes > 0) {
-        *in++ = 4 << 3 | 2; /* .records */
+        *in++ = 4 << 3 | 2; /* Records.records */
         in = varint_put(in, bytes);
     }
     size_t inner_bytes = (size_t)(in - inner), length = inner_bytes + bytes;
     uint8_t *at = varint_put(message->memory, 1 + varint_size(id) + 2 + varint_size(length) + length);
     *at++ = 1 << 3; /* Request.id */
     at = varint_put(at, id);
-    at = varint_put(at, 40 << 3 | 2); /* .records */
+    at = varint_put(at, 40 << 3 | 2); /* Request.records */
     at = varint_put(at, length);
     memcpy(at, inner, inner_bytes);
     outgoing_add(message, message->memory, (size_t)(at - message->memory) + inner_bytes);
@@ -72,27 +72,27 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
 }
 
 /** Sends a message with these records, which may be empty. Returns false if out of memory. */
-static bool send_message(struct record_sender *sender, uint64_t question, const uint8_t *records, size_t bytes)
+static bool send_message(struct record_sender *sender, uint64_t confirmation, const uint8_t *records, size_t bytes)
 {
     struct outgoing *message = encode_message(sender, sender->last_id + 1, records, bytes);
     if (!message)
         return false;
     uint64_t id = ++sender->last_id;
-    sender->anew = false;
+    sender->starts_resync = false;
     sender->next += bytes;
-    sender->last_question = question;
-    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent_message){id, question, sender->next};
+    sender->last_confirmation = confirmation;
+    sender->sent[id % SENDER_IN_FLIGHT_MAX] = (struct sent_message){id, confirmation, sender->next};
     sender->in_flight++;
     dialler_send(&sender->dialler, sender->node, message);
     return true;
 }
 
-bool record_sender_send(struct record_sender *sender, uint64_t question)
+bool record_sender_send(struct record_sender *sender, uint64_t confirmation)
 {
     while (sender->in_flight < SENDER_IN_FLIGHT_MAX) {
         const uint8_t *records;
         size_t bytes = segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
-        if ((bytes == 0 && question == sender->last_question && !sender->anew) || !send_message(sender, question, records, bytes))
+        if ((bytes == 0 && confirmation == sender->last_confirmation && !sender->starts_resync) || !send_message(sender, confirmation, records, bytes))
             break;
     }
     return sender->in_flight < SENDER_IN_FLIGHT_MAX && sender->next != segment_changes_end(sender->segment);
@@ -103,13 +103,13 @@ bool record_sender_has_full_message(const struct record_sender *sender)
     return segment_changes_end(sender->segment) - sender->next >= MESSAGE_BYTES;
 }
 
-uint64_t record_sender_taken_ns(const struct record_sender *sender)
+uint64_t record_sender_last_progress_ns(const struct record_sender *sender)
 {
     const struct stream *stream = dialler_stream(&sender->dialler, sender->node);
     return stream->unsent > 0 ? stream->active_ns : 0;
 }
 
-bool record_sender_send_inline(struct record_sender *sender, uint64_t question, bool polls)
+bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
     if (!polls || sender->in_flight == 0) /* a thread that sent earlier may not be polling */
@@ -117,13 +117,13 @@ bool record_sender_send_inline(struct record_sender *sender, uint64_t question, 
     if (sender->in_flight > 0)
         return false;
     stream_borrow(stream);
-    bool again = record_sender_send(sender, question);
+    bool again = record_sender_send(sender, confirmation);
     return !stream_give_back(stream) || again;
 }
 
 /* ---- acknowledgements ---- */
 
-void record_sender_listen(struct record_sender *sender)
+void record_sender_resume_reading(struct record_sender *sender)
 {
     stream_hush(dialler_stream(&sender->dialler, sender->node), false);
 }
@@ -136,10 +136,10 @@ bool record_sender_poll(struct record_sender *sender)
     return !stream_give_back(stream) || ev_pending_count(sender->dialler.loop) > 0;
 }
 
-void record_sender_seek(struct record_sender *sender, uint64_t first, bool anew)
+void record_sender_seek(struct record_sender *sender, uint64_t first, bool starts_resync)
 {
     sender->next = first;
-    sender->anew = anew;
+    sender->starts_resync = starts_resync;
 }
 
 static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, uint64_t applied, struct err *err)
@@ -148,7 +148,7 @@ static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, u
     if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || applied != sent->end)
         return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
     sender->in_flight--;
-    sender->answered(sender->arg, applied, sent->question);
+    sender->on_ack(sender->arg, applied, sent->confirmation);
     return MCOMP_OK;
 }
 
@@ -162,10 +162,10 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     const Mcomp__Copies__V1__RecordsResult *result =
         response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS ? response->records : NULL;
     if (result && result->n_differ > 0)
-        sender->differ(sender->arg, result->differ, result->n_differ);
+        sender->on_differing(sender->arg, result->differ, result->n_differ);
     if (result && greeting) { /* the message queued before connecting has no records, and gets the same position */
         sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = result->applied;
-        code = sender->greeted(sender->arg, result->follows, result->applied, &err);
+        code = sender->on_handshake(sender->arg, result->follows, result->applied, &err);
     } else if (result) {
         code = handle_ack(sender, response->id, result->applied, &err);
     } else {
@@ -181,22 +181,22 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
 static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
 {
     struct record_sender *sender = arg;
-    sender->anew = false;
+    sender->starts_resync = false;
     sender->in_flight = 0;
-    sender->last_question = 0;
-    sender->lost(sender->arg, err);
+    sender->last_confirmation = 0;
+    sender->on_lost(sender->arg, err);
 }
 
 /* ---- startup and shutdown ---- */
 
 bool record_sender_connect(struct record_sender *sender, const struct council_row *row)
 {
-    sender->reign = row->reign;
+    sender->epoch = row->reign;
     sender->row = row->entry;
     return send_message(sender, 0, NULL, 0);
 }
 
-const char *record_sender_partner(const struct record_sender *sender)
+const char *record_sender_partner_address(const struct record_sender *sender)
 {
     const struct config_node *node = &sender->config->node[sender->node];
     return sender->side == COUNCIL_HOME ? node->second_address.text : node->address.text;

@@ -14,7 +14,7 @@
 
 /** A message that has not been acknowledged yet. */
 struct sent_message {
-    uint64_t id, question;
+    uint64_t id, confirmation;
     uint64_t end; /* Position after its records, which the acknowledgement must report. */
 };
 
@@ -25,22 +25,22 @@ struct record_sender {
     uint32_t node;
     enum council_side side;      /* Side of the sending process. */
     struct segment *segment;     /* borrowed */
-    /** Handles the partner's handshake reply. If `follows` is set, it has this epoch's records before `applied`. Must call
-     *  record_sender_seek() or return an error that explains the rejection. `answered` follows shortly; records can be sent after that. */
-    enum mcomp_status (*greeted)(void *arg, bool follows, uint64_t applied, struct err *err);
-    /** `answered` reports that the partner has all records before `applied` and has answered the confirmation request `question`. Before
-     *  it, `differ` reports any newly found differing stripes. */
-    void (*answered)(void *arg, uint64_t applied, uint64_t question);
-    void (*differ)(void *arg, const uint32_t *stripes, size_t count);
+    /** Handles the partner's handshake reply. If `follows` is set, the partner has this epoch's records before `applied`. Must call record_sender_seek() or
+     *  return an error that explains the rejection. `on_ack` follows shortly; records can be sent after that. */
+    enum mcomp_status (*on_handshake)(void *arg, bool follows, uint64_t applied, struct err *err);
+    /** `on_ack` reports that the partner has all records before `applied` and has answered the confirmation request numbered `confirmation`. `on_differing` is
+     *  called before it, with any stripes that were newly found to differ. */
+    void (*on_ack)(void *arg, uint64_t applied, uint64_t confirmation);
+    void (*on_differing)(void *arg, const uint32_t *stripes, size_t count);
     /** Reports that connecting failed, or that the connection was lost or closed. */
-    void (*lost)(void *arg, const struct err *err);
+    void (*on_lost)(void *arg, const struct err *err);
     void *arg;
     /* Private. */
     struct dialler dialler;
-    uint64_t reign, row;         /* Epoch and row entry sent in the handshake. */
-    bool anew;                   /* The next message starts a resync. */
+    uint64_t epoch, row;         /* Epoch and row entry sent in the handshake. */
+    bool starts_resync;          /* The next message starts a resync. */
     uint64_t next;               /* position of the next record to send */
-    uint64_t last_question;      /* Last confirmation request sent. */
+    uint64_t last_confirmation;  /* Last confirmation request sent. */
     uint64_t last_id;
     uint32_t in_flight;
     struct sent_message sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */
@@ -49,43 +49,43 @@ struct record_sender {
 /** Errors: those of dialler_open(). */
 MUST_CHECK enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err);
 
-/** Closes the sender without calling `lost`. */
+/** Closes the sender without calling `on_lost`. */
 static inline void record_sender_close(struct record_sender *sender)
 {
     dialler_close(&sender->dialler);
 }
 
 /** Returns the partner's address, for log messages. */
-const char *record_sender_partner(const struct record_sender *sender);
+const char *record_sender_partner_address(const struct record_sender *sender);
 
-/** Starts connecting as the primary of `row`; `lost` is called if that fails. Returns false if out of memory. The sender must be disconnected. */
+/** Starts connecting as the primary of `row`; `on_lost` is called if that fails. Returns false if out of memory. The sender must be disconnected. */
 MUST_CHECK bool record_sender_connect(struct record_sender *sender, const struct council_row *row);
 
-/** Sets the position of the first record to send. Set `anew` to start a resync there. Call it from `greeted`. */
-void record_sender_seek(struct record_sender *sender, uint64_t first, bool anew);
+/** Sets the position of the first record to send. Set `starts_resync` to start a resync there. Call it from `on_handshake`. */
+void record_sender_seek(struct record_sender *sender, uint64_t first, bool starts_resync);
 
-/** Sends the available records, and the confirmation request `question` if it is new. Returns true if it should be called again shortly,
+/** Sends the available records, and the confirmation request `confirmation` if it is new. Returns true if it should be called again shortly,
  *  because a record is still being written and its writer will not notify us. */
-bool record_sender_send(struct record_sender *sender, uint64_t question);
+bool record_sender_send(struct record_sender *sender, uint64_t confirmation);
 
 /** Returns true if there are enough unsent records to fill a message. */
 bool record_sender_has_full_message(const struct record_sender *sender);
 
 /** Returns when the partner last accepted part of a pending message, or 0 if no output is pending. */
-uint64_t record_sender_taken_ns(const struct record_sender *sender);
+uint64_t record_sender_last_progress_ns(const struct record_sender *sender);
 
 /** Like record_sender_send(), but for threads other than the loop's. Sends only if nothing is in flight; otherwise the pending
  *  acknowledgement triggers the next send. Set `polls` if the caller will read the response with record_sender_poll(), so that it need not
  *  wake the loop. Returns true if the loop must be woken. */
-bool record_sender_send_inline(struct record_sender *sender, uint64_t question, bool polls);
+bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls);
 
 /** Processes pending acknowledgements on a thread other than the loop's. Returns true if the loop must be woken. */
 bool record_sender_poll(struct record_sender *sender);
 
 /** Makes the loop's thread read acknowledgements again, after another thread has polled for them. */
-void record_sender_listen(struct record_sender *sender);
+void record_sender_resume_reading(struct record_sender *sender);
 
-/** Closes the connection, and calls `lost` if it was open or connecting. Must not be called from a sender callback. */
+/** Closes the connection, and calls `on_lost` if it was open or connecting. Must not be called from a sender callback. */
 static inline void record_sender_disconnect(struct record_sender *sender, const char *reason)
 {
     struct err err;

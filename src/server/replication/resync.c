@@ -28,8 +28,8 @@ struct resync {
     void (*recorded)(void *arg);
     void *arg;
     uint32_t stripes;
-    _Atomic uint32_t followed; /* Stripes whose changes are replicated: those that were found equal or have been sent. */
-    uint64_t step_ns, step_others; /* Start time of the current step, and segment_write_activity() at that time. */
+    _Atomic uint32_t replicated_stripes; /* Stripes whose changes are replicated: those that were found equal or have been sent. */
+    uint64_t step_ns, step_write_activity; /* Start time of the current step, and segment_write_activity() at that time. */
     pthread_t thread;
     pthread_mutex_t lock;    /* Guards the fields below. */
     pthread_cond_t changed;
@@ -38,9 +38,9 @@ struct resync {
     bool busy;               /* The thread is running a resync, or has not noticed its cancellation yet. */
     uint64_t applied;        /* The copy has all records before this position. */
     uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
-    _Atomic bool compares;   /* True while the other copy may still report stripes that differ from ours. */
+    _Atomic bool comparing;  /* True while the other copy may still report stripes that differ from ours. */
     uint32_t *written;       /* segment_fill_writes() of each stripe at the start. Stored after `differs`; private to the thread. */
-    uint64_t differs[];      /* One bit per stripe. Private to the thread once `compares` is cleared. */
+    uint64_t differs[];      /* One bit per stripe. Private to the thread once `comparing` is cleared. */
 };
 
 /** Waits until the copy has all records before `end` and `until_ns` has passed. Returns false if the resync was cancelled. */
@@ -55,14 +55,14 @@ static bool wait_for_partner(struct resync *resync, uint64_t end, uint64_t until
 static void begin_step(struct resync *resync)
 {
     resync->step_ns = clock_mono_ns();
-    resync->step_others = segment_write_activity(resync->segment);
+    resync->step_write_activity = segment_write_activity(resync->segment);
 }
 
 /** Returns how long to yield the CPUs after a step during which clients made `changes` writes. Writes cost more as more stripes are
  *  replicated, so the pauses are longest at the start and shrink to zero. */
 static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, uint64_t changes)
 {
-    uint64_t all = resync->stripes, followed = atomic_load(&resync->followed), left = followed < all ? all - followed : 0;
+    uint64_t all = resync->stripes, followed = atomic_load(&resync->replicated_stripes), left = followed < all ? all - followed : 0;
     uint64_t scaled_ns = took_ns * PAUSE_FACTOR * left / all * left / all;
     uint64_t most_ns = changes * PAUSE_PER_WRITE_NS > took_ns ? changes * PAUSE_PER_WRITE_NS : took_ns;
     most_ns = most_ns < PAUSE_MAX_NS ? most_ns : PAUSE_MAX_NS;
@@ -72,7 +72,7 @@ static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, 
 /** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was cancelled. */
 static bool end_step(struct resync *resync)
 {
-    uint64_t changes = segment_write_activity(resync->segment) - resync->step_others;
+    uint64_t changes = segment_write_activity(resync->segment) - resync->step_write_activity;
     if (changes == 0)
         return wait_for_partner(resync, 0, 0);
     if (!wait_for_partner(resync, segment_changes_end(resync->segment), 0))
@@ -92,7 +92,7 @@ static bool compare_stripes(struct resync *resync)
     for (uint32_t first = 0; first < resync->stripes; first += COMPARE_BATCH) {
         uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
         begin_step(resync);
-        atomic_fetch_add(&resync->followed, count); /* before sending, since resync_mark_differing() decrements it */
+        atomic_fetch_add(&resync->replicated_stripes, count); /* before sending, since resync_mark_differing() decrements it */
         if (segment_fill_compare(resync->segment, key, first, count, &err) != MCOMP_OK) {
             log_err(LOG_ERROR, "copies", "fill", "", &err);
             return false;
@@ -114,7 +114,7 @@ static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t write
             continue;
         segment_fill_stripe(segment, stripe);
         resync->differs[first / BITS] &= ~(UINT64_C(1) << stripe % BITS);
-        atomic_fetch_add(&resync->followed, 1);
+        atomic_fetch_add(&resync->replicated_stripes, 1);
         sent++;
     }
     return sent;
@@ -124,8 +124,8 @@ static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t write
  *  replicated. */
 static uint32_t send_stripes(struct resync *resync)
 {
-    uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->followed);
-    for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) { /* up to UINT32_MAX */
+    uint32_t sent = 0, differ = resync->stripes - atomic_load(&resync->replicated_stripes);
+    for (uint32_t writes = 0; sent < differ; writes = 16 * writes + 15) { /* the threshold grows until it reaches UINT32_MAX */
         for (uint32_t first = 0; first < resync->stripes; first += SEND_BATCH) {
             begin_step(resync);
             uint32_t now = send_batch(resync, first, writes);
@@ -142,14 +142,14 @@ static void run_resync(struct resync *resync)
     struct segment *segment = resync->segment;
     uint64_t begin_ns = clock_mono_ns();
     char keys[96];
-    atomic_store(&resync->followed, 0);
+    atomic_store(&resync->replicated_stripes, 0);
     for (uint32_t stripe = 0; stripe < resync->stripes; stripe++)
         resync->written[stripe] = segment_fill_writes(segment, stripe);
     segment_fill_begin(segment);
     if (!compare_stripes(resync))
         return;
     pthread_mutex_lock(&resync->lock);
-    resync->compares = false;
+    resync->comparing = false;
     pthread_mutex_unlock(&resync->lock);
     uint32_t sent = send_stripes(resync);
     segment_fill_sessions(segment);
@@ -186,8 +186,8 @@ static void *resync_main(void *arg)
 
 uint64_t resync_progress_bytes(const struct resync *resync)
 {
-    uint64_t size = segment_size(resync->segment), part = size / resync->stripes * atomic_load(&resync->followed);
-    return atomic_load(&resync->compares) ? 0 : part < size ? part : size;
+    uint64_t size = segment_size(resync->segment), part = size / resync->stripes * atomic_load(&resync->replicated_stripes);
+    return atomic_load(&resync->comparing) ? 0 : part < size ? part : size;
 }
 
 /* ---- called on the replication thread ---- */
@@ -202,7 +202,7 @@ void resync_begin(struct resync *resync)
 {
     LOCK_GUARD(&resync->lock);
     MC_ASSERT(!resync->busy);
-    resync->compares = resync->requested = resync->busy = true;
+    resync->comparing = resync->requested = resync->busy = true;
     resync->applied = 0;
     resync->end = UINT64_MAX;
     memset(resync->differs, 0, (resync->stripes / BITS + 1) * sizeof *resync->differs);
@@ -212,17 +212,17 @@ void resync_begin(struct resync *resync)
 void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_t count)
 {
     LOCK_GUARD(&resync->lock);
-    for (size_t i = 0; i < count && resync->requested && resync->compares; i++) {
+    for (size_t i = 0; i < count && resync->requested && resync->comparing; i++) {
         uint64_t *word = &resync->differs[stripes[i] / BITS], bit = UINT64_C(1) << stripes[i] % BITS;
         if (stripes[i] >= resync->stripes || *word & bit)
             continue;
         *word |= bit;
-        atomic_fetch_sub(&resync->followed, 1);
+        atomic_fetch_sub(&resync->replicated_stripes, 1);
         segment_fill_mark_mismatch(resync->segment, stripes[i]);
     }
 }
 
-bool resync_applied(struct resync *resync, uint64_t applied)
+bool resync_report_applied(struct resync *resync, uint64_t applied)
 {
     LOCK_GUARD(&resync->lock);
     resync->applied = applied;

@@ -31,11 +31,11 @@ bool resync_is_busy(struct resync *resync);
 /** Starts a resync. Recording must be on, and the partner must be receiving the records from the start. */
 void resync_begin(struct resync *resync);
 
-/** Reports stripes that differ. Call it before resync_applied() for the records with their checksums. */
+/** Reports stripes that differ. Call it before resync_report_applied() for the records with their checksums. */
 void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_t count);
 
 /** Reports that the copy has all records before `applied`. Returns true if the resync is complete. */
-bool resync_applied(struct resync *resync, uint64_t applied);
+bool resync_report_applied(struct resync *resync, uint64_t applied);
 
 /** Cancels the current resync. */
 void resync_cancel(struct resync *resync);

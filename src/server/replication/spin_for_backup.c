@@ -25,7 +25,7 @@ static void idle_cb(struct ev_loop *loop, ev_idle *watcher, int events UNUSED)
         return;
     ev_idle_stop(loop, watcher);
     atomic_store(&io->spin_for_backup.on, false);
-    io->spin_for_backup.flush(io); /* catch earlier confirmations; later ones will wake us */
+    io->spin_for_backup.flush(io); /* flush what was confirmed so far; later confirmations will wake the thread */
     if (!LIST_EMPTY(&io->awaiting) && !ev_is_active(watcher))
         primary_stop_polling(primary);
 }

@@ -28,27 +28,27 @@ void execute_prefetch(const struct node *node, const struct wire_request *reques
 }
 
 /** Logs and counts a request. Not inlined, to keep the path without an operation log small. */
-static __attribute__((noinline)) void log_and_count(const struct executor *with, const struct wire_request *request, const struct reply *reply,
+static __attribute__((noinline)) void log_and_count(const struct executor *executor, const struct wire_request *request, const struct reply *reply,
                                                     uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
-    oplog_record(with->node->oplog, with->writer, &reply->caller->client, request, done && reply->aborted ? MCOMP_ABORTED : reply->status);
+    oplog_record(executor->node->oplog, executor->writer, &reply->caller->client, request, done && reply->aborted ? MCOMP_ABORTED : reply->status);
     traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-static ALWAYS_INLINE void count_request(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+static ALWAYS_INLINE void count_request(const struct executor *executor, const struct wire_request *request, const struct reply *reply, uint64_t payload)
 {
     bool done = reply->status == MCOMP_OK;
-    stats_count(with->stats, request->op, reply->status, done ? payload : 0);
-    if (with->node->oplog)
-        log_and_count(with, request, reply, payload);
+    stats_count(executor->stats, request->op, reply->status, done ? payload : 0);
+    if (executor->node->oplog)
+        log_and_count(executor, request, reply, payload);
     else
         traffic_count_request(reply->caller->traffic, request, done && !reply->aborted, payload);
 }
 
-void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload)
+void execute_record_stats(const struct executor *executor, const struct wire_request *request, const struct reply *reply, uint64_t payload)
 {
-    count_request(with, request, reply, payload);
+    count_request(executor, request, reply, payload);
 }
 
 /* ---- one request ---- */
@@ -68,77 +68,79 @@ static enum execute_result read_directly(const struct node *node, const struct w
 /** Returns true if the request is too slow or too large for an I/O thread. */
 static inline bool needs_worker(const struct node *node, const struct operation *operation, uint64_t payload)
 {
-    return operation->is & OP_SLOW || (payload > node->inline_max && !(operation->is & (OP_AT_ONCE | OP_KEPT)));
+    return operation->flags & OP_SLOW || (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
 }
 
-static ALWAYS_INLINE enum execute_result run_operation(const struct executor *with, const struct wire_request *request, uint64_t payload,
+static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor, const struct wire_request *request, uint64_t payload,
                                                  struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
-    if (!with->may_sleep) {
-        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX && !journal_writer_refuses(with->node->journal))
-            return read_directly(with->node, request, reply);
-        if (needs_worker(with->node, operation, payload))
+    if (!executor->may_sleep) {
+        if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX &&
+            !journal_writer_refuses_changes(executor->node->journal))
+            return read_directly(executor->node, request, reply);
+        if (needs_worker(executor->node, operation, payload))
             return EXECUTED_WORKER;
     }
     if ((uint64_t)(reply->limit - reply->at) < operation->reply(request)) {
-        MC_ASSERT(!with->may_sleep);
+        MC_ASSERT(!executor->may_sleep);
         return EXECUTED_WORKER;
     }
-    enum execute_result executed = operation->run(with, request, reply);
-    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(with->node->segment, &reply->wait.place, &reply->wait.writes))
-        executed = with->may_sleep ? operation->run(with, request, reply) : EXECUTED_WORKER;
+    enum execute_result executed = operation->run(executor, request, reply);
+    while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(executor->node->segment, &reply->wait.location,
+                                                                                                &reply->wait.writes))
+        executed = executor->may_sleep ? operation->run(executor, request, reply) : EXECUTED_WORKER;
     return executed;
 }
 
-static enum execute_result reject_request(const struct executor *with, const struct wire_request *request, struct reply *reply,
+static enum execute_result reject_request(const struct executor *executor, const struct wire_request *request, struct reply *reply,
                                     enum mcomp_status status, const char *text)
 {
-    (void)reply_fail(with->node, request, reply, status, text);
-    execute_count(with, request, reply, 0);
+    (void)reply_fail(executor->node, request, reply, status, text);
+    execute_record_stats(executor, request, reply, 0);
     return EXECUTED_DONE;
 }
 
 /** Rejects a request during a restore. Not inlined, to keep the text buffer off the stack of other requests. */
-static __attribute__((noinline)) enum execute_result reject_while_restoring(const struct executor *with,
+static __attribute__((noinline)) enum execute_result reject_while_restoring(const struct executor *executor,
                                                                       const struct wire_request *request, struct reply *reply)
 {
     char text[RESTORE_REASON_BYTES];
-    return reject_request(with, request, reply, MCOMP_UNAVAILABLE, restore_gate_reason(with->node->gate, text));
+    return reject_request(executor, request, reply, MCOMP_UNAVAILABLE, restore_gate_format_reason(executor->node->gate, text));
 }
 
-static __attribute__((noinline)) enum execute_result reject_without_journal(const struct executor *with, const struct wire_request *request,
+static __attribute__((noinline)) enum execute_result reject_without_journal(const struct executor *executor, const struct wire_request *request,
                                                                             struct reply *reply)
 {
     struct journal_writer_status status;
     char text[REPLY_TEXT_BYTES], problem[REPLY_TEXT_BYTES - 128];
-    journal_writer_get_status(with->node->journal, &status);
+    journal_writer_get_status(executor->node->journal, &status);
     text_show(problem, sizeof problem, status.problem, strlen(status.problem)); /* escape it: it contains a file name */
     snprintf(text, sizeof text, "nothing was done, since the node cannot write its journal, and it tries again each second: %s", problem);
     reply->position = 0;
-    return reject_request(with, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
+    return reject_request(executor, request, reply, MCOMP_RESOURCE_EXHAUSTED, text);
 }
 
 /** Returns true if an OpenPart request may create a dictionary, job queue or event log. */
-static bool creates_part(const struct wire_request *request)
+static bool creates_structure(const struct wire_request *request)
 {
     return request->full->open_part->dict || request->full->open_part->jobs || request->full->open_part->log;
 }
 
-static uint64_t position_of_part(const struct node *node, const Mcomp__V1__Part *part)
+static uint64_t journal_position_of_part(const struct node *node, const Mcomp__V1__Part *part)
 {
     return segment_journal_horizon(node->segment, part->address - node->base, part->length);
 }
 
-static bool only_reads(const struct wire_txn *multi)
+static bool is_read_only(const struct wire_txn *txn)
 {
-    return multi->of_kind[TXN_ITEM_READ] == multi->item_count;
+    return txn->of_kind[TXN_ITEM_READ] == txn->item_count;
 }
 
-static uint64_t position_of_reads(const struct node *node, const struct wire_txn *multi)
+static uint64_t journal_position_of_reads(const struct node *node, const struct wire_txn *txn)
 {
     uint64_t position = 0;
-    for (const struct txn_item *item = multi->items; item < multi->items + multi->item_count; item++) {
+    for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
         uint64_t seen = segment_journal_horizon(node->segment, item->address - node->base, item->length);
         position = seen > position ? seen : position;
     }
@@ -160,12 +162,12 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are already durable; a slow disk must not expire them */
     case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
     case WIRE_OP_READ: return segment_journal_horizon(node->segment, request->address - node->base, request->length);
-    case WIRE_OP_MULTI: return only_reads(request->txn) ? position_of_reads(node, request->txn) : UINT64_MAX;
+    case WIRE_OP_MULTI: return is_read_only(request->txn) ? journal_position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
-    case WIRE_OP_LOG_READ: return reply->position; /* these set their own position */
-    case WIRE_OP_DICT_SCAN: return position_of_part(node, request->full->dict_scan->part);
-    case WIRE_OP_JOB_SCAN: return position_of_part(node, request->full->job_scan->part);
-    case WIRE_OP_OPEN_PART: return creates_part(request) ? UINT64_MAX : position_of_part(node, request->full->open_part->part);
+    case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */
+    case WIRE_OP_DICT_SCAN: return journal_position_of_part(node, request->full->dict_scan->part);
+    case WIRE_OP_JOB_SCAN: return journal_position_of_part(node, request->full->job_scan->part);
+    case WIRE_OP_OPEN_PART: return creates_structure(request) ? UINT64_MAX : journal_position_of_part(node, request->full->open_part->part);
     default: return UINT64_MAX;
     }
 }
@@ -174,23 +176,23 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
 static bool is_write(const struct wire_request *request)
 {
     switch (request->op) {
-    case WIRE_OP_DECIDE: return false; /* decisions must proceed, or lines on other nodes would stay locked */
+    case WIRE_OP_DECIDE: return false; /* commit decisions must proceed, or transactions would keep their locks on other nodes */
     case WIRE_OP_OPEN_SESSION: return true; /* sessions are needed only for writes */
-    case WIRE_OP_OPEN_PART: return creates_part(request);
-    case WIRE_OP_MULTI: return !only_reads(request->txn);
-    default: return server_operations[request->op].is & OP_CHANGES;
+    case WIRE_OP_OPEN_PART: return creates_structure(request);
+    case WIRE_OP_MULTI: return !is_read_only(request->txn);
+    default: return server_operations[request->op].flags & OP_CHANGES;
     }
 }
 
 static inline bool is_blocked_by_journal(const struct node *node, const struct wire_request *request)
 {
-    return journal_writer_refuses(node->journal) && is_write(request);
+    return journal_writer_refuses_changes(node->journal) && is_write(request);
 }
 
 /** Returns true if the reply reveals data that a failing journal has not stored. An error is then better than a reply that never leaves. */
 static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node *node, const struct wire_request *request, const struct reply *reply)
 {
-    if (!journal_writer_refuses(node->journal) || reply->status != MCOMP_OK || reply->data)
+    if (!journal_writer_refuses_changes(node->journal) || reply->status != MCOMP_OK || reply->data)
         return false;
     switch (request->op) {
     case WIRE_OP_READ:
@@ -201,7 +203,7 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     case WIRE_OP_LOG_READ:
     case WIRE_OP_OPEN_PART: break;
     case WIRE_OP_MULTI:
-        if (!only_reads(request->txn))
+        if (!is_read_only(request->txn))
             return false;
         break;
     default: return false;
@@ -210,9 +212,9 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     return !feed_has_confirmed(node->feed, &ticket);
 }
 
-enum execute_result execute(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const struct operation *operation = &server_operations[request->op];
     struct err err;
     uint32_t ticket = 0;
@@ -222,81 +224,82 @@ enum execute_result execute(const struct executor *with, const struct wire_reque
     reply->position = UINT64_MAX;
     enum mcomp_status code = op_check(node, reply->caller, request, &err);
     if (code != MCOMP_OK)
-        return reject_request(with, request, reply, code, err.text);
+        return reject_request(executor, request, reply, code, err.text);
     if (is_blocked_by_journal(node, request))
-        return reject_without_journal(with, request, reply);
-    if (operation->is & OP_GUARDED && !(ticket = restore_gate_enter(node->gate, with->writer)))
-        return reject_while_restoring(with, request, reply);
-    if (is_old_epoch(node, request->region_epoch)) {
+        return reject_without_journal(executor, request, reply);
+    if (operation->flags & OP_GUARDED && !(ticket = restore_gate_enter(node->gate, executor->writer)))
+        return reject_while_restoring(executor, request, reply);
+    if (has_stale_region_epoch(node, request->region_epoch)) {
         if (ticket)
-            restore_gate_leave(node->gate, with->writer, ticket);
-        return reject_request(with, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
+            restore_gate_leave(node->gate, executor->writer, ticket);
+        return reject_request(executor, request, reply, MCOMP_ABORTED, OLD_EPOCH_TEXT);
     }
     /* Clients must never see bytes that a restore is replacing. */
     MC_ASSERT(!MC_DEBUG || !ticket || segment_restore_get(node->segment, &(struct segment_restore){0}) == SEGMENT_RESTORE_NONE);
-    if (operation->is & OP_RESTORES && reply->caller->claim)
+    if (operation->flags & OP_RESTORES && reply->caller->claim)
         restore_gate_claim(node->gate, reply->caller->claim, request->operand);
     uint64_t payload = operation->payload(request);
     uint8_t *begin = reply->at;
     bool may_reply = true;
-    enum execute_result executed = run_operation(with, request, payload, reply);
+    enum execute_result executed = run_operation(executor, request, payload, reply);
     if (__builtin_expect(node->journal != NULL, 0)) {
         reply->position = journal_position_of(node, request, reply);
         may_reply = executed != EXECUTED_DONE || !reveals_unjournaled_data(node, request, reply);
     }
     if (executed == EXECUTED_DONE && may_reply)
-        count_request(with, request, reply, payload);
+        count_request(executor, request, reply, payload);
     if (reply->data)
         reply->ticket = ticket;
     else if (ticket)
-        restore_gate_leave(node->gate, with->writer, ticket);
+        restore_gate_leave(node->gate, executor->writer, ticket);
     if (__builtin_expect(may_reply, 1))
         return executed;
     reply->at = begin;
-    return reject_without_journal(with, request, reply);
+    return reject_without_journal(executor, request, reply);
 }
 
-void execute_sent(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+void execute_finish_direct_read(const struct executor *executor, const struct wire_request *request, const struct reply *reply)
 {
-    segment_release(with->node->segment, request->address - with->node->base, request->length);
-    restore_gate_leave(with->node->gate, with->writer, reply->ticket);
+    segment_release(executor->node->segment, request->address - executor->node->base, request->length);
+    restore_gate_leave(executor->node->gate, executor->writer, reply->ticket);
 }
 
-enum execute_result execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
+enum execute_result execute_rejection(const struct executor *executor, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text)
 {
-    bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && waiting_is_watching(reply->wait.kind));
-    if (is_retryable || !(server_operations[request->op].is & OP_RECORDED))
-        return reject_request(with, request, reply, status, text);
-    uint32_t ticket = restore_gate_enter(with->node->gate, with->writer);
+    bool is_retryable = status == MCOMP_RESOURCE_EXHAUSTED || (status == MCOMP_UNAVAILABLE && wait_kind_polls_pages(reply->wait.kind));
+    if (is_retryable || !(server_operations[request->op].flags & OP_RECORDED))
+        return reject_request(executor, request, reply, status, text);
+    uint32_t ticket = restore_gate_enter(executor->node->gate, executor->writer);
     if (!ticket)
-        return reject_while_restoring(with, request, reply);
-    enum execute_result executed = refuse_items(with, request, reply, status, text);
-    MC_ASSERT(executed == EXECUTED_DONE); /* recording it takes no lock that requests wait for */
-    execute_count(with, request, reply, 0);
-    restore_gate_leave(with->node->gate, with->writer, ticket);
+        return reject_while_restoring(executor, request, reply);
+    enum execute_result executed = reject_transaction(executor, request, reply, status, text);
+    MC_ASSERT(executed == EXECUTED_DONE); /* recording a rejection takes no lock that requests wait for */
+    execute_record_stats(executor, request, reply, 0);
+    restore_gate_leave(executor->node->gate, executor->writer, ticket);
     return executed;
 }
 
 /* ---- short reads and writes ---- */
 
 /** Counts of executed requests, for the statistics. */
-struct tally {
+struct request_totals {
     uint32_t count;
     uint64_t bytes;
 };
 
-static ALWAYS_INLINE void tally_add(struct tally *tally, uint64_t bytes)
+static ALWAYS_INLINE void add_to_totals(struct request_totals *tally, uint64_t bytes)
 {
     tally->count++;
     tally->bytes += bytes;
 }
 
-static ALWAYS_INLINE void count_short(const struct executor *with, const struct caller *caller, enum wire_op op, const struct tally *tally)
+static ALWAYS_INLINE void count_short_requests(const struct executor *executor, const struct caller *caller, enum wire_op op,
+                                               const struct request_totals *tally)
 {
     if (tally->count == 0)
         return;
-    stats_count_many(with->stats, op, tally->count, tally->bytes);
+    stats_count_many(executor->stats, op, tally->count, tally->bytes);
     traffic_count(caller->traffic, op == WIRE_OP_READ ? TRAFFIC_READS : TRAFFIC_WRITES, tally->count, tally->bytes);
 }
 
@@ -317,16 +320,16 @@ static ALWAYS_INLINE uint8_t *put_reply_header(const struct request *request, ui
     return message->op == WIRE_OP_READ ? wire_put_read_result_header(out, message->id, message->length) : wire_put_write_result(out, message->id);
 }
 
-unsigned execute_short(const struct executor *with, const struct request *request, unsigned count, struct reply *reply)
+unsigned execute_short(const struct executor *executor, const struct request *request, unsigned count, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const struct caller *caller = reply->caller;
-    uint32_t ticket = restore_gate_enter(node->gate, with->writer);
+    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
     if (!ticket)
         return 0;
     uint64_t length_max = short_length_max(node);
     uint8_t *out = reply->at;
-    struct tally reads = {0}, writes = {0};
+    struct request_totals reads = {0}, writes = {0};
     unsigned done = 0;
     struct err refusal; /* unused: execute() reports the error */
     for (; done < count && is_plain(node, request); done++, request++) {
@@ -339,16 +342,16 @@ unsigned execute_short(const struct executor *with, const struct request *reques
             break;
         uint8_t *data = put_reply_header(request, out);
         if ((is_read ? segment_read(node->segment, offset, length, data, false)
-                      : segment_write(node->segment, with->writer, offset, length, message->data, false)) != SEGMENT_DONE)
+                      : segment_write(node->segment, executor->writer, offset, length, message->data, false)) != SEGMENT_DONE)
             break;
         if (node->oplog)
-            oplog_record(node->oplog, with->writer, &caller->client, message, MCOMP_OK);
+            oplog_record(node->oplog, executor->writer, &caller->client, message, MCOMP_OK);
         out = data + (is_read ? length : 0);
-        tally_add(is_read ? &reads : &writes, length);
+        add_to_totals(is_read ? &reads : &writes, length);
     }
     reply->at = out;
-    restore_gate_leave(node->gate, with->writer, ticket);
-    count_short(with, caller, WIRE_OP_READ, &reads);
-    count_short(with, caller, WIRE_OP_WRITE, &writes);
+    restore_gate_leave(node->gate, executor->writer, ticket);
+    count_short_requests(executor, caller, WIRE_OP_READ, &reads);
+    count_short_requests(executor, caller, WIRE_OP_WRITE, &writes);
     return done;
 }

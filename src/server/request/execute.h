@@ -21,12 +21,12 @@ struct executor {
 };
 
 /** Validates and executes a request. Updates the statistics if it completes. */
-enum execute_result execute(const struct executor *with, const struct wire_request *request, struct reply *reply);
+enum execute_result execute(const struct executor *executor, const struct wire_request *request, struct reply *reply);
 
 #define OLD_EPOCH_TEXT "the region may have been dropped, or the node was restored, since the client looked it up: look it up again"
 
 /** Returns true if the request's region may have been reallocated since the client looked it up. Call it inside the restore gate. */
-static inline bool is_old_epoch(const struct node *node, uint64_t region_epoch)
+static inline bool has_stale_region_epoch(const struct node *node, uint64_t region_epoch)
 {
     return __builtin_expect(region_epoch != 0, 0) && region_epoch != segment_region_epoch(node->segment);
 }
@@ -36,24 +36,24 @@ static inline bool is_plain(const struct node *node, const struct request *reque
 {
     const struct wire_request *message = &request->message;
     return request->id_bytes ||
-           (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) && !is_old_epoch(node, message->region_epoch));
+           (request->is_valid && (message->op == WIRE_OP_READ || message->op == WIRE_OP_WRITE) && !has_stale_region_epoch(node, message->region_epoch));
 }
 
 /** Fast path of execute() for the short reads and writes at the front of a batch. The first request must satisfy is_plain(), and the caller
  *  must have sent Hello and have up-to-date rights. Stops at the first request that needs the general path, and returns the number
  *  executed. The replies end at reply->at. */
-unsigned execute_short(const struct executor *with, const struct request *requests, unsigned count, struct reply *reply);
+unsigned execute_short(const struct executor *executor, const struct request *requests, unsigned count, struct reply *reply);
 
 /** Rejects a request that has been waiting. If it is a transaction with a recorded outcome, records the rejection before replying. Workers
  *  only. Always returns EXECUTED_DONE. */
-enum execute_result execute_refusal(const struct executor *with, const struct wire_request *request, struct reply *reply,
+enum execute_result execute_rejection(const struct executor *executor, const struct wire_request *request, struct reply *reply,
                               enum mcomp_status status, const char *text);
 
 /** Releases the segment range of a direct read after reply->data has been sent. */
-void execute_sent(const struct executor *with, const struct wire_request *request, const struct reply *reply);
+void execute_finish_direct_read(const struct executor *executor, const struct wire_request *request, const struct reply *reply);
 
 /** Counts an answered request and writes it to the operation log. */
-void execute_count(const struct executor *with, const struct wire_request *request, const struct reply *reply, uint64_t payload);
+void execute_record_stats(const struct executor *executor, const struct wire_request *request, const struct reply *reply, uint64_t payload);
 
 /** Prefetches the memory that a request will access. Safe on requests that have not been validated. */
 void execute_prefetch(const struct node *node, const struct wire_request *request);
@@ -65,7 +65,7 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
 static inline enum mcomp_status op_check(const struct node *node, const struct caller *caller, const struct wire_request *request, struct err *err)
 {
     const struct operation *operation = &server_operations[request->op];
-    if (!caller->greeted && !(operation->is & OP_EARLY))
+    if (!caller->hello_done && !(operation->flags & OP_BEFORE_HELLO))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the first request on a connection must be Hello");
     enum mcomp_status code = operation->check(node, request, err);
     return code == MCOMP_OK && caller->rights ? op_check_rights(node, caller->rights, request, err) : code;

@@ -29,8 +29,8 @@ struct feed {
     pthread_mutex_t wait_lock;
     pthread_cond_t changed;
     _Atomic uint32_t waiting;
-    _Atomic bool stopping, over;
-    _Alignas(64) _Atomic uint64_t questions;
+    _Atomic bool stopping, deposed;
+    _Alignas(64) _Atomic uint64_t confirmation_requests;
 };
 
 /* ---- receivers ---- */
@@ -39,7 +39,7 @@ static void update_needs_all(struct feed *feed)
 {
     bool all = false;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
-        all |= at->takes && at->needs_all;
+        all |= at->subscribed && at->needs_all;
     segment_changes_record_all(feed->options.segment, all);
 }
 
@@ -48,14 +48,14 @@ static bool drop_consumed(struct feed *feed)
 {
     uint64_t until = UINT64_MAX;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (at->takes && atomic_load(&at->taken) < until)
-            until = atomic_load(&at->taken);
+        if (at->subscribed && atomic_load(&at->consumed) < until)
+            until = atomic_load(&at->consumed);
     if (until != UINT64_MAX)
         segment_changes_drop(feed->options.segment, until);
     return until != UINT64_MAX;
 }
 
-void feed_add(struct feed *feed, struct receiver *receiver)
+void feed_add_receiver(struct feed *feed, struct receiver *receiver)
 {
     receiver->next = feed->receivers;
     feed->receivers = receiver;
@@ -64,19 +64,19 @@ void feed_add(struct feed *feed, struct receiver *receiver)
 uint64_t feed_subscribe(struct feed *feed, struct receiver *receiver, bool has_all)
 {
     LOCK_GUARD(&feed->lock);
-    MC_ASSERT(!receiver->takes);
-    receiver->takes = true;
+    MC_ASSERT(!receiver->subscribed);
+    receiver->subscribed = true;
     update_needs_all(feed);
     uint64_t first = segment_changes_start(feed->options.segment, has_all || receiver->needs_all);
-    atomic_store(&receiver->taken, first);
-    atomic_store(&receiver->has, first);
+    atomic_store(&receiver->consumed, first);
+    atomic_store(&receiver->stored, first);
     return first;
 }
 
 static void unsubscribe(struct feed *feed, struct receiver *receiver, void (*when_none_is_left)(struct segment *segment))
 {
     LOCK_GUARD(&feed->lock);
-    receiver->takes = false;
+    receiver->subscribed = false;
     update_needs_all(feed);
     if (!drop_consumed(feed))
         when_none_is_left(feed->options.segment);
@@ -111,7 +111,7 @@ void feed_advance(struct feed *feed, struct receiver *receiver)
         feed_notify(feed);
 }
 
-uint64_t feed_await(struct feed *feed, struct receiver *receiver)
+uint64_t feed_start_awaiting(struct feed *feed, struct receiver *receiver)
 {
     atomic_store(&receiver->awaited, true);
     return feed_position(feed);
@@ -124,7 +124,7 @@ void feed_stop_awaiting(struct receiver *receiver)
 
 uint64_t feed_request_count(const struct feed *feed)
 {
-    return atomic_load(&feed->questions);
+    return atomic_load(&feed->confirmation_requests);
 }
 
 /* ---- waiting for confirmation ---- */
@@ -152,12 +152,12 @@ static bool is_any_awaited(const struct feed *feed, bool all)
 
 static struct feed_ticket request_confirmation(struct feed *feed, uint64_t position, bool spins, bool all)
 {
-    if (!is_any_awaited(feed, all) && !atomic_load(&feed->over))
+    if (!is_any_awaited(feed, all) && !atomic_load(&feed->deposed))
         return (struct feed_ticket){0};
-    struct feed_ticket ticket = {position, atomic_fetch_add(&feed->questions, 1) + 1};
+    struct feed_ticket ticket = {position, atomic_fetch_add(&feed->confirmation_requests, 1) + 1};
     for (struct receiver *at = feed->receivers; at; at = at->next)
         if (atomic_load(&at->awaited))
-            at->hurry(at, spins);
+            at->wake(at, spins);
     return ticket;
 }
 
@@ -173,12 +173,12 @@ struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool s
 
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket)
 {
-    if (ticket->question == 0)
+    if (ticket->confirmation == 0)
         return true;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
-        if (atomic_load(&at->awaited) && (atomic_load(&at->answered) < ticket->question || atomic_load(&at->has) < ticket->position))
+        if (atomic_load(&at->awaited) && (atomic_load(&at->answered) < ticket->confirmation || atomic_load(&at->stored) < ticket->position))
             return false;
-    return !atomic_load(&feed->over);
+    return !atomic_load(&feed->deposed);
 }
 
 bool feed_wait(struct feed *feed)
@@ -191,7 +191,7 @@ bool feed_wait(struct feed *feed)
     LOCK_GUARD(&feed->wait_lock);
     atomic_fetch_add(&feed->waiting, 1); /* increment before checking, so that a later confirmation sees the waiter */
     bool confirmed;
-    while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) && !atomic_load(&feed->over))
+    while (!(confirmed = feed_has_confirmed(feed, &ticket)) && !atomic_load(&feed->stopping) && !atomic_load(&feed->deposed))
         pthread_cond_wait(&feed->changed, &feed->wait_lock);
     atomic_fetch_sub(&feed->waiting, 1);
     return confirmed;
@@ -212,12 +212,12 @@ void feed_begin_stop(struct feed *feed)
 
 void feed_set_deposed(struct feed *feed)
 {
-    abort_waits(feed, &feed->over);
+    abort_waits(feed, &feed->deposed);
 }
 
 bool feed_is_deposed(const struct feed *feed)
 {
-    return atomic_load(&feed->over);
+    return atomic_load(&feed->deposed);
 }
 
 /* ---- startup and shutdown ---- */

@@ -15,26 +15,26 @@
 
 struct feed;
 
-/** A consumer of change records. Zero it and set the first two fields before feed_add(). */
+/** A consumer of change records. Zero it and set the first two fields before feed_add_receiver(). */
 struct receiver {
     /** Wakes the receiver because a reply is waiting for it. Called on any thread. If `spins` is set, that thread busy-polls for the
      *  confirmation. */
-    void (*hurry)(struct receiver *receiver, bool spins);
+    void (*wake)(struct receiver *receiver, bool spins);
     bool needs_all;            /* Also needs changes to ranges that a resync has not copied yet. */
-    _Atomic uint64_t taken;    /* Records before this position are consumed. The ring retains any that a receiver still needs. */
-    _Atomic uint64_t has;      /* Records before this position are stored safely. */
+    _Atomic uint64_t consumed; /* Records before this position are consumed. The ring retains any that a receiver still needs. */
+    _Atomic uint64_t stored;   /* Records before this position are stored safely. */
     _Atomic uint64_t answered; /* Last confirmation request answered, or UINT64_MAX if the receiver need not answer any. */
     _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
     /* private to feed.c */
     _Atomic bool awaited;      /* Replies wait for this receiver. */
-    bool takes;                /* Set between feed_subscribe() and feed_unsubscribe(). */
+    bool subscribed;           /* Set between feed_subscribe() and feed_unsubscribe(). */
     struct receiver *next;
 };
 
 /** The confirmation that a reply waits for. A zeroed ticket is always confirmed. */
 struct feed_ticket {
-    uint64_t position; /* Receivers must have the records before this position. */
-    uint64_t question; /* Confirmation request that receivers must answer. The backup's answer proves that we are still the primary. */
+    uint64_t position;     /* Receivers must have the records before this position. */
+    uint64_t confirmation; /* Confirmation request that receivers must answer. The backup's answer proves that we are still the primary. */
 };
 
 struct feed_options {
@@ -57,7 +57,7 @@ void feed_close(struct feed *feed);
 /* ---- receivers ---- */
 
 /** Registers a receiver, which is borrowed until feed_close(). Call it before the segment is in use. */
-void feed_add(struct feed *feed, struct receiver *receiver);
+void feed_add_receiver(struct feed *feed, struct receiver *receiver);
 
 /** Subscribes the receiver and returns the position of its first record. Set `has_all` if it already has the same bytes and the segment is
  *  not in use yet. Otherwise it needs a resync, and only one may run at a time. May block briefly. */
@@ -69,11 +69,11 @@ void feed_unsubscribe(struct feed *feed, struct receiver *receiver);
 /** Unsubscribes the receiver for good. Changes still advance feed_position(), which shows whether the receiver has missed any. Thread-safe. */
 void feed_abandon(struct feed *feed, struct receiver *receiver);
 
-/** Frees consumed records and wakes waiters. The receiver's thread calls it after advancing `taken`, `has` or `answered`. */
+/** Frees consumed records and wakes waiters. The receiver's thread calls it after advancing `consumed`, `stored` or `answered`. */
 void feed_advance(struct feed *feed, struct receiver *receiver);
 
 /** Makes replies wait for the receiver from now on. Returns a position that covers all replies sent without waiting for it. */
-uint64_t feed_await(struct feed *feed, struct receiver *receiver);
+uint64_t feed_start_awaiting(struct feed *feed, struct receiver *receiver);
 
 /** Stops replies from waiting for the receiver. Call feed_notify() afterwards. */
 void feed_stop_awaiting(struct receiver *receiver);
@@ -81,7 +81,7 @@ void feed_stop_awaiting(struct receiver *receiver);
 /** Wakes all waiters so that they recheck their tickets. */
 void feed_notify(struct feed *feed);
 
-/** Returns the number of confirmation requests so far. Reread it after feed_await(), since the receiver is not woken for earlier ones. */
+/** Returns the number of confirmation requests so far. Reread it after feed_start_awaiting(), since the receiver is not woken for earlier ones. */
 uint64_t feed_request_count(const struct feed *feed);
 
 /* ---- waiting for confirmation ---- */

@@ -110,49 +110,50 @@ static const struct {
     [OWNERS_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
 };
 
-static enum execute_result reply_error(const struct executor *with, const struct wire_request *request, struct reply *reply, enum owners_result outcome)
+static enum execute_result reply_error(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum owners_result outcome)
 {
-    return reply_fail(with->node, request, reply, refusals[outcome].status, refusals[outcome].text);
+    return reply_fail(executor->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
-static Mcomp__V1__TakeResult build_take_result(const struct owners_grant *taken)
+static Mcomp__V1__TakeResult build_take_result(const struct owners_grant *grant)
 {
     Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
-    result.taken = taken->taken;
-    result.value = taken->value;
-    result.lease_ms = taken->lease_ms;
-    result.memory = taken->memory;
-    result.holder = taken->holder;
+    result.taken = grant->taken;
+    result.value = grant->value;
+    result.lease_ms = grant->lease_ms;
+    result.memory = grant->memory;
+    result.holder = grant->holder;
     return result;
 }
 
 /** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for OWNERS_DONE. If out of memory, the
  *  connection is closed instead. */
-static void reply_to_waiter(struct lock_service *locks, struct retained_request *kept, enum owners_result outcome, Mcomp__V1__Response__ResultCase which,
+static void reply_to_waiter(struct lock_service *locks, struct retained_request *retained, enum owners_result outcome, Mcomp__V1__Response__ResultCase which,
                             void *result)
 {
-    const Mcomp__V1__Response response = wire_response_ok(kept->request.message.id, which, result);
-    kept->status = refusals[outcome].status;
+    const Mcomp__V1__Response response = wire_response_ok(retained->request.message.id, which, result);
+    retained->status = refusals[outcome].status;
     size_t capacity = outcome == OWNERS_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
-    kept->reply = malloc(capacity);
-    if (kept->reply) {
-        const uint8_t *end = outcome == OWNERS_DONE ? wire_put_message(kept->reply, &response.base)
-                                                 : reply_put_error(locks->node, kept->reply, &kept->request.message, kept->status, refusals[outcome].text);
-        kept->reply_bytes = (size_t)(end - kept->reply);
+    retained->reply = malloc(capacity);
+    if (retained->reply) {
+        const uint8_t *end = outcome == OWNERS_DONE ? wire_put_message(retained->reply, &response.base)
+                                                 : reply_put_error(locks->node, retained->reply, &retained->request.message, retained->status,
+                                                                   refusals[outcome].text);
+        retained->reply_bytes = (size_t)(end - retained->reply);
     }
-    waiting_release(locks->node->waiting, kept);
-    request_return(kept);
+    waiting_remove_lock_waiter(locks->node->waiting, retained);
+    request_return(retained);
 }
 
-static void taken_cb(void *arg, void *request, enum owners_result outcome, const struct owners_grant *taken)
+static void lock_granted_cb(void *arg, void *request, enum owners_result outcome, const struct owners_grant *grant)
 {
-    Mcomp__V1__TakeResult result = build_take_result(taken);
+    Mcomp__V1__TakeResult result = build_take_result(grant);
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
-static void seen_cb(void *arg, void *request, enum owners_result outcome, const struct owners_lock *lock)
+static void holders_ready_cb(void *arg, void *request, enum owners_result outcome, const struct owners_lock *lock)
 {
-    struct retained_request *kept = request;
+    struct retained_request *retained = request;
     struct owners_view view;
     struct owners_holder holder[OWNERS_REPLY_MAX];
     owners_describe_lock(lock, &view, holder);
@@ -165,7 +166,7 @@ static void seen_cb(void *arg, void *request, enum owners_result outcome, const 
         one[i].name = (char *)holder[i].name;
         one[i].id = holder[i].id;
         one[i].held_ms = now_ns > holder[i].since_ns ? (now_ns - holder[i].since_ns) / 1000000u : 0;
-        one[i].user = (char *)(kept->caller.may_monitor ? connected_users_name(holder[i].user) : "");
+        one[i].user = (char *)(retained->caller.may_monitor ? connected_users_name(holder[i].user) : "");
     }
     result.version = view.version;
     result.value = view.value;
@@ -176,12 +177,12 @@ static void seen_cb(void *arg, void *request, enum owners_result outcome, const 
     result.unclaimed = view.unclaimed;
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
-        kept->position = segment_journal_horizon(node->segment, kept->request.message.address - node->base, 8);
-    reply_to_waiter(arg, kept, one ? outcome : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
+        retained->position = segment_journal_horizon(node->segment, retained->request.message.address - node->base, 8);
+    reply_to_waiter(arg, retained, one ? outcome : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
 
-/* ---- mutex and callbacks ---- */
+/* ---- locking, and callbacks from src/core/locks ---- */
 
 static void acquire_service(struct lock_service *locks, uint32_t writer)
 {
@@ -213,7 +214,7 @@ static bool swap_cb(void *arg, uint64_t address, uint64_t *found, uint64_t param
 static uint64_t reserve_cb(void *arg, uint64_t least, uint64_t count)
 {
     struct lock_service *locks = arg;
-    return node_state_reserve_lock_numbers(&locks->node->lost->note, locks->node->segment, least, count);
+    return node_state_reserve_lock_numbers(&locks->node->lost->state, locks->node->segment, least, count);
 }
 
 static bool read_cb(void *arg, uint64_t address, uint64_t *found)
@@ -226,15 +227,15 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
     return true;
 }
 
-static bool may_hold_cb(void *arg UNUSED, const struct owners_conn *contact, uint64_t address)
+static bool may_hold_cb(void *arg UNUSED, const struct owners_conn *lock_conn, uint64_t address)
 {
-    const struct conn *conn = (const struct conn *)(const void *)((const char *)contact - offsetof(struct conn, contact));
+    const struct conn *conn = (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
     struct err err;
     return !conn->rights || (rights_check(conn->rights, false, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK &&
                              rights_check(conn->rights, true, address, address + ATOMIC_WORD_BYTES, &err) == MCOMP_OK);
 }
 
-/* ---- requests ---- */
+/* ---- request handlers ---- */
 
 static struct owners_id owner_id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
 {
@@ -244,106 +245,106 @@ static struct owners_id owner_id_of(const struct caller *caller, const ProtobufC
 }
 
 /** Returns the connection's lock state, marking it as in use. */
-static struct owners_conn *contact_of(const struct caller *caller)
+static struct owners_conn *lock_conn_of(const struct caller *caller)
 {
     caller->conn->contact.number = caller->connection;
     return &caller->conn->contact;
 }
 
 /** Retains the request until the lock service replies. Returns NULL if out of memory or if the user has too many waiting requests. */
-static struct retained_request *retain_request(const struct executor *with, const struct wire_request *request, const struct reply *reply)
+static struct retained_request *retain_request(const struct executor *executor, const struct wire_request *request, const struct reply *reply)
 {
     const struct request args = {.message = *request};
-    struct retained_request *kept = request_retain(reply->caller->conn, &args, NULL, false);
-    if (!kept || waiting_hold(with->node->waiting, kept))
-        return kept;
-    request_free(kept);
+    struct retained_request *retained = request_retain(reply->caller->conn, &args, NULL, false);
+    if (!retained || waiting_add_lock_waiter(executor->node->waiting, retained))
+        return retained;
+    request_free(retained);
     return NULL;
 }
 
-enum execute_result run_take(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_take(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    struct lock_service *locks = with->node->locks;
+    struct lock_service *locks = executor->node->locks;
     const struct caller *caller = reply->caller;
     const Mcomp__V1__Take *params = request->full->take;
     const struct owners_request args = {.id = owner_id_of(caller, &params->owner), .ticket = params->ticket, .address = params->address, .value = params->value,
                                         .memory = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
                                         .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
                                         .user = caller->client.who};
-    struct owners_grant taken = {0};
+    struct owners_grant grant = {0};
     struct owners_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
-    acquire_service(locks, with->writer);
-    enum owners_result outcome = owners_acquire(locks->owners, contact_of(caller), &args, now_ns, &taken, &ticket);
+    acquire_service(locks, executor->writer);
+    enum owners_result outcome = owners_acquire(locks->owners, lock_conn_of(caller), &args, now_ns, &grant, &ticket);
     if (outcome == OWNERS_WAITING) {
-        struct retained_request *kept = retain_request(with, request, reply);
+        struct retained_request *retained = retain_request(executor, request, reply);
         bool held;
-        if (kept)
-            owners_attach(ticket, kept);
+        if (retained)
+            owners_attach(ticket, retained);
         else
-            outcome = owners_release(locks->owners, contact_of(caller), &args, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
+            outcome = owners_release(locks->owners, lock_conn_of(caller), &args, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
     }
     release_service(locks);
     if (outcome == OWNERS_WAITING)
-        return EXECUTED_KEPT;
-    Mcomp__V1__TakeResult result = build_take_result(&taken);
-    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(with, request, reply, outcome);
+        return EXECUTED_RETAINED;
+    Mcomp__V1__TakeResult result = build_take_result(&grant);
+    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(executor, request, reply, outcome);
 }
 
-enum execute_result run_release(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_release(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    struct lock_service *locks = with->node->locks;
+    struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Release *params = request->full->release;
     const struct owners_request args = {.id = owner_id_of(reply->caller, &params->owner), .ticket = params->ticket, .address = params->address,
                                         .value = params->value, .memory = params->memory};
     bool held;
-    acquire_service(locks, with->writer);
-    enum owners_result outcome = owners_release(locks->owners, contact_of(reply->caller), &args, clock_mono_ns(), &held);
+    acquire_service(locks, executor->writer);
+    enum owners_result outcome = owners_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
-    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(with, request, reply, outcome);
+    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
 }
 
-uint64_t size_keep_owner_reply(const struct wire_request *request UNUSED)
+uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + OWNERS_REPLY_MAX * TICKET_BYTES;
 }
 
-enum execute_result run_keep_owner(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_keep_owner(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    struct lock_service *locks = with->node->locks;
+    struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__KeepOwner *params = request->full->keep_owner;
     const struct owners_id id = owner_id_of(reply->caller, &params->owner);
     Mcomp__V1__KeepOwnerResult result = MCOMP__V1__KEEP_OWNER_RESULT__INIT;
     uint64_t lost[OWNERS_REPLY_MAX];
     bool known;
-    acquire_service(locks, with->writer);
-    enum owners_result outcome = owners_renew(locks->owners, contact_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    acquire_service(locks, executor->writer);
+    enum owners_result outcome = owners_renew(locks->owners, lock_conn_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
     release_service(locks);
     result.known = known;
     result.lost = lost;
-    return outcome == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : reply_error(with, request, reply, outcome);
+    return outcome == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : reply_error(executor, request, reply, outcome);
 }
 
-enum execute_result run_holders(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_holders(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    struct lock_service *locks = with->node->locks;
+    struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Holders *params = request->full->holders;
-    struct retained_request *kept = retain_request(with, request, reply);
-    if (!kept)
-        return reply_error(with, request, reply, OWNERS_FULL);
-    acquire_service(locks, with->writer);
+    struct retained_request *retained = retain_request(executor, request, reply);
+    if (!retained)
+        return reply_error(executor, request, reply, OWNERS_FULL);
+    acquire_service(locks, executor->writer);
     enum owners_result outcome =
-        owners_watch(locks->owners, contact_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), kept);
+        owners_watch(locks->owners, lock_conn_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), retained);
     release_service(locks);
     if (outcome == OWNERS_WAITING)
-        return EXECUTED_KEPT;
-    waiting_release(with->node->waiting, kept);
-    request_free(kept);
-    return reply_error(with, request, reply, outcome);
+        return EXECUTED_RETAINED;
+    waiting_remove_lock_waiter(executor->node->waiting, retained);
+    request_free(retained);
+    return reply_error(executor, request, reply, outcome);
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
-static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_conn *contact, uint64_t now_ns))
+static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_conn *lock_conn, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
     if (!conn->contact.number)
@@ -364,7 +365,7 @@ void lock_service_renew_rights(struct conn *conn)
     notify_owners(conn, owners_recheck_rights);
 }
 
-enum owners_need lock_service_needs(const struct conn *conn)
+enum owners_need lock_service_conn_need(const struct conn *conn)
 {
     LOCK_GUARD(&conn->io->server->node.locks->lock);
     return owners_need(&conn->contact);
@@ -373,7 +374,7 @@ enum owners_need lock_service_needs(const struct conn *conn)
 /* ---- timers ---- */
 
 /** Blocks until the writer that held up a lock word has finished. Does so without the mutex, so that other requests can proceed. */
-static void wait_for_word(struct lock_service *locks)
+static void wait_for_lock_word(struct lock_service *locks)
 {
     uint8_t bytes[ATOMIC_WORD_BYTES];
     pthread_mutex_lock(&locks->lock);
@@ -387,13 +388,13 @@ static void wait_for_word(struct lock_service *locks)
 }
 
 /** Runs the lock timers. Called on a worker. */
-static void run_timers(struct task *task, const struct executor *with)
+static void run_timers(struct task *task, const struct executor *executor)
 {
     struct lock_service *locks = (struct lock_service *)(void *)((char *)task - offsetof(struct lock_service, tick.task));
-    uint32_t ticket = restore_gate_enter(locks->node->gate, with->writer);
+    uint32_t ticket = restore_gate_enter(locks->node->gate, executor->writer);
     if (ticket)
-        wait_for_word(locks);
-    acquire_service(locks, with->writer);
+        wait_for_lock_word(locks);
+    acquire_service(locks, executor->writer);
     uint64_t now_ns = clock_mono_ns();
     if (ticket && !locks->stopping) {
         owners_tick(locks->owners, now_ns);
@@ -401,11 +402,11 @@ static void run_timers(struct task *task, const struct executor *with)
         locks->closed_until_ns = now_ns + RESTORE_POLL_NS;
         owners_extend_leases(locks->owners, now_ns + OWNERS_RECONNECT_NS);
     }
-    atomic_store(&locks->tick.rang, false);
+    atomic_store(&locks->tick.fired, false);
     locks->tick_ns = UINT64_MAX;
     release_service(locks);
     if (ticket)
-        restore_gate_leave(locks->node->gate, with->writer, ticket);
+        restore_gate_leave(locks->node->gate, executor->writer, ticket);
 }
 
 /* ---- startup and shutdown ---- */
@@ -431,14 +432,14 @@ static bool is_unrestored_copy(const struct segment *segment)
            segment_source_id(segment) != 0;
 }
 
-void lock_service_restored(struct lock_service *locks, uint32_t writer)
+void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
 {
     acquire_service(locks, writer);
     owners_restored(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
     release_service(locks);
 }
 
-struct owners_counts lock_service_count(struct lock_service *locks)
+struct owners_counts lock_service_get_counts(struct lock_service *locks)
 {
     LOCK_GUARD(&locks->lock);
     return owners_count(locks->owners);
@@ -450,8 +451,8 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     if (!locks)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     uint64_t now_ns = clock_mono_ns();
-    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = taken_cb, .seen = seen_cb,
-                                                     .may_hold = may_hold_cb, .arg = locks},
+    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = lock_granted_cb,
+                                                     .seen = holders_ready_cb, .may_hold = may_hold_cb, .arg = locks},
                                            .memory = memory_id_of(node->segment),
                                            .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
                                            .utc_ns = clock_utc_ns(),

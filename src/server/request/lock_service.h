@@ -29,14 +29,14 @@ void lock_service_free(struct lock_service *locks);
 void lock_service_disconnect(struct conn *conn);
 
 /** Returns whether an idle connection must stay open, or be closed, for the sake of its client's locks. */
-enum owners_need lock_service_needs(const struct conn *conn);
+enum owners_need lock_service_conn_need(const struct conn *conn);
 
 /** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
 void lock_service_renew_rights(struct conn *conn);
 
 /** Revokes all locks after a restore, before the new memory is served. No operation may be running. */
-void lock_service_restored(struct lock_service *locks, uint32_t writer);
+void lock_service_revoke_all(struct lock_service *locks, uint32_t writer);
 
-struct owners_counts lock_service_count(struct lock_service *locks);
+struct owners_counts lock_service_get_counts(struct lock_service *locks);
 
 #endif

@@ -136,7 +136,8 @@ static enum mcomp_status check_all_steps(const struct node *node, const struct r
 static enum mcomp_status check_region(const struct rights *rights, const struct wire_request *request, struct err *err)
 {
     uint64_t from = request->address, to = from + request->length;
-    bool writes = request->op != WIRE_OP_OPEN_PART && server_operations[request->op].is & OP_CHANGES; /* OpenPart checks for itself if it creates. */
+    /* OpenPart checks the write right itself, if it has to create the structure. */
+    bool writes = request->op != WIRE_OP_OPEN_PART && server_operations[request->op].flags & OP_CHANGES;
     enum mcomp_status code = rights_check(rights, false, from, to, err);
     return code == MCOMP_OK && writes ? rights_check(rights, true, from, to, err) : code;
 }
@@ -146,13 +147,13 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
     uint64_t from = request->address, to = from + server_operations[request->op].payload(request);
     enum mcomp_status code = MCOMP_OK;
     switch (server_operations[request->op].right) {
-    case RIGHT_TO_ENTER:
+    case RIGHT_TO_CONNECT:
         return MCOMP_OK;
     case RIGHT_TO_READ:
         return rights_check(rights, false, from, to, err);
     case RIGHT_TO_WRITE:
         return rights_check(rights, true, from, to, err);
-    case RIGHT_TO_BOTH:
+    case RIGHT_TO_READ_WRITE:
         code = rights_check(rights, false, from, to, err);
         return code == MCOMP_OK ? rights_check(rights, true, from, to, err) : code;
     case RIGHT_TO_PAGES:

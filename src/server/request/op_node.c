@@ -22,7 +22,7 @@ static bool may_read_directly(const struct node *node, const struct rights *righ
 }
 
 /** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
-static void record_end_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
+static void record_last_page_use(const struct node *node, const struct rights *rights, Mcomp__V1__EndUse use)
 {
     uint64_t end = config_grid_bytes(node->config);
     uint8_t header[REGION_HEADER_BYTES];
@@ -36,12 +36,12 @@ static void record_end_use(const struct node *node, const struct rights *rights,
     segment_set_end_used(node->segment, use == MCOMP__V1__END_USE__END_USE_OWN && !has_directory);
 }
 
-enum execute_result run_hello(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_hello(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     uint64_t original = segment_source_id(node->segment); /* the ID survives a failover, and disabling copies after it: no data was lost */
     Mcomp__V1__HelloResult result = MCOMP__V1__HELLO_RESULT__INIT;
-    record_end_use(node, reply->caller->rights, request->full->hello->end_use);
+    record_last_page_use(node, reply->caller->rights, request->full->hello->end_use);
     result.protocol_version = 1;
     result.grid = (char *)node->config->grid;
     result.segment_size = node->size;
@@ -67,9 +67,9 @@ enum execute_result run_hello(const struct executor *with, const struct wire_req
 
 /* ---- StatusQuery ---- */
 
-uint64_t size_status_reply(const struct wire_request *request)
+uint64_t status_reply_size(const struct wire_request *request)
 {
-    return size_small(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
+    return small_reply_size(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
@@ -104,9 +104,9 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->partial = true;
 }
 
-enum execute_result run_status(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_status(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     Mcomp__V1__OperationCount counts[STATUS_COUNTS];
     Mcomp__V1__StatusResult result;
     init_status(node, &result, counts);
@@ -114,7 +114,7 @@ enum execute_result run_status(const struct executor *with, const struct wire_re
     if (!reply->caller->may_monitor)
         redact_status(node, &result, counts);
     else if (result.secure)
-        connected_users_fill(with->arena, &result);
+        connected_users_fill_status(executor->arena, &result);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
 }
 
@@ -132,9 +132,9 @@ static void fail_back(const struct node *node, char text[REPLY_TEXT_BYTES])
              node->config->node[node->number].address.text);
 }
 
-enum execute_result run_end_copies(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_end_copies(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     Mcomp__V1__EndCopiesResult result = MCOMP__V1__END_COPIES_RESULT__INIT;
     char text[REPLY_TEXT_BYTES] = "";
     if (node->primary && segment_lost_s(node->segment))

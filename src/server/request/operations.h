@@ -19,44 +19,44 @@ typedef enum mcomp_status operation_check(const struct node *node, const struct 
 typedef uint64_t operation_size(const struct wire_request *request);
 
 /** Executes a validated request and writes its reply. */
-typedef enum execute_result operation_run(const struct executor *with, const struct wire_request *request, struct reply *reply);
+typedef enum execute_result operation_run(const struct executor *executor, const struct wire_request *request, struct reply *reply);
 
 /** Flags that describe an operation. */
-enum operation_is {
-    OP_GUARDED = 1 << 0,    /* Uses the segment's data or sessions, so it is rejected during a restore. */
-    OP_RESTORES = 1 << 1,   /* A step of a restore. Its operand is the restore ID, and its connection claims the restore. */
-    OP_CHANGES = 1 << 2,    /* May change data, or which data is served. */
-    OP_REPEATABLE = 1 << 3, /* Idempotent, whatever its arguments. */
-    OP_LOGGED = 1 << 4,     /* Written to the operation log. With oplog.reads = false, only if it changes data. */
-    OP_EARLY = 1 << 5,      /* Allowed before Hello. */
-    OP_ALWAYS = 1 << 6,     /* Allowed during shutdown. */
-    OP_AT_ONCE = 1 << 7,    /* Tried on the I/O thread even if its payload exceeds inline_max. */
-    OP_SLOW = 1 << 8,       /* May be slow, so it runs only on workers. */
-    OP_KEPT = 1 << 9,       /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_KEPT). */
-    OP_CLIENT = 1 << 10,    /* Sent by the session's own client. Other session requests may come from another node. */
-    OP_RECORDED = 1 << 11   /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
+enum operation_flag {
+    OP_GUARDED = 1 << 0,         /* Uses the segment's data or sessions, so it is rejected during a restore. */
+    OP_RESTORES = 1 << 1,        /* A step of a restore. Its operand is the restore ID, and its connection claims the restore. */
+    OP_CHANGES = 1 << 2,         /* May change data, or which data is served. */
+    OP_IDEMPOTENT = 1 << 3,      /* Idempotent, whatever its arguments. */
+    OP_LOGGED = 1 << 4,          /* Written to the operation log. With oplog.reads = false, only if it changes data. */
+    OP_BEFORE_HELLO = 1 << 5,    /* Allowed before Hello. */
+    OP_DURING_SHUTDOWN = 1 << 6, /* Allowed during shutdown. */
+    OP_TRY_INLINE = 1 << 7,      /* Tried on the I/O thread even if its payload exceeds inline_max. */
+    OP_SLOW = 1 << 8,            /* May be slow, so it runs only on workers. */
+    OP_DEFERRED_REPLY = 1 << 9,  /* Runs only on I/O threads, in arrival order, and may be answered later (EXECUTED_RETAINED). */
+    OP_CLIENT = 1 << 10,         /* Sent by the session's own client. Other session requests may come from another node. */
+    OP_RECORDED = 1 << 11        /* If it has a transaction ID, its outcome is recorded, including a rejection after waiting. */
 };
 
 /** The right that an operation requires, if rights are enforced (net/daemon/rights.h). */
 enum operation_right {
-    RIGHT_TO_ENTER = 1, /* Any user, but limited to its own data and sessions (see caller.may_monitor). */
-    RIGHT_TO_READ,      /* Read access to the request's range. */
-    RIGHT_TO_WRITE,     /* Write access to the request's range. */
-    RIGHT_TO_BOTH,      /* Read and write access to the request's range. */
-    RIGHT_TO_PAGES,     /* Read access to all pages that the range touches, since the reply reveals how often they change. */
-    RIGHT_TO_ITEMS,     /* Read or write access to each item, as its kind requires. */
-    RIGHT_TO_REGION,    /* Read access to the structure's region, and write access if the request may change it. */
-    RIGHT_TO_NAME,      /* Write access to the region directory. */
+    RIGHT_TO_CONNECT = 1, /* Any user, but limited to its own data and sessions (see caller.may_monitor). */
+    RIGHT_TO_READ,        /* Read access to the request's range. */
+    RIGHT_TO_WRITE,       /* Write access to the request's range. */
+    RIGHT_TO_READ_WRITE,  /* Read and write access to the request's range. */
+    RIGHT_TO_PAGES,       /* Read access to all pages that the range touches, since the reply reveals how often they change. */
+    RIGHT_TO_ITEMS,       /* Read or write access to each item, as its kind requires. */
+    RIGHT_TO_REGION,      /* Read access to the structure's region, and write access if the request may change it. */
+    RIGHT_TO_NAME,        /* Write access to the region directory. */
     RIGHT_TO_MONITOR,
     RIGHT_TO_RESTORE,
-    RIGHT_TO_RECOVER,   /* The restore right if the request makes a choice, otherwise the monitor right. */
-    RIGHT_TO_MANAGE     /* Administrators only. */
+    RIGHT_TO_RECOVER,     /* The restore right if the request makes a choice, otherwise the monitor right. */
+    RIGHT_TO_MANAGE       /* Administrators only. */
 };
 
 struct operation {
     const char *name; /* Name in logs, statistics and metrics. */
     size_t counter;   /* offset of the field of StatusResult that counts it */
-    unsigned is;      /* Flags from enum operation_is. */
+    unsigned flags;   /* Flags from enum operation_flag. */
     enum operation_right right;
     operation_check *check;
     operation_size *payload; /* Bytes copied to or from the segment. Decides which thread runs the request. */
@@ -76,20 +76,20 @@ operation_check check_restore_begin, check_restore_data, check_restore_end, chec
 operation_check check_multi, check_open_session, check_execute, check_prepare, check_outcome;
 
 /* op_data.c */
-operation_size size_none, size_length, size_header, size_small, size_read_reply;
+operation_size zero_size, range_payload_size, header_reply_size, small_reply_size, read_reply_size;
 operation_run run_read, run_write, run_fetch_add, run_compare_and_swap;
 /* op_node.c */
-operation_size size_status_reply;
+operation_size status_reply_size;
 operation_run run_hello, run_status, run_end_copies;
 /* op_restore.c */
 operation_run run_new_region_epoch, run_restore_begin, run_restore_data, run_restore_end;
 /* op_txn.c */
-operation_size size_items, size_items_reply, size_multi_reply, size_list_reply;
+operation_size items_payload_size, items_reply_size, multi_reply_size, list_reply_size;
 operation_run run_multi, run_open_session, run_close_session, run_items, run_outcome, run_list;
 void prefetch_items(const struct node *node, const struct wire_txn *txn);
 /** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies with that instead. */
-enum execute_result refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
-                                 const char *text);
+enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
+                                       const char *text);
 /** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if it is too large.
  *  Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy, struct err *err);
@@ -104,7 +104,7 @@ bool txn_is_new(const struct node *node, const struct lane_id *id);
 
 /* op_dict.c */
 operation_check check_open_part, check_dict_get, check_dict_scan;
-operation_size size_dict_get_reply, size_dict_scan_reply;
+operation_size dict_get_reply_size, dict_scan_reply_size;
 operation_run run_open_part, run_dict_get, run_dict_scan;
 /* op_jobs.c */
 operation_check check_job_scan;
@@ -114,25 +114,25 @@ operation_check check_log_read;
 operation_run run_log_read;
 /* op_steps.c */
 operation_check check_steps;
-operation_size size_steps, size_steps_reply;
+operation_size steps_payload_size, steps_reply_size;
 operation_run run_steps;
 /* op_map.c */
 operation_check check_map;
-operation_size size_map, size_map_reply;
+operation_size map_payload_size, map_reply_size;
 operation_run run_map;
 /* op_stats.c, op_diagnose.c, op_recover.c */
-operation_size size_stats_reply, size_diagnose_reply, size_recover_reply;
+operation_size stats_reply_size, diagnose_reply_size, recover_reply_size;
 operation_run run_stats, run_diagnose, run_recover;
 /* op_clients.c */
 operation_check check_end_clients;
-operation_size size_clients_reply;
+operation_size clients_reply_size;
 operation_run run_clients, run_end_clients;
 /* watch.c */
 operation_check check_watch;
 operation_run run_watch;
 /* lock_service.c */
 operation_check check_take, check_release, check_keep_owner, check_holders;
-operation_size size_keep_owner_reply;
+operation_size keep_owner_reply_size;
 operation_run run_take, run_release, run_keep_owner, run_holders;
 
 #endif

@@ -16,8 +16,8 @@ static uint32_t foreign_node(const struct node *node, uint64_t address, uint64_t
 static uint32_t foreign_node_of(const struct node *node, const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
-    if (!txn || txn->has_steps) /* all of its items belong to the node of the first step */
-        return foreign_node(node, request->address, request->length + (server_operations[request->op].is & OP_RESTORES ? request->desired : 0));
+    if (!txn || txn->has_steps) /* all items of a transaction with steps belong to the node of its first step */
+        return foreign_node(node, request->address, request->length + (server_operations[request->op].flags & OP_RESTORES ? request->desired : 0));
     uint32_t found = UINT32_MAX;
     for (uint32_t i = 0; i < txn->item_count && found == UINT32_MAX; i++)
         found = foreign_node(node, txn->items[i].address, txn->items[i].length);

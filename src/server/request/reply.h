@@ -11,15 +11,15 @@
 #include "server/request/waiting.h"
 #include "storage/segment/segment.h"
 
-#define REPLY_TEXT_BYTES 512u   /* Response.message */
+#define REPLY_TEXT_BYTES 512u   /* Maximum length of Response.message. */
 #define REPLY_SMALL_BYTES 2048u /* Enough for any reply without segment data. Asserted when encoding. */
 #define REPLY_NO_MEMORY_TEXT "the node is out of memory"
 
 enum execute_result {
-    EXECUTED_DONE,   /* The reply, possibly an error, is complete. */
-    EXECUTED_WAIT,   /* No effect; the request must wait for reply->wait. */
-    EXECUTED_WORKER, /* No effect; a worker must run it, because it is large or would block. Never returned on workers. */
-    EXECUTED_KEPT    /* Will be answered later (watch.h, lock_service.h). Only on I/O threads. */
+    EXECUTED_DONE,    /* The reply, possibly an error, is complete. */
+    EXECUTED_WAIT,    /* No effect; the request must wait for reply->wait. */
+    EXECUTED_WORKER,  /* No effect; a worker must run it, because it is large or would block. Never returned on workers. */
+    EXECUTED_RETAINED /* Will be answered later (watch.h, lock_service.h). Only on I/O threads. */
 };
 
 struct caller;
@@ -31,11 +31,11 @@ struct reply {
     uint8_t *at, *limit;         /* in: buffer of at least REPLY_SMALL_BYTES. After EXECUTED_DONE, `at` is the end of the reply. */
     /** in: enlarges the buffer to `bytes` and rewinds `at`. Returns NULL or an error message. Set only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);
-    struct retained_request *kept;           /* in: the retained request, if `grow` is set */
-    struct wait_for wait;        /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */
-    const void *data;            /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until execute_sent(). */
+    struct retained_request *retained;           /* in: the retained request, if `grow` is set */
+    struct wait_condition wait;  /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */
+    const void *data;            /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until execute_finish_direct_read(). */
     uint64_t data_bytes;
-    uint32_t ticket;             /* Restore gate ticket, released by execute_sent(). */
+    uint32_t ticket;             /* Restore gate ticket, released by execute_finish_direct_read(). */
     uint64_t position;           /* The reply depends only on records before this position. See conn_set_reply_position(). */
     enum mcomp_status status;
     bool aborted;                /* The request was a transaction that aborted. The operation log shows it as ABORTED. */
@@ -49,10 +49,10 @@ static inline enum execute_result reply_end(struct reply *reply, uint8_t *end)
 }
 
 /** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. */
-static inline enum execute_result reply_defer(struct reply *reply, enum segment_outcome met)
+static inline enum execute_result reply_defer(struct reply *reply, enum segment_outcome outcome)
 {
-    reply->wait.kind = met == SEGMENT_FROZEN ? WAIT_THAW : WAIT_LINE;
-    return met == SEGMENT_BUSY ? EXECUTED_WORKER : EXECUTED_WAIT;
+    reply->wait.kind = outcome == SEGMENT_FROZEN ? WAIT_THAW : WAIT_LINE;
+    return outcome == SEGMENT_BUSY ? EXECUTED_WORKER : EXECUTED_WAIT;
 }
 
 enum execute_result reply_fail(const struct node *node, const struct wire_request *request, struct reply *reply, enum mcomp_status status, const char *text);

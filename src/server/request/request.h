@@ -38,7 +38,7 @@ struct caller {
     struct restore_gate_claim *claim; /* The connection's restore claim, or NULL if any needed claim was already made. */
     struct traffic *traffic;          /* Counters that the executing thread updates. */
     struct oplog_client client;
-    bool greeted;                     /* Its Hello has been answered. */
+    bool hello_done;                  /* The connection's Hello has been answered. */
     bool may_monitor;                 /* May see the activity of other users. */
     bool may_create;                  /* Set only in a retained OpenPart: the client may write the region. */
     bool is_node;                     /* May act on behalf of any session's owner. */
@@ -54,10 +54,10 @@ struct retained_request {
     uint8_t *frame;            /* owned; holds the body, unless that is stored after this struct */
     uint64_t received_ns, deadline_ns; /* Monotonic times. The deadline is 0 if there is none. */
     uint64_t bytes;            /* Bytes charged to buffers.in until the request is freed. */
-    uint64_t room;             /* Size of the reply buffer. */
+    uint64_t reply_capacity;   /* Size of the reply buffer. */
     uint32_t revocations;      /* The connection's revocation count when the request was authorized. It must not start if that has grown. */
     bool in_flight;            /* Counts toward the in-flight limits. */
-    bool waits;                /* A worker returned it because it must wait for waiter.wait. */
+    bool must_wait;            /* A worker returned the request because it must wait for waiter.wait. */
     bool is_counted;           /* Already counted in the statistics and the operation log. */
     struct traffic traffic;    /* Traffic to add to the connection's counters. */
     enum mcomp_status refusal; /* If not OK, the request is rejected with this status. */
@@ -75,12 +75,12 @@ struct retained_request {
 struct retained_request *request_retain(struct conn *conn, const struct request *request, uint8_t **frame, bool in_flight);
 
 /** Stops counting the request as in flight. I/O thread only. */
-void request_end_in_flight(struct retained_request *kept);
+void request_end_in_flight(struct retained_request *retained);
 
 /** Hands the request back to its I/O thread, which sends the reply. Thread-safe. */
-void request_return(struct retained_request *kept);
+void request_return(struct retained_request *retained);
 
 /** Frees a retained request. I/O thread only. */
-void request_free(struct retained_request *kept);
+void request_free(struct retained_request *retained);
 
 #endif

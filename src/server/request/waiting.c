@@ -14,20 +14,20 @@
 #define SCAN_INTERVAL_MIN_NS UINT64_C(100000)    /* Minimum interval between scans of the watched pages. */
 #define SCAN_PAUSE_FACTOR 4u                     /* After a slow scan, pause this many times as long as it took. */
 #define SCAN_INTERVAL_MAX_NS UINT64_C(100000000) /* Interval between scans if no change is signalled. */
-enum { IS_REQUEST, IS_ALARM, IS_FIFO };  /* struct timer.kind */
+enum { IS_REQUEST, IS_ALARM, IS_FIFO };  /* Values of timer.kind. */
 #define SCAN_BATCH 1024u                  /* Requests scanned before the lock is briefly released. */
 
 /** The fields of a waiter that scans need, packed for cache locality. */
-struct entry {
-    uint64_t place, seen, region_epoch;
-    struct retained_request *kept;
+struct waiter_entry {
+    uint64_t location, page_writes, region_epoch;
+    struct retained_request *retained;
     enum wait_kind kind;
 };
 
 /** FIFO of the requests that wait for one job queue. */
 struct job_fifo {
     struct job_fifo *next;
-    uint64_t place, seen;        /* as in struct wait_for */
+    uint64_t location, page_writes;        /* See the fields of the same names in struct wait_condition. */
     struct retained_request *first, *last;
     const struct retained_request *woken; /* The request that was woken and is still running, or NULL. */
     struct timer timer;          /* Fires when the next job is due. */
@@ -38,12 +38,12 @@ struct wait_list {
     struct workers *workers; /* borrowed */
     pthread_t thread;
     _Atomic bool scan_requested;       /* waiting_request_scan() was called since the last scan. */
-    pthread_mutex_t lock;    /* Guards the fields below. */
+    pthread_mutex_t lock;       /* Guards the fields below. */
     pthread_cond_t changed;
-    struct entry *entry;     /* owned; all waiters, unordered */
+    struct waiter_entry *entry; /* owned; all waiters, unordered */
     uint32_t count, capacity;
     struct retained_request **bucket;    /* owned; LINE waiters, hashed by line */
-    struct job_fifo *rows;       /* owned */
+    struct job_fifo *fifos;       /* owned */
     uint64_t seed;           /* Hash seed, so that clients cannot force collisions. */
     struct timers timers;
     uint64_t bytes, bytes_max; /* Total over all tenants, and its limit. */
@@ -60,114 +60,114 @@ static struct retained_request **bucket_of(const struct wait_list *list, uint64_
     return &list->bucket[hash >> (64 - BUCKETS_SHIFT)];
 }
 
-static void share_add(struct wait_list *list, struct retained_request *kept)
+static void share_add(struct wait_list *list, struct retained_request *retained)
 {
-    struct waiting_share *share = kept->waiter.share;
-    kept->waiter.newer = NULL;
-    kept->waiter.older = share->newest;
-    *(share->newest ? &share->newest->waiter.newer : &share->oldest) = kept;
-    share->newest = kept;
-    share->bytes += kept->bytes;
-    list->bytes += kept->bytes;
+    struct waiting_share *share = retained->waiter.share;
+    retained->waiter.newer = NULL;
+    retained->waiter.older = share->newest;
+    *(share->newest ? &share->newest->waiter.newer : &share->oldest) = retained;
+    share->newest = retained;
+    share->bytes += retained->bytes;
+    list->bytes += retained->bytes;
 }
 
-static void share_remove(struct wait_list *list, struct retained_request *kept)
+static void share_remove(struct wait_list *list, struct retained_request *retained)
 {
-    struct waiter *waiter = &kept->waiter;
+    struct waiter *waiter = &retained->waiter;
     struct waiting_share *share = waiter->share;
     *(waiter->older ? &waiter->older->waiter.newer : &share->oldest) = waiter->newer;
     *(waiter->newer ? &waiter->newer->waiter.older : &share->newest) = waiter->older;
-    share->bytes -= kept->bytes;
-    list->bytes -= kept->bytes;
+    share->bytes -= retained->bytes;
+    list->bytes -= retained->bytes;
 }
 
 /* ---- job FIFOs; the lock is held ---- */
 
-static struct job_fifo *find_fifo(const struct wait_list *list, uint64_t place)
+static struct job_fifo *find_fifo(const struct wait_list *list, uint64_t location)
 {
-    struct job_fifo *row = list->rows;
-    while (row && row->place != place)
-        row = row->next;
-    return row;
+    struct job_fifo *fifo = list->fifos;
+    while (fifo && fifo->location != location)
+        fifo = fifo->next;
+    return fifo;
 }
 
 /** Finds or creates the FIFO for a job queue. Returns NULL if out of memory. */
-static struct job_fifo *get_fifo(struct waiting *waiting, uint64_t place)
+static struct job_fifo *get_fifo(struct waiting *waiting, uint64_t location)
 {
     struct wait_list *list = waiting->list;
-    struct job_fifo *row = find_fifo(list, place);
-    if (row || !(row = calloc(1, sizeof *row)))
-        return row;
-    row->place = place;
-    row->timer.kind = IS_FIFO;
-    row->next = list->rows;
-    list->rows = row;
-    atomic_fetch_add(&waiting->rows, 1);
-    return row;
+    struct job_fifo *fifo = find_fifo(list, location);
+    if (fifo || !(fifo = calloc(1, sizeof *fifo)))
+        return fifo;
+    fifo->location = location;
+    fifo->timer.kind = IS_FIFO;
+    fifo->next = list->fifos;
+    list->fifos = fifo;
+    atomic_fetch_add(&waiting->fifo_count, 1);
+    return fifo;
 }
 
-static void free_fifo_if_empty(struct waiting *waiting, struct job_fifo *row)
+static void free_fifo_if_empty(struct waiting *waiting, struct job_fifo *fifo)
 {
-    struct job_fifo **link = &waiting->list->rows;
-    if (row->first || row->woken)
+    struct job_fifo **link = &waiting->list->fifos;
+    if (fifo->first || fifo->woken)
         return;
-    while (*link != row)
+    while (*link != fifo)
         link = &(*link)->next;
-    *link = row->next;
-    timers_stop(&waiting->list->timers, &row->timer);
-    atomic_fetch_sub(&waiting->rows, 1);
-    free(row);
+    *link = fifo->next;
+    timers_stop(&waiting->list->timers, &fifo->timer);
+    atomic_fetch_sub(&waiting->fifo_count, 1);
+    free(fifo);
 }
 
 /** Detaches a request that could not be inserted, and frees its FIFO if that is empty. */
-static void detach_from_fifo(struct waiting *waiting, struct retained_request *kept)
+static void detach_from_fifo(struct waiting *waiting, struct retained_request *retained)
 {
-    struct job_fifo *row = kept->waiter.row;
-    if (!row || row->woken == kept)
+    struct job_fifo *fifo = retained->waiter.fifo;
+    if (!fifo || fifo->woken == retained)
         return;
-    kept->waiter.row = NULL;
-    free_fifo_if_empty(waiting, row);
+    retained->waiter.fifo = NULL;
+    free_fifo_if_empty(waiting, fifo);
 }
 
 /** Updates the FIFO with the latest known state of its job queue. */
-static void update_fifo(struct wait_list *list, struct job_fifo *row, const struct wait_for *wait)
+static void update_fifo(struct wait_list *list, struct job_fifo *fifo, const struct wait_condition *wait)
 {
-    row->seen = wait->seen;
+    fifo->page_writes = wait->page_writes;
     if (!wait->due_ns) {
-        timers_stop(&list->timers, &row->timer);
+        timers_stop(&list->timers, &fifo->timer);
         return;
     }
-    timers_set(&list->timers, &row->timer, wait->due_ns);
+    timers_set(&list->timers, &fifo->timer, wait->due_ns);
     if (wait->due_ns < list->wake_ns)
         pthread_cond_signal(&list->changed);
 }
 
-/** Appends the request to waiter.row, or puts it back in front if it was just woken from there. */
-static void fifo_add(struct wait_list *list, struct retained_request *kept)
+/** Appends the request to waiter.fifo, or puts it back in front if it was just woken from there. */
+static void fifo_add(struct wait_list *list, struct retained_request *retained)
 {
-    struct waiter *waiter = &kept->waiter;
-    struct job_fifo *row = waiter->row;
-    bool was_woken = row->woken == kept;
+    struct waiter *waiter = &retained->waiter;
+    struct job_fifo *fifo = waiter->fifo;
+    bool was_woken = fifo->woken == retained;
     if (was_woken)
-        row->woken = NULL;
-    if (was_woken || (!row->first && !row->woken))
-        update_fifo(list, row, &waiter->wait);
-    waiter->fifo_prev = was_woken ? NULL : row->last;
-    waiter->fifo_next = was_woken ? row->first : NULL;
-    *(waiter->fifo_prev ? &waiter->fifo_prev->waiter.fifo_next : &row->first) = kept;
-    *(waiter->fifo_next ? &waiter->fifo_next->waiter.fifo_prev : &row->last) = kept;
+        fifo->woken = NULL;
+    if (was_woken || (!fifo->first && !fifo->woken))
+        update_fifo(list, fifo, &waiter->wait);
+    waiter->fifo_prev = was_woken ? NULL : fifo->last;
+    waiter->fifo_next = was_woken ? fifo->first : NULL;
+    *(waiter->fifo_prev ? &waiter->fifo_prev->waiter.fifo_next : &fifo->first) = retained;
+    *(waiter->fifo_next ? &waiter->fifo_next->waiter.fifo_prev : &fifo->last) = retained;
 }
 
-static void fifo_remove(struct waiting *waiting, struct retained_request *kept)
+static void fifo_remove(struct waiting *waiting, struct retained_request *retained)
 {
-    struct waiter *waiter = &kept->waiter;
-    struct job_fifo *row = waiter->row;
-    *(waiter->fifo_prev ? &waiter->fifo_prev->waiter.fifo_next : &row->first) = waiter->fifo_next;
-    *(waiter->fifo_next ? &waiter->fifo_next->waiter.fifo_prev : &row->last) = waiter->fifo_prev;
-    if (row->woken == kept)
+    struct waiter *waiter = &retained->waiter;
+    struct job_fifo *fifo = waiter->fifo;
+    *(waiter->fifo_prev ? &waiter->fifo_prev->waiter.fifo_next : &fifo->first) = waiter->fifo_next;
+    *(waiter->fifo_next ? &waiter->fifo_next->waiter.fifo_prev : &fifo->last) = waiter->fifo_prev;
+    if (fifo->woken == retained)
         return;
-    waiter->row = NULL;
-    free_fifo_if_empty(waiting, row);
+    waiter->fifo = NULL;
+    free_fifo_if_empty(waiting, fifo);
 }
 
 /* ---- the list; the lock is held ---- */
@@ -180,7 +180,7 @@ static bool reserve_entry(struct wait_list *list)
     if (list->count < list->capacity)
         return true;
     uint32_t capacity = list->capacity ? 2 * list->capacity : 64;
-    struct entry *larger = realloc(list->entry, capacity * sizeof *larger);
+    struct waiter_entry *larger = realloc(list->entry, capacity * sizeof *larger);
     if (!larger)
         return false;
     list->entry = larger;
@@ -188,28 +188,29 @@ static bool reserve_entry(struct wait_list *list)
     return true;
 }
 
-static void add_waiter(struct waiting *waiting, struct retained_request *kept)
+static void add_waiter(struct waiting *waiting, struct retained_request *retained)
 {
     struct wait_list *list = waiting->list;
-    struct waiter *waiter = &kept->waiter;
-    const struct wait_for *wait = &waiter->wait;
+    struct waiter *waiter = &retained->waiter;
+    const struct wait_condition *wait = &waiter->wait;
     waiter->index = list->count++;
-    list->entry[waiter->index] = (struct entry){wait->place, wait->seen, wait->kind == WAIT_PAGE ? wait->region_epoch : 0, kept, wait->kind};
+    list->entry[waiter->index] = (struct waiter_entry){wait->location, wait->page_writes, wait->kind == WAIT_PAGE ? wait->region_epoch : 0, retained,
+                                                       wait->kind};
     if (wait->kind != WAIT_THAW)
-        share_add(list, kept);
+        share_add(list, retained);
     if (wait->kind == WAIT_LINE) {
-        waiter->bucket_link = bucket_of(list, wait->place);
+        waiter->bucket_link = bucket_of(list, wait->location);
         waiter->bucket_next = *waiter->bucket_link;
         if (waiter->bucket_next)
             waiter->bucket_next->waiter.bucket_link = &waiter->bucket_next;
-        *waiter->bucket_link = kept;
+        *waiter->bucket_link = retained;
     }
     if (wait->kind == WAIT_JOB)
-        fifo_add(list, kept);
+        fifo_add(list, retained);
     atomic_fetch_add(&waiting->count[wait->kind], 1);
-    bool is_first = waiting_is_watching(wait->kind) && atomic_fetch_add(&waiting->watching, 1) == 0;
-    uint64_t until_ns = kept->deadline_ns;
-    if (waiting_is_watching(wait->kind) && wait->until_ns && (!until_ns || wait->until_ns < until_ns))
+    bool is_first = wait_kind_polls_pages(wait->kind) && atomic_fetch_add(&waiting->watching, 1) == 0;
+    uint64_t until_ns = retained->deadline_ns;
+    if (wait_kind_polls_pages(wait->kind) && wait->until_ns && (!until_ns || wait->until_ns < until_ns))
         until_ns = wait->until_ns;
     if (until_ns && wait->kind != WAIT_LOCK)
         timers_set(&list->timers, &waiter->timer, until_ns);
@@ -217,43 +218,43 @@ static void add_waiter(struct waiting *waiting, struct retained_request *kept)
         pthread_cond_signal(&list->changed);
 }
 
-static void remove_waiter(struct waiting *waiting, struct retained_request *kept)
+static void remove_waiter(struct waiting *waiting, struct retained_request *retained)
 {
     struct wait_list *list = waiting->list;
-    struct waiter *waiter = &kept->waiter;
-    struct entry *last = &list->entry[--list->count];
+    struct waiter *waiter = &retained->waiter;
+    struct waiter_entry *last = &list->entry[--list->count];
     list->entry[waiter->index] = *last;
-    last->kept->waiter.index = waiter->index;
+    last->retained->waiter.index = waiter->index;
     timers_stop(&list->timers, &waiter->timer);
     if (waiter->wait.kind != WAIT_THAW)
-        share_remove(list, kept);
+        share_remove(list, retained);
     if (waiter->wait.kind == WAIT_LINE) {
         *waiter->bucket_link = waiter->bucket_next;
         if (waiter->bucket_next)
             waiter->bucket_next->waiter.bucket_link = waiter->bucket_link;
     }
     if (waiter->wait.kind == WAIT_JOB)
-        fifo_remove(waiting, kept);
+        fifo_remove(waiting, retained);
     atomic_fetch_sub(&waiting->count[waiter->wait.kind], 1);
-    atomic_fetch_sub(&waiting->watching, waiting_is_watching(waiter->wait.kind));
+    atomic_fetch_sub(&waiting->watching, wait_kind_polls_pages(waiter->wait.kind));
 }
 
 /** Removes the request from the list and passes it to the workers. */
-static void wake_waiter(struct waiting *waiting, struct retained_request *kept)
+static void wake_waiter(struct waiting *waiting, struct retained_request *retained)
 {
-    remove_waiter(waiting, kept);
-    workers_put(waiting->list->workers, &kept->task);
+    remove_waiter(waiting, retained);
+    workers_submit(waiting->list->workers, &retained->task);
 }
 
 /** Wakes the head of the FIFO, unless a request from it is still running. */
-static void wake_first(struct waiting *waiting, struct job_fifo *row)
+static void wake_first(struct waiting *waiting, struct job_fifo *fifo)
 {
-    struct retained_request *kept = row->first;
-    if (row->woken || !kept)
+    struct retained_request *retained = fifo->first;
+    if (fifo->woken || !retained)
         return;
-    row->woken = kept;
-    timers_stop(&waiting->list->timers, &row->timer);
-    wake_waiter(waiting, kept);
+    fifo->woken = retained;
+    timers_stop(&waiting->list->timers, &fifo->timer);
+    wake_waiter(waiting, retained);
 }
 
 static bool exceeds_share(const struct wait_list *list, const struct waiting_share *share)
@@ -261,24 +262,24 @@ static bool exceeds_share(const struct wait_list *list, const struct waiting_sha
     return share->oldest != share->newest && share->bytes + list->bytes > list->bytes_max; /* a single request may always wait */
 }
 
-static void reject_waiter(struct waiting *waiting, struct retained_request *kept, enum mcomp_status status, const char *text)
+static void reject_waiter(struct waiting *waiting, struct retained_request *retained, enum mcomp_status status, const char *text)
 {
-    kept->refusal = status;
-    kept->refusal_text = text;
-    wake_waiter(waiting, kept);
+    retained->refusal = status;
+    retained->refusal_text = text;
+    wake_waiter(waiting, retained);
 }
 
 /** Evicts a tenant's oldest waiters until it is within its share. Lock waiters stay, so that they keep their place in the queue. */
 static void trim_share(struct waiting *waiting, struct waiting_share *share)
 {
     struct wait_list *list = waiting->list;
-    for (struct retained_request *kept = share->oldest, *newer; kept && exceeds_share(list, share); kept = newer) {
-        newer = kept->waiter.newer;
-        if (kept->waiter.wait.kind == WAIT_LINE) {
-            reject_waiter(waiting, kept, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
-        } else if (waiting_is_watching(kept->waiter.wait.kind)) {
-            kept->waiter.wait.until_ns = 1; /* as if it had timed out */
-            wake_waiter(waiting, kept);
+    for (struct retained_request *retained = share->oldest, *newer; retained && exceeds_share(list, share); retained = newer) {
+        newer = retained->waiter.newer;
+        if (retained->waiter.wait.kind == WAIT_LINE) {
+            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
+        } else if (wait_kind_polls_pages(retained->waiter.wait.kind)) {
+            retained->waiter.wait.until_ns = 1; /* as if it had timed out */
+            wake_waiter(waiting, retained);
         }
     }
 }
@@ -286,30 +287,30 @@ static void trim_share(struct waiting *waiting, struct waiting_share *share)
 /* ---- changes ---- */
 
 /** Returns true if the request's region may have been reallocated. */
-static bool is_for_old_region(const struct wait_list *list, const struct entry *entry)
+static bool has_stale_region(const struct wait_list *list, const struct waiter_entry *entry)
 {
     return __builtin_expect(entry->region_epoch != 0, 0) && entry->region_epoch != segment_region_epoch(list->segment);
 }
 
 /** Returns true if the condition that the request waits for is met. */
-static bool is_ready(const struct wait_list *list, struct entry *entry)
+static bool is_ready(const struct wait_list *list, struct waiter_entry *entry)
 {
-    const struct wait_for *wait = &entry->kept->waiter.wait;
+    const struct wait_condition *wait = &entry->retained->waiter.wait;
     uint64_t line, writes;
-    uint8_t found[sizeof wait->wanted];
+    uint8_t found[sizeof wait->expected];
     if (wait->kind == WAIT_THAW)
         return !segment_is_frozen(list->segment);
     if (wait->kind == WAIT_LINE)
-        return !segment_find_lock(list->segment, wait->place << LAYOUT_LINE_SHIFT, 1, wait->writes, &line);
-    if (is_for_old_region(list, entry))
+        return !segment_find_lock(list->segment, wait->location << LAYOUT_LINE_SHIFT, 1, wait->writes, &line);
+    if (has_stale_region(list, entry))
         return true;
-    writes = segment_page_writes(list->segment, wait->place); /* before the bytes are read */
-    if (!wait->bytes || writes == entry->seen)
-        return writes != entry->seen;
-    if (segment_read(list->segment, wait->place, wait->bytes, found, false) != SEGMENT_DONE)
+    writes = segment_page_writes(list->segment, wait->location); /* read the write counter before the bytes, so that no change is missed */
+    if (!wait->bytes || writes == entry->page_writes)
+        return writes != entry->page_writes;
+    if (segment_read(list->segment, wait->location, wait->bytes, found, false) != SEGMENT_DONE)
         return false; /* a write is in progress; the next scan retries */
-    entry->seen = writes;
-    return memcmp(found, wait->wanted, wait->bytes) == 0;
+    entry->page_writes = writes;
+    return memcmp(found, wait->expected, wait->bytes) == 0;
 }
 
 /** Checks all waiters of one kind. The lock is released periodically. That is safe: new waiters check for themselves, and a removed entry
@@ -318,11 +319,11 @@ static void scan_waiters(struct waiting *waiting, enum wait_kind kind)
 {
     struct wait_list *list = waiting->list;
     for (uint32_t i = list->count, scanned = 1; i > 0; scanned++) {
-        struct entry *entry = &list->entry[--i];
-        bool is_unchanged = kind == WAIT_PAGE && segment_page_writes(list->segment, entry->place) == entry->seen &&
-                            !is_for_old_region(list, entry); /* the common case, which avoids touching the request */
+        struct waiter_entry *entry = &list->entry[--i];
+        bool is_unchanged = kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes &&
+                            !has_stale_region(list, entry); /* the common case, which avoids touching the request */
         if (entry->kind == kind && !is_unchanged && is_ready(list, entry))
-            wake_waiter(waiting, entry->kept);
+            wake_waiter(waiting, entry->retained);
         if (scanned % SCAN_BATCH == 0) {
             pthread_mutex_unlock(&list->lock);
             pthread_mutex_lock(&list->lock);
@@ -334,12 +335,12 @@ static void scan_waiters(struct waiting *waiting, enum wait_kind kind)
 static void scan_fifos(struct waiting *waiting)
 {
     struct wait_list *list = waiting->list;
-    for (struct job_fifo *row = list->rows; row; row = row->next)
-        if (!row->woken && segment_page_writes(list->segment, row->place) != row->seen)
-            wake_first(waiting, row); /* does not free the FIFO */
+    for (struct job_fifo *fifo = list->fifos; fifo; fifo = fifo->next)
+        if (!fifo->woken && segment_page_writes(list->segment, fifo->location) != fifo->page_writes)
+            wake_first(waiting, fifo); /* does not free the FIFO */
 }
 
-void waiting_thawed(struct waiting *waiting)
+void waiting_notify_thaw(struct waiting *waiting)
 {
     struct wait_list *list = waiting->list;
     pthread_mutex_lock(&list->lock);
@@ -347,10 +348,10 @@ void waiting_thawed(struct waiting *waiting)
     pthread_mutex_unlock(&list->lock);
 }
 
-void waiting_unlocked_all(struct waiting *waiting)
+void waiting_notify_unlock_all(struct waiting *waiting)
 {
     struct wait_list *list = waiting->list;
-    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_put() */
+    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_add() */
     if (atomic_load_explicit(&waiting->count[WAIT_LINE], memory_order_relaxed) == 0)
         return;
     pthread_mutex_lock(&list->lock);
@@ -361,19 +362,19 @@ void waiting_unlocked_all(struct waiting *waiting)
 static void scan_line(struct waiting *waiting, uint64_t line)
 {
     struct wait_list *list = waiting->list;
-    for (struct retained_request *kept = *bucket_of(list, line), *next; kept; kept = next) {
-        next = kept->waiter.bucket_next;
-        if (kept->waiter.wait.place == line && is_ready(list, &list->entry[kept->waiter.index]))
-            wake_waiter(waiting, kept);
+    for (struct retained_request *retained = *bucket_of(list, line), *next; retained; retained = next) {
+        next = retained->waiter.bucket_next;
+        if (retained->waiter.wait.location == line && is_ready(list, &list->entry[retained->waiter.index]))
+            wake_waiter(waiting, retained);
     }
 }
 
-void waiting_unlocked(void *arg, const struct layout_lock *locks, uint32_t count)
+void waiting_notify_unlock(void *arg, const struct layout_lock *locks, uint32_t count)
 {
     struct waiting *waiting = arg;
     struct wait_list *list = waiting->list;
     uint64_t lines = 0;
-    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_put() */
+    atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in waiting_add() */
     if (atomic_load_explicit(&waiting->count[WAIT_LINE], memory_order_relaxed) == 0)
         return;
     for (uint32_t i = 0; i < count; i++)
@@ -400,81 +401,81 @@ void waiting_request_scan(struct waiting *waiting)
 
 /* ---- requests ---- */
 
-void waiting_put(struct waiting *waiting, struct retained_request *kept)
+void waiting_add(struct waiting *waiting, struct retained_request *retained)
 {
     struct wait_list *list = waiting->list;
-    struct waiting_share *share = kept->waiter.share;
-    bool is_job = kept->waiter.wait.kind == WAIT_JOB;
+    struct waiting_share *share = retained->waiter.share;
+    bool is_job = retained->waiter.wait.kind == WAIT_JOB;
     pthread_mutex_lock(&list->lock);
-    if (is_job && !kept->waiter.row)
-        kept->waiter.row = get_fifo(waiting, kept->waiter.wait.place);
-    if (!reserve_entry(list) || (is_job && !kept->waiter.row)) {
-        kept->refusal = MCOMP_RESOURCE_EXHAUSTED;
-        kept->refusal_text = "the node is out of memory";
-        detach_from_fifo(waiting, kept);
-        workers_put(list->workers, &kept->task);
+    if (is_job && !retained->waiter.fifo)
+        retained->waiter.fifo = get_fifo(waiting, retained->waiter.wait.location);
+    if (!reserve_entry(list) || (is_job && !retained->waiter.fifo)) {
+        retained->refusal = MCOMP_RESOURCE_EXHAUSTED;
+        retained->refusal_text = "the node is out of memory";
+        detach_from_fifo(waiting, retained);
+        workers_submit(list->workers, &retained->task);
         pthread_mutex_unlock(&list->lock);
         return;
     }
-    add_waiter(waiting, kept);
+    add_waiter(waiting, retained);
     atomic_thread_fence(memory_order_seq_cst); /* the thread that makes the change checks for waiters, so one of us sees the other */
     if (is_job && !list->rejecting)
         scan_fifos(waiting);
-    else if (!is_job && is_ready(list, &list->entry[kept->waiter.index]))
-        wake_waiter(waiting, kept);
-    else if (list->rejecting && kept->waiter.wait.kind != WAIT_THAW)
-        reject_waiter(waiting, kept, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
+    else if (!is_job && is_ready(list, &list->entry[retained->waiter.index]))
+        wake_waiter(waiting, retained);
+    else if (list->rejecting && retained->waiter.wait.kind != WAIT_THAW)
+        reject_waiter(waiting, retained, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
     trim_share(waiting, share);
     pthread_mutex_unlock(&list->lock);
 }
 
-bool waiting_hold(struct waiting *waiting, struct retained_request *kept)
+bool waiting_add_lock_waiter(struct waiting *waiting, struct retained_request *retained)
 {
     struct wait_list *list = waiting->list;
-    kept->waiter.wait.kind = WAIT_LOCK;
+    retained->waiter.wait.kind = WAIT_LOCK;
     pthread_mutex_lock(&list->lock);
     bool fits = reserve_entry(list);
     if (fits)
-        add_waiter(waiting, kept);
-    if (fits && exceeds_share(list, kept->waiter.share)) {
-        remove_waiter(waiting, kept);
+        add_waiter(waiting, retained);
+    if (fits && exceeds_share(list, retained->waiter.share)) {
+        remove_waiter(waiting, retained);
         fits = false;
     }
     pthread_mutex_unlock(&list->lock);
     return fits;
 }
 
-void waiting_release(struct waiting *waiting, struct retained_request *kept)
+void waiting_remove_lock_waiter(struct waiting *waiting, struct retained_request *retained)
 {
     pthread_mutex_lock(&waiting->list->lock);
-    remove_waiter(waiting, kept);
+    remove_waiter(waiting, retained);
     pthread_mutex_unlock(&waiting->list->lock);
 }
 
-bool waiting_has_job_waiters(struct waiting *waiting, uint64_t place)
+bool waiting_has_job_waiters(struct waiting *waiting, uint64_t location)
 {
     struct wait_list *list = waiting->list;
-    if (atomic_load(&waiting->rows) == 0)
+    if (atomic_load(&waiting->fifo_count) == 0)
         return false;
     pthread_mutex_lock(&list->lock);
-    bool has_row = find_fifo(list, place);
+    bool has_row = find_fifo(list, location);
     pthread_mutex_unlock(&list->lock);
     return has_row;
 }
 
-void waiting_job_done(struct waiting *waiting, struct retained_request *kept)
+void waiting_job_done(struct waiting *waiting, struct retained_request *retained)
 {
     struct wait_list *list = waiting->list;
-    struct job_fifo *row = kept->waiter.row;
+    struct job_fifo *fifo = retained->waiter.fifo;
     pthread_mutex_lock(&list->lock);
-    MC_ASSERT(row->woken == kept);
-    kept->waiter.row = NULL;
-    row->woken = NULL;
-    if (row->first) {
-        update_fifo(list, row, &kept->waiter.wait);
+    MC_ASSERT(fifo->woken == retained);
+    retained->waiter.fifo = NULL;
+    fifo->woken = NULL;
+    if (fifo->first) {
+        update_fifo(list, fifo, &retained->waiter.wait);
         scan_fifos(waiting);
     }
-    free_fifo_if_empty(waiting, row);
+    free_fifo_if_empty(waiting, fifo);
     pthread_mutex_unlock(&list->lock);
 }
 
@@ -485,7 +486,7 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
     alarm->timer.kind = IS_ALARM;
     if (at_ns == UINT64_MAX)
         timers_stop(&list->timers, &alarm->timer);
-    else if (!atomic_load(&alarm->rang))
+    else if (!atomic_load(&alarm->fired))
         timers_set(&list->timers, &alarm->timer, at_ns);
     if (at_ns < list->wake_ns)
         pthread_cond_signal(&list->changed);
@@ -493,29 +494,29 @@ void waiting_set_alarm(struct waiting *waiting, struct alarm *alarm, uint64_t at
 }
 
 /** Refuses the connection's requests that were checked before its `revocations`-th loss of rights, or all of them if that is 0. */
-static void refuse_watching(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
+static void reject_page_waiters(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
 {
     struct wait_list *list = waiting->list;
     if (atomic_load(&waiting->watching) == 0)
         return;
     pthread_mutex_lock(&list->lock);
-    for (struct retained_request *kept = share->oldest, *newer; kept; kept = newer) {
-        newer = kept->waiter.newer;
-        if (kept->conn == conn && waiting_is_watching(kept->waiter.wait.kind) && (!revocations || kept->revocations < revocations))
-            reject_waiter(waiting, kept, MCOMP_UNAVAILABLE, revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
+    for (struct retained_request *retained = share->oldest, *newer; retained; retained = newer) {
+        newer = retained->waiter.newer;
+        if (retained->conn == conn && wait_kind_polls_pages(retained->waiter.wait.kind) && (!revocations || retained->revocations < revocations))
+            reject_waiter(waiting, retained, MCOMP_UNAVAILABLE, revocations ? "the client's rights changed while the request waited" : NODE_STOPPING_TEXT);
     }
     pthread_mutex_unlock(&list->lock);
 }
 
 void waiting_disconnect(struct waiting *waiting, const struct conn *conn, struct waiting_share *share)
 {
-    refuse_watching(waiting, conn, share, 0);
+    reject_page_waiters(waiting, conn, share, 0);
 }
 
 void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct waiting_share *share, uint32_t revocations)
 {
     if (revocations > 0)
-        refuse_watching(waiting, conn, share, revocations);
+        reject_page_waiters(waiting, conn, share, revocations);
 }
 
 /* ---- the thread ---- */
@@ -532,8 +533,8 @@ static void fire_timer(struct waiting *waiting, struct timer *timer)
         return;
     }
     struct alarm *alarm = (struct alarm *)(void *)((char *)timer - offsetof(struct alarm, timer));
-    atomic_store(&alarm->rang, true);
-    workers_put(waiting->list->workers, &alarm->task);
+    atomic_store(&alarm->fired, true);
+    workers_submit(waiting->list->workers, &alarm->task);
 }
 
 static void sleep_until(struct wait_list *list, uint64_t at_ns)
@@ -618,8 +619,8 @@ void waiting_refuse_all(struct waiting *waiting)
     pthread_mutex_lock(&list->lock);
     list->rejecting = true;
     for (uint32_t i = list->count; i > 0; i--)
-        if (list->entry[i - 1].kind == WAIT_LINE || waiting_is_watching(list->entry[i - 1].kind))
-            reject_waiter(waiting, list->entry[i - 1].kept, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
+        if (list->entry[i - 1].kind == WAIT_LINE || wait_kind_polls_pages(list->entry[i - 1].kind))
+            reject_waiter(waiting, list->entry[i - 1].retained, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
     pthread_mutex_unlock(&list->lock);
 }
 

@@ -28,28 +28,28 @@ struct segment;
 
 enum wait_kind {
     WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it is the only one that counts as in flight. */
-    WAIT_LINE, /* A prepared transaction has locked a line. */
+    WAIT_LINE, /* A prepared transaction has locked a line (64 bytes) that the request needs. */
     WAIT_PAGE, /* The request waits for the contents of a page to change. */
     WAIT_LOCK, /* A lock is held. The lock service orders these requests and answers them. */
     WAIT_JOB,  /* A job queue has no available job. Waiters for the same queue are served in order. */
     WAIT_KINDS
 };
 
-struct wait_for {
+struct wait_condition {
     enum wait_kind kind;
-    bool writes;        /* LINE: the request writes, so shared locks block it too. */
-    uint8_t bytes;      /* PAGE: if nonzero, wake only when this many bytes at `place`, all in one page, equal `wanted`. */
-    uint8_t wanted[8];
-    uint64_t place;     /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
-    uint64_t seen;      /* PAGE, JOB: segment_page_writes() from before the bytes were read. */
-    uint64_t until_ns;  /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
+    bool writes;          /* LINE: the request writes, so shared locks block it too. */
+    uint8_t bytes;        /* PAGE: if nonzero, wake only when this many bytes at `location`, all in one page, equal `expected`. */
+    uint8_t expected[8];
+    uint64_t location;    /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
+    uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. */
+    uint64_t until_ns;    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
     uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
     uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. */
 };
 
 struct job_fifo;
 
-static inline bool waiting_is_watching(enum wait_kind kind)
+static inline bool wait_kind_polls_pages(enum wait_kind kind)
 {
     return kind == WAIT_PAGE || kind == WAIT_JOB;
 }
@@ -62,12 +62,12 @@ struct waiting_share {
 
 /** The wait list's state in a retained request. */
 struct waiter {
-    struct wait_for wait;
+    struct wait_condition wait;
     struct waiting_share *share;
     struct retained_request *older, *newer;            /* Links in the tenant's list. */
     struct retained_request *bucket_next, **bucket_link; /* LINE: links in the hash bucket. */
     struct retained_request *fifo_prev, *fifo_next;          /* JOB: links in the FIFO. */
-    struct job_fifo *row;                       /* JOB: the FIFO that it waits in or was woken from. */
+    struct job_fifo *fifo;                       /* JOB: the FIFO that it waits in or was woken from. */
     uint32_t index;                        /* Index in the array of all waiters. */
     struct timer timer;
 };
@@ -76,13 +76,13 @@ struct waiter {
 struct alarm {
     struct task task;
     struct timer timer;
-    _Atomic bool rang; /* Set when the alarm fires. The task clears it. */
+    _Atomic bool fired; /* Set when the alarm fires. The task clears it. */
 };
 
 struct waiting {
     _Atomic uint32_t count[WAIT_KINDS];
-    _Atomic uint32_t watching; /* Number of PAGE and JOB waiters. */
-    _Atomic uint32_t rows;     /* Number of FIFOs of JOB waiters. */
+    _Atomic uint32_t watching;   /* Number of PAGE and JOB waiters. */
+    _Atomic uint32_t fifo_count; /* Number of FIFOs of JOB waiters. */
     struct wait_list *list; /* owned */
 };
 
@@ -95,21 +95,21 @@ void waiting_refuse_all(struct waiting *waiting);
 void waiting_stop(struct waiting *waiting);
 
 /** Takes ownership of a request whose waiter.wait and waiter.share are set. Rechecks the condition after inserting it, so that no wakeup is lost. */
-void waiting_put(struct waiting *waiting, struct retained_request *kept);
+void waiting_add(struct waiting *waiting, struct retained_request *retained);
 
-/** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_release(). Returns false if the tenant's share is full. */
-bool waiting_hold(struct waiting *waiting, struct retained_request *kept);
-void waiting_release(struct waiting *waiting, struct retained_request *kept);
+/** Accounts for a WAIT_LOCK request. The caller answers it, after waiting_remove_lock_waiter(). Returns false if the tenant's share is full. */
+bool waiting_add_lock_waiter(struct waiting *waiting, struct retained_request *retained);
+void waiting_remove_lock_waiter(struct waiting *waiting, struct retained_request *retained);
 
 /* Requests for jobs are served in arrival order, and each job wakes only one. The head of a FIFO is woken when its job queue changes or the
  * next job is due. No other request in that FIFO is woken until it completes or waits again. */
 
 /** Returns true if requests are waiting for this job queue. A new request must then join them, with due_ns set to 1. */
-bool waiting_has_job_waiters(struct waiting *waiting, uint64_t place);
+bool waiting_has_job_waiters(struct waiting *waiting, uint64_t location);
 
 /** Reports that a request woken from a FIFO has completed. Its waiter.wait describes the job queue as it last saw it; the next waiter is
  *  woken when that changes. */
-void waiting_job_done(struct waiting *waiting, struct retained_request *kept);
+void waiting_job_done(struct waiting *waiting, struct retained_request *retained);
 
 /** Sets or moves the alarm; UINT64_MAX cancels it. Has no effect while it has fired and its task has not run. Only one alarm is supported,
  *  used by one thread at a time. */
@@ -125,17 +125,17 @@ void waiting_revoke(struct waiting *waiting, const struct conn *conn, struct wai
 /* The following functions are thread-safe. */
 
 /** Wakes the requests that wait for the segment to accept writes again. */
-void waiting_thawed(struct waiting *waiting);
+void waiting_notify_thaw(struct waiting *waiting);
 /** Wakes the requests that wait for these lines. Callback for segment_set_unlocked(); `waiting` is a struct waiting. */
-void waiting_unlocked(void *waiting, const struct layout_lock *locks, uint32_t count);
+void waiting_notify_unlock(void *waiting, const struct layout_lock *locks, uint32_t count);
 /** Rechecks all requests that wait for a line. */
-void waiting_unlocked_all(struct waiting *waiting);
+void waiting_notify_unlock_all(struct waiting *waiting);
 /** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms, since not all writers
  *  call this. */
 void waiting_request_scan(struct waiting *waiting);
 
 /** Signals that data may have changed. Call it once per batch, and once per request on a worker. */
-static inline void waiting_changed(struct waiting *waiting)
+static inline void waiting_notify_change(struct waiting *waiting)
 {
     if (__builtin_expect(atomic_load_explicit(&waiting->watching, memory_order_relaxed) > 0, 0))
         waiting_request_scan(waiting);

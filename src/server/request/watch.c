@@ -94,7 +94,8 @@ static bool reply_with_changes(struct conn *conn, const struct watch *watch)
     uint32_t start = (uint32_t)(io->watch_polls * WATCH_REPLY_PAGES % watch->pages);
     for (uint32_t i = 0; i < watch->pages && count < WATCH_REPLY_PAGES; i++) {
         uint32_t index = start + i < watch->pages ? start + i : start + i - watch->pages;
-        uint64_t version = segment_page_writes(io->server->node.segment, (first + index) * PAGE_BYTES) + 1; /* before the bytes are read */
+        /* read the write counter before the bytes, so that no change is missed */
+        uint64_t version = segment_page_writes(io->server->node.segment, (first + index) * PAGE_BYTES) + 1;
         if (version == watch->seen[index] || !copy_page(conn, watch, index, version, &page[count]))
             continue;
         bytes += page[count].data.len;
@@ -128,7 +129,7 @@ static void adjust_watched_pages(struct conn *conn, uint32_t change)
     struct io_thread *io = conn->io;
     conn->watched_pages += change;
     io->watched_pages += change;
-    conn->caller.tenant->part[io->index].watched_pages += change;
+    conn->caller.tenant->usage[io->index].watched_pages += change;
 }
 
 static void free_watch(struct conn *conn, struct watch *watch)
@@ -150,7 +151,7 @@ static struct tenant *find_largest_watcher(struct io_thread *io)
     struct tenant *largest = NULL;
     for (const struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
         time_slice_charge(io, sizeof *conn);
-        if (conn->watches && (!largest || conn->caller.tenant->part[io->index].watched_pages > largest->part[io->index].watched_pages))
+        if (conn->watches && (!largest || conn->caller.tenant->usage[io->index].watched_pages > largest->usage[io->index].watched_pages))
             largest = conn->caller.tenant;
     }
     return largest;
@@ -161,11 +162,11 @@ static struct tenant *find_largest_watcher(struct io_thread *io)
 static bool evict_watches(struct conn *newcomer, uint32_t pages)
 {
     struct io_thread *io = newcomer->io;
-    uint64_t own = newcomer->caller.tenant->part[io->index].watched_pages + pages;
+    uint64_t own = newcomer->caller.tenant->usage[io->index].watched_pages + pages;
     if (io->watched_pages < 2 * own) /* no other tenant can have more */
         return false;
     const struct tenant *largest = find_largest_watcher(io);
-    if (!largest || largest->part[io->index].watched_pages < own + pages)
+    if (!largest || largest->usage[io->index].watched_pages < own + pages)
         return false;
     for (struct conn *conn = TAILQ_FIRST(&io->conns); conn; conn = TAILQ_NEXT(conn, link)) {
         for (struct watch *watch = conn->caller.tenant == largest ? conn->watches : NULL; watch; watch = watch->next) {
@@ -188,18 +189,18 @@ static bool has_all_versions(const struct watch *watch)
     return true;
 }
 
-enum execute_result run_watch(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_watch(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct conn *conn = reply->caller->conn;
     struct io_thread *io = conn->io;
     uint64_t pages = pages_of(request->address, request->length);
     if (conn->watched_pages + pages > WATCH_CONN_PAGES_MAX ||
         (io->watched_pages + pages > WATCH_IO_PAGES_MAX && !evict_watches(conn, (uint32_t)pages)))
-        return reply_fail(with->node, request, reply, MCOMP_RESOURCE_EXHAUSTED,
+        return reply_fail(executor->node, request, reply, MCOMP_RESOURCE_EXHAUSTED,
                           "the node cannot watch more pages; try again later, or watch a shorter range");
-    struct watch *watch = create_watch(with->node, request);
+    struct watch *watch = create_watch(executor->node, request);
     if (!watch)
-        return reply_fail_memory(with->node, request, reply);
+        return reply_fail_memory(executor->node, request, reply);
     if (io->watched_pages == 0)
         ev_timer_again(io->loop, &io->watch_timer);
     adjust_watched_pages(conn, watch->pages);
@@ -211,7 +212,7 @@ enum execute_result run_watch(const struct executor *with, const struct wire_req
         watch->next = conn->watches;
         conn->watches = watch;
     }
-    return EXECUTED_KEPT;
+    return EXECUTED_RETAINED;
 }
 
 void watch_finish_all(struct conn *conn)
@@ -220,10 +221,10 @@ void watch_finish_all(struct conn *conn)
         put_reply(conn, watch, NULL, 0, 0);
     if (conn->watches)
         conn_flush(conn);
-    watch_drop(conn);
+    watch_free_all(conn);
 }
 
-void watch_drop(struct conn *conn)
+void watch_free_all(struct conn *conn)
 {
     while (conn->watches) {
         struct watch *watch = conn->watches;
@@ -239,7 +240,7 @@ void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed)
         bool expired = now_ns >= watch->until_ns;
         if (closed) {
             conn_answer_error(conn, &request, MCOMP_UNAVAILABLE, closed);
-        } else if (is_old_epoch(&conn->io->server->node, watch->region_epoch)) {
+        } else if (has_stale_region_epoch(&conn->io->server->node, watch->region_epoch)) {
             conn_answer_error(conn, &request, MCOMP_ABORTED, OLD_EPOCH_TEXT);
         } else if ((!expired && now_ns < watch->from_ns) || !reply_with_changes(conn, watch)) {
             if (!expired) {

@@ -22,7 +22,7 @@
 void watch_finish_all(struct conn *conn);
 
 /** Frees the connection's watches without replying. */
-void watch_drop(struct conn *conn);
+void watch_free_all(struct conn *conn);
 
 /** Polls the connection's watches, and sends all replies at once. If `closed` is not NULL, fails them with that message. */
 void watch_poll(struct conn *conn, uint64_t now_ns, const char *closed);

@@ -9,7 +9,7 @@
 
 struct worker {
     struct workers *workers; /* borrowed */
-    struct executor with;
+    struct executor executor;
     pthread_t thread;
     struct arena arena;
     struct stats stats;
@@ -42,7 +42,7 @@ static void *worker_main(void *arg)
         }
         workers->waiting--;
         pthread_mutex_unlock(&workers->lock);
-        task->run(task, &worker->with);
+        task->run(task, &worker->executor);
         pthread_mutex_lock(&workers->lock);
     }
     pthread_mutex_unlock(&workers->lock);
@@ -61,7 +61,7 @@ enum mcomp_status workers_start(struct workers **out, const struct node *node, u
     for (uint32_t i = 0; i < count; i++) {
         struct worker *worker = &workers->worker[i];
         worker->workers = workers;
-        worker->with =
+        worker->executor =
             (struct executor){.node = node, .writer = first_writer + i, .arena = &worker->arena, .stats = &worker->stats, .may_sleep = true};
         arena_init(&worker->arena);
         int rc = pthread_create(&worker->thread, NULL, worker_main, worker);
@@ -75,16 +75,16 @@ enum mcomp_status workers_start(struct workers **out, const struct node *node, u
     return MCOMP_OK;
 }
 
-void workers_put(struct workers *workers, struct task *task)
+void workers_submit(struct workers *workers, struct task *task)
 {
     LOCK_GUARD(&workers->lock);
     MC_ASSERT(!workers->stopping);
-    fair_queue_push(&workers->queue, task->line ? task->line : &workers->internal, &task->place);
+    fair_queue_push(&workers->queue, task->fifo ? task->fifo : &workers->internal, &task->queue_link);
     workers->waiting++;
     pthread_cond_signal(&workers->changed);
 }
 
-uint32_t workers_waiting(struct workers *workers)
+uint32_t workers_queue_length(struct workers *workers)
 {
     LOCK_GUARD(&workers->lock);
     return workers->waiting;

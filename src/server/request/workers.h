@@ -16,20 +16,20 @@ struct workers;
 
 /** A unit of work, embedded as the first member of the struct that it operates on. */
 struct task {
-    struct fair_item place;                                     /* Link in the workers' queue. */
-    struct fair_fifo *line;                                     /* The tenant's FIFO, or NULL for the server's own tasks. */
+    struct fair_item queue_link;                                /* Link in the workers' queue. */
+    struct fair_fifo *fifo;                                     /* The tenant's FIFO, or NULL for the server's own tasks. */
     struct task *next;                                          /* Free for the task's owner to use while it is not queued. */
-    void (*run)(struct task *task, const struct executor *with); /* Called on a worker. Takes back ownership of the task. */
+    void (*run)(struct task *task, const struct executor *executor); /* Called on a worker. Takes back ownership of the task. */
 };
 
 /** Starts `count` workers. Worker i uses redo record, restore gate slot and log ring number first_writer + i. */
 MUST_CHECK enum mcomp_status workers_start(struct workers **workers, const struct node *node, uint32_t count, uint32_t first_writer, struct err *err);
 
 /** Queues a task, which the workers own until it runs. Thread-safe; does not block. */
-void workers_put(struct workers *workers, struct task *task);
+void workers_submit(struct workers *workers, struct task *task);
 
 /** Returns the number of queued tasks. Thread-safe. */
-uint32_t workers_waiting(struct workers *workers);
+uint32_t workers_queue_length(struct workers *workers);
 
 /** Returns a worker's statistics. */
 const struct stats *workers_stats(const struct workers *workers, uint32_t worker);

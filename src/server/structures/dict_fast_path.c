@@ -20,24 +20,24 @@ _Static_assert((int)WIRE_VALUE_DATA == (int)DICT_DATA && (int)WIRE_VALUE_TEXT ==
 
 /** A dictionary or log, with its header as read at the start of the batch. */
 struct batch_target {
-    struct dictionary at;
+    struct structure_ref structure;
     struct dict dict;
-    struct segment_glance glance; /* Validates the header. */
-    const uint8_t *region;        /* The region's bytes in the segment. */
-    bool may_read, may_write;     /* The client's rights. Both are false if the header could not be read. */
+    struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header. */
+    const uint8_t *region;           /* The region's bytes in the segment. */
+    bool may_read, may_write;        /* The client's rights. Both are false if the header could not be read. */
 };
 
 /** Location of one request's key. */
 struct key_location {
     uint64_t hash;
-    const uint8_t *block;         /* NULL if the lookup failed. */
-    uint64_t offset;              /* Offset of the block in the segment. */
+    const uint8_t *block;            /* NULL if the lookup failed. */
+    uint64_t offset;                 /* Offset of the block in the segment. */
     const uint8_t *region;
-    struct segment_glance glance; /* Validates the header and the slot's word. */
+    struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header and the hash table slot. */
 };
 
 struct batch {
-    const struct executor *with;
+    const struct executor *executor;
     const struct caller *caller;
     struct structure_time time;   /* Latest clock reading. It is later than any reply the client saw before it sent this batch. */
     const uint8_t *time_region;   /* The region whose clock was read, or NULL. */
@@ -53,20 +53,20 @@ struct batch {
 /** Loads the header and the client's rights for a request's region. Most requests in a batch use the same region. */
 static __attribute__((noinline)) void load_structure(struct batch *batch, const struct wire_part *part, enum dictionary_kind kind)
 {
-    const struct node *node = batch->with->node;
+    const struct node *node = batch->executor->node;
     struct batch_target *target = &batch->target;
     const struct rights *rights = batch->caller->rights;
-    uint8_t head[DICT_HEADER_BYTES];
+    uint8_t header[DICT_HEADER_BYTES];
     struct err err;
-    *target = (struct batch_target){.at = {part->address - node->base, part->length, part->id, kind}};
-    if (target->at.offset >= node->size || part->length > node->size - target->at.offset || part->length < DICT_CLOCK_END ||
+    *target = (struct batch_target){.structure = {part->address - node->base, part->length, part->id, kind}};
+    if (target->structure.offset >= node->size || part->length > node->size - target->structure.offset || part->length < DICT_CLOCK_END ||
         node->max_message < DICTIONARY_MESSAGE_BYTES_MIN)
         return;
-    const uint8_t *bytes = segment_look(node->segment, &target->glance, target->at.offset, DICT_CLOCK_END);
+    const uint8_t *bytes = segment_look(node->segment, &target->seq_check, target->structure.offset, DICT_CLOCK_END);
     if (!bytes)
         return;
-    memcpy(head, bytes, sizeof head);
-    if (!segment_stood_still(node->segment, &target->glance) || dict_lookup_parse_header(&target->at, head, &target->dict, &err) != MCOMP_OK)
+    memcpy(header, bytes, sizeof header);
+    if (!segment_stood_still(node->segment, &target->seq_check) || dict_lookup_parse_header(&target->structure, header, &target->dict, &err) != MCOMP_OK)
         return;
     target->region = bytes;
     if (target->dict.cache)
@@ -74,8 +74,8 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     uint64_t from = part->address, to = from + part->length;
     target->may_read = !rights || rights_check(rights, false, from, to, &err) == MCOMP_OK;
     target->may_write = target->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
-    bool is_longest = structure_table_register(node->structures, target->dict.id, target->at.offset, target->at.length);
-    target->may_write &= is_longest || kind != DICTIONARY_LOG; /* The general path reports that the log has grown. */
+    bool is_longest = structure_table_register(node->structures, target->dict.id, target->structure.offset, target->structure.length);
+    target->may_write &= is_longest || kind != DICTIONARY_LOG; /* If the log has grown, the general path reports that. */
 }
 
 /** Locates a log's current block, as given by its header. */
@@ -83,21 +83,21 @@ static void locate_log_block(const struct batch *batch, struct key_location *loc
 {
     const struct batch_target *target = &batch->target;
     uint64_t block = dict_block_offset(&target->dict, target->dict.current);
-    location->glance = target->glance;
-    location->offset = target->at.offset + block;
+    location->seq_check = target->seq_check;
+    location->offset = target->structure.offset + block;
     location->block = target->region + block;
 }
 
 /** Finds the block of a key, and prefetches the head of its chain. */
 static void locate_key(struct batch *batch, const struct wire_key_request *key, struct key_location *location)
 {
-    const struct segment *segment = batch->with->node->segment;
+    const struct segment *segment = batch->executor->node->segment;
     struct batch_target *target = &batch->target;
     const struct dict *dict = &target->dict;
     enum dictionary_kind kind = key->kind == WIRE_STEP_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
     location->block = NULL;
-    if (target->at.offset != key->part.address - batch->with->node->base || target->at.id != key->part.id || target->at.length != key->part.length ||
-        target->at.kind != kind)
+    if (target->structure.offset != key->part.address - batch->executor->node->base || target->structure.id != key->part.id ||
+        target->structure.length != key->part.length || target->structure.kind != kind)
         load_structure(batch, &key->part, kind);
     location->region = target->region;
     if (kind == DICTIONARY_LOG && target->may_write)
@@ -107,16 +107,16 @@ static void locate_key(struct batch *batch, const struct wire_key_request *key, 
     if (!(key->kind == WIRE_STEP_GET ? target->may_read : target->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
         return;
     location->hash = dict_hash(dict, key->key, key->key_bytes);
-    location->glance = target->glance;
+    location->seq_check = target->seq_check;
     uint32_t slot = dict_slot(dict, location->hash);
-    uint64_t word = target->at.offset + dict_slot_offset(slot);
-    if (word / DICT_BLOCK_BYTES != target->at.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->glance, word, DICT_WORD_BYTES))
+    uint64_t word = target->structure.offset + dict_slot_offset(slot);
+    if (word / DICT_BLOCK_BYTES != target->structure.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->seq_check, word, DICT_WORD_BYTES))
         return;
     uint32_t block = dict_block_of(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
-    atomic_signal_fence(memory_order_seq_cst); /* The word may change, so the compiler must not load it again. */
+    atomic_signal_fence(memory_order_seq_cst); /* The table slot may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return;
-    location->offset = target->at.offset + dict_block_offset(dict, block);
+    location->offset = target->structure.offset + dict_block_offset(dict, block);
     location->block = target->region + dict_block_offset(dict, block);
     if (key->kind == WIRE_STEP_GET)
         segment_prefetch(segment, location->offset);
@@ -147,7 +147,7 @@ static __attribute__((noinline)) bool load_clock(struct batch *batch, const stru
         batch->time = (struct structure_time){.now_us = system_wall_us()};
     } else {
         memcpy(&clock, location->region + DICT_CLOCK_AT, sizeof clock);
-        if (!segment_stood_still(batch->with->node->segment, &location->glance))
+        if (!segment_stood_still(batch->executor->node->segment, &location->seq_check))
             return false;
         batch->time = structure_time_of(&clock);
     }
@@ -163,13 +163,13 @@ static inline bool read_clock(struct batch *batch, const struct wire_key_request
 
 static bool execute_get(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location, uint8_t **out)
 {
-    const struct segment *segment = batch->with->node->segment;
+    const struct segment *segment = batch->executor->node->segment;
     struct dict_entry entry;
     struct wire_dict_entry found;
-    if (!segment_look(segment, &location->glance, location->offset, DICT_BLOCK_BYTES))
+    if (!segment_look(segment, &location->seq_check, location->offset, DICT_BLOCK_BYTES))
         return false;
     enum dict_status status = dict_get(location->block, location->hash, key->key, key->key_bytes, 0, &entry);
-    if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* A limiter or a long value. */
+    if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* Rate limiters and long values need the general path. */
         return false;
     if (status == DICT_DONE)
         found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
@@ -181,7 +181,7 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
         status = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
     uint8_t *end = wire_put_get_response(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
-    if (!segment_stood_still(segment, &location->glance))
+    if (!segment_stood_still(segment, &location->seq_check))
         return false;
     if (__builtin_expect(batch->reads && status == DICT_DONE, 0)) /* Marking an entry that is not in a cache is harmless. */
         dict_reads_mark(&batch->reads[location->offset / DICT_BLOCK_BYTES], location->block, entry.key);
@@ -200,7 +200,7 @@ static bool execute_change(const struct batch *batch, const struct fast_step *ch
     struct step_store stores[FAST_STORES_MAX];
     struct dict_change changes;
     struct dict_step_result answer;
-    if (!segment_stood_still(change->segment, &location->glance) || /* The key may have moved to another block. */
+    if (!segment_stood_still(change->segment, &location->seq_check) || /* The key may have moved to another block. */
         dict_eval_step(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.gone.id)
         return false;
     for (uint32_t i = 0; i < changes.store_count; i++)
@@ -217,7 +217,7 @@ static bool execute_append(const struct batch *batch, const struct fast_step *ch
     const struct dict_value value = {(enum dict_type)key->value_type, key->value_bytes, key->value};
     struct step_store stores[FAST_STORES_MAX];
     struct events_change changes;
-    if (!segment_stood_still(change->segment, &location->glance) || /* The log may have advanced to another block. */
+    if (!segment_stood_still(change->segment, &location->seq_check) || /* The log may have advanced to another block. */
         events_append(location->block, &value, batch->time.now_us / 1000, &changes) != DICT_DONE)
         return false;
     uint32_t count = 0;
@@ -231,11 +231,11 @@ _Static_assert(EVENTS_STORES <= FAST_STORES_MAX, "all of it fits");
 
 static bool change_in_session(struct batch *batch, const struct wire_key_request *key, const struct key_location *location, uint8_t *record)
 {
-    const struct executor *with = batch->with;
-    struct txn_sessions *sessions = with->node->sessions;
+    const struct executor *executor = batch->executor;
+    struct txn_sessions *sessions = executor->node->sessions;
     struct fast_step fast_step;
     if (!txn_sessions_starts_new(sessions, &key->lane, batch->caller->owner) ||
-        !fast_step_begin(&fast_step, with->node->segment, with->writer, location->offset))
+        !fast_step_begin(&fast_step, executor->node->segment, executor->writer, location->offset))
         return false;
     bool done = (key->kind == WIRE_STEP_APPEND ? execute_append : execute_change)(batch, &fast_step, key, location, record);
     fast_step_end(&fast_step);
@@ -247,12 +247,12 @@ static bool change_in_session(struct batch *batch, const struct wire_key_request
 static bool put_add_or_append(struct batch *batch, const struct request *request, const struct wire_key_request *key, struct key_location *location,
                               uint8_t **out)
 {
-    struct segment *segment = batch->with->node->segment;
+    struct segment *segment = batch->executor->node->segment;
     uint8_t record[WIRE_KEY_RECORD_BYTES];
     if (!read_clock(batch, key, location) || (key->expire_ms != 0 && batch->time.is_stale))
         return false;
     if (key->value_bytes > DICT_VALUE_BYTES_MAX || key->expire_ms > DICT_EXPIRE_MS_MAX ||
-        !txn_sessions_has_session(batch->with->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
+        !txn_sessions_has_session(batch->executor->node->sessions, key->lane.session) || !segment_session_lock_try(segment, key->lane.session))
         return false;
     bool done = change_in_session(batch, key, location, record);
     segment_session_unlock(segment, key->lane.session);
@@ -267,31 +267,31 @@ static bool put_add_or_append(struct batch *batch, const struct request *request
 /** Updates the same statistics as execute(). */
 static void update_stats(const struct batch *batch)
 {
-    const struct executor *with = batch->with;
+    const struct executor *executor = batch->executor;
     struct traffic *traffic = batch->caller->traffic;
     if (batch->gets > 0) {
-        stats_count_many(with->stats, WIRE_OP_DICT_GET, batch->gets, 0);
+        stats_count_many(executor->stats, WIRE_OP_DICT_GET, batch->gets, 0);
         traffic_count(traffic, TRAFFIC_READS, batch->gets, batch->read_bytes);
     }
     if (batch->changes > 0) {
-        stats_count_many(with->stats, WIRE_OP_EXECUTE_STEPS, batch->changes, batch->written_bytes);
+        stats_count_many(executor->stats, WIRE_OP_EXECUTE_STEPS, batch->changes, batch->written_bytes);
         traffic_count(traffic, TRAFFIC_WRITES, batch->changes, batch->written_bytes);
-        txn_sessions_count_committed(with->node->sessions, with->writer, batch->changes);
+        txn_sessions_count_committed(executor->node->sessions, executor->writer, batch->changes);
     }
 }
 
-unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
                                 struct reply *reply)
 {
-    const struct node *node = with->node;
-    struct batch batch = {.with = with, .caller = reply->caller, .session = UINT32_MAX};
+    const struct node *node = executor->node;
+    struct batch batch = {.executor = executor, .caller = reply->caller, .session = UINT32_MAX};
     struct key_location locations[DICT_FAST_PATH_MAX];
-    uint32_t ticket = restore_gate_enter(node->gate, with->writer);
+    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
     if (!ticket)
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
     count = prefetch_batch(&batch, requests, keys, count, locations);
-    if (node->journal || node->oplog) /* Such nodes use the fast path only for prefetching. */
+    if (node->journal || node->oplog) /* With a journal or an operation log, the fast path only prefetches. */
         count = 0;
     uint8_t *out = reply->at;
     unsigned done = 0;
@@ -301,7 +301,7 @@ unsigned dict_fast_path_execute(const struct executor *with, const struct reques
             break;
     }
     reply->at = out;
-    restore_gate_leave(node->gate, with->writer, ticket);
+    restore_gate_leave(node->gate, executor->writer, ticket);
     update_stats(&batch);
     return done;
 }

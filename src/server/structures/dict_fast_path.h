@@ -16,7 +16,7 @@
 
 /** Executes as many leading requests as the fast path can handle, and returns their number. `count` is at most DICT_FAST_PATH_MAX. keys[i] is valid if
  *  requests[i].has_key, which must hold for the first. The client must have sent Hello, and its rights must be current. Advances reply->at past the replies. */
-unsigned dict_fast_path_execute(const struct executor *with, const struct request *requests, const struct wire_key_request *keys, unsigned count,
+unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
                                 struct reply *reply);
 
 #endif

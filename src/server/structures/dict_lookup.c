@@ -13,10 +13,10 @@
 #define US_PER_MS 1000u
 #define ROOM_ATTEMPTS 16u   /* In a nearly full region, each attempt frees about half of the missing space. */
 
-void dict_lookup_set_damaged(const struct executor *with, uint64_t offset, struct err *err)
+void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err)
 {
     (void)err_set(err, MCOMP_DATA_LOSS, "the bytes at %#" PRIx64 " are damaged: a program wrote over them. Drop the region, or restore a snapshot",
-                  with->node->base + offset);
+                  executor->node->base + offset);
 }
 
 static const struct {
@@ -25,35 +25,35 @@ static const struct {
              [DICTIONARY_QUEUE] = {"a queue of jobs", "queue of jobs"},
              [DICTIONARY_LOG] = {"a log of events", "log of events"}};
 
-enum mcomp_status dict_lookup_parse_header(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err)
+enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header, struct dict *dict, struct err *err)
 {
-    enum mcomp_status code = dict_parse_header(head, at->length, dict, err);
+    enum mcomp_status code = dict_parse_header(header, structure->length, dict, err);
     if (code != MCOMP_OK)
         return code;
-    if (at->id && dict->id != at->id)
+    if (structure->id && dict->id != structure->id)
         return err_set(err, MCOMP_NOT_FOUND, "another structure is there by now: look its name up, and open it again");
     enum dictionary_kind kind = dict->attempts ? DICTIONARY_QUEUE : dict->is_log ? DICTIONARY_LOG : DICTIONARY_PLAIN;
-    if (at->kind == DICTIONARY_ANY || at->kind == kind)
+    if (structure->kind == DICTIONARY_ANY || structure->kind == kind)
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "this is %s, and no %s", kinds[kind].with_article, kinds[at->kind].name);
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "this is %s, and no %s", kinds[kind].with_article, kinds[structure->kind].name);
 }
 
 static enum segment_outcome load_header(struct dict_lookup *lookup)
 {
-    const struct executor *with = lookup->with;
-    enum segment_outcome outcome = segment_read(with->node->segment, lookup->at->offset, sizeof lookup->head, lookup->head, with->may_sleep);
+    const struct executor *executor = lookup->executor;
+    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset, sizeof lookup->header, lookup->header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_lookup_parse_header(lookup->at, lookup->head, &lookup->dict, lookup->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(lookup->structure, lookup->header, &lookup->dict, lookup->err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    structure_table_register(with->node->structures, lookup->dict.id, lookup->at->offset, lookup->at->length);
+    structure_table_register(executor->node->structures, lookup->dict.id, lookup->structure->offset, lookup->structure->length);
     return SEGMENT_DONE;
 }
 
 enum segment_outcome dict_lookup_find(struct dict_lookup *lookup)
 {
-    const struct executor *with = lookup->with;
-    struct copy_source source = {with, lookup->at->offset, SEGMENT_DONE};
+    const struct executor *executor = lookup->executor;
+    struct copy_source source = {executor, lookup->structure->offset, SEGMENT_DONE};
     enum segment_outcome outcome = load_header(lookup);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -63,21 +63,21 @@ enum segment_outcome dict_lookup_find(struct dict_lookup *lookup)
     lookup->slot = dict_slot(&lookup->dict, lookup->hash);
     if (structure_find_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->hash, &lookup->block) != STRUCTURE_DAMAGED)
         return source.outcome;
-    outcome = load_header(lookup); /* The block may have come into use since the header was read. */
+    outcome = load_header(lookup); /* The block may have been allocated after the header was read. */
     if (outcome != SEGMENT_DONE || lookup->block < lookup->dict.used)
         return outcome;
-    dict_lookup_set_damaged(with, lookup->at->offset + dict_slot_offset(lookup->slot), lookup->err);
+    dict_lookup_set_damaged(executor, lookup->structure->offset + dict_slot_offset(lookup->slot), lookup->err);
     return SEGMENT_UNDONE;
 }
 
 const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_t *bytes)
 {
-    const uint8_t *region = bytes + lookup->at->offset;
+    const uint8_t *region = bytes + lookup->structure->offset;
     struct dict *dict = &lookup->dict;
     uint32_t slot = lookup->slot, slots = dict->slots;
-    if (memcmp(region, lookup->head, sizeof lookup->head) != 0) { /* The header rarely changes. */
-        memcpy(lookup->head, region, sizeof lookup->head);
-        if (dict_lookup_parse_header(lookup->at, region, dict, lookup->err) != MCOMP_OK)
+    if (memcmp(region, lookup->header, sizeof lookup->header) != 0) { /* The header rarely changes. */
+        memcpy(lookup->header, region, sizeof lookup->header);
+        if (dict_lookup_parse_header(lookup->structure, region, dict, lookup->err) != MCOMP_OK)
             return NULL;
     }
     lookup->moved =
@@ -87,7 +87,7 @@ const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_
 
 uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write)
 {
-    uint64_t offset = lookup->at->offset;
+    uint64_t offset = lookup->structure->offset;
     span[0] = (struct step_span){offset + dict_slot_offset(lookup->slot), DICT_WORD_BYTES, false};
     span[1] = (struct step_span){offset + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES, write};
     return 2;
@@ -104,17 +104,17 @@ struct compaction_state {
     const struct dict_planned_entry *others;
     uint32_t other_count;
     enum dict_status status;
-    bool skipped_block;       /* A candidate block could not be read. Never happens on a worker. */
-    struct dict_compaction room;
-    struct long_garbage gone; /* Unreferenced long values, whose pieces are discarded. */
+    bool skipped_block;          /* A candidate block was busy and could not be read. Never happens on a worker. */
+    struct dict_compaction compaction;
+    struct long_garbage garbage; /* Unreferenced long values, whose pieces are discarded. */
 };
 
-static bool read_candidate(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
+static bool read_candidate(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_HEADER_BYTES])
 {
     struct compaction_state *state = arg;
     const struct dict_lookup *lookup = state->lookup;
-    uint64_t offset = lookup->at->offset + dict_block_offset(&lookup->dict, block);
-    bool is_seen = segment_read(lookup->with->node->segment, offset, DICT_BLOCK_HEADER_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
+    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block);
+    bool is_seen = segment_read(lookup->executor->node->segment, offset, DICT_BLOCK_HEADER_BYTES, header, lookup->executor->may_sleep) == SEGMENT_DONE;
     state->skipped_block |= !is_seen;
     return is_seen;
 }
@@ -123,14 +123,14 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
 {
     struct compaction_state *state = step->arg;
     struct dict_lookup *lookup = state->lookup;
-    struct dict_compaction *room = &state->room;
+    struct dict_compaction *room = &state->compaction;
     const struct dict *dict = &lookup->dict;
-    const uint8_t *region = bytes + lookup->at->offset, *from = dict_lookup_locked_block(lookup, bytes);
+    const uint8_t *region = bytes + lookup->structure->offset, *from = dict_lookup_locked_block(lookup, bytes);
     if (!from || dict->used != state->dict.used)
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
     const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_offset(dict, state->to),
-                                   region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->gone.id, state->gone.count,
-                                   cache_reads_of(lookup->with->node, dict, (uint64_t)(from - bytes)), long_is_claimed};
+                                   region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->garbage.id, state->garbage.count,
+                                   cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)), long_id_is_claimed};
     state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
     if (state->status != DICT_DONE || room->needed_count > 0)
         return STEP_NOTHING;
@@ -139,12 +139,13 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
         return STEP_DONE;
     state->used = state->to < dict->used ? dict->used : state->to + 1;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(full.to_block - bytes), room->to_bytes, room->to};
-    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_slot_offset(room->slot), room->words * DICT_WORD_BYTES, room->word};
-    step->store[step->store_count++] = (struct step_store){lookup->at->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
-    if (dict->attempts) { /* The full block keeps its due time, which is allowed to be too early. */
+    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_slot_offset(room->slot), room->words * DICT_WORD_BYTES, room->word};
+    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + DICT_USED_AT, DICT_USED_BYTES, &state->used};
+    if (dict->attempts) { /* The full block keeps its due time. A due time that is too early is harmless. */
         uint64_t here_us = le64_get(region + dict_due_offset(dict, lookup->block)), there_us = le64_get(region + dict_due_offset(dict, state->to));
         state->due_us = there_us == 0 || (here_us != 0 && here_us < there_us) ? here_us : there_us;
-        step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_due_offset(dict, state->to), sizeof state->due_us, &state->due_us};
+        step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(dict, state->to), sizeof state->due_us,
+                                                               &state->due_us};
     }
     return STEP_DONE;
 }
@@ -157,9 +158,9 @@ static enum segment_outcome find_garbage(struct compaction_state *state)
     const struct dict_lookup *lookup = state->lookup;
     if (!lookup->dict.has_pieces)
         return SEGMENT_DONE;
-    enum segment_outcome outcome = long_garbage_find(lookup, lookup->block, state->room.from, &state->gone);
+    enum segment_outcome outcome = long_garbage_find(lookup, lookup->block, state->compaction.from, &state->garbage);
     if (outcome == SEGMENT_DONE && state->to < lookup->dict.used)
-        outcome = long_garbage_find(lookup, state->to, state->room.from, &state->gone);
+        outcome = long_garbage_find(lookup, state->to, state->compaction.from, &state->garbage);
     return outcome;
 }
 
@@ -170,7 +171,7 @@ enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
 
 enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count)
 {
-    const struct executor *with = lookup->with;
+    const struct executor *executor = lookup->executor;
     struct compaction_state *state = malloc(sizeof *state);
     if (!state) {
         (void)err_set(lookup->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -182,10 +183,10 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->other_count = count;
     state->status = DICT_DONE;
     state->skipped_block = false;
-    state->gone.count = 0;
+    state->garbage.count = 0;
     state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
-    uint64_t offset = lookup->at->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
-    struct dict_reads *reads = cache_reads_of(with->node, &lookup->dict, block_at);
+    uint64_t offset = lookup->structure->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
+    struct dict_reads *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
     struct segment_step step = {.span = {{offset, dict_table_end(&lookup->dict), true},
                                          {block_at, DICT_BLOCK_BYTES, true}},
                                 .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
@@ -193,21 +194,21 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    state->room.needed_count = 0;
+    state->compaction.needed_count = 0;
     enum segment_outcome outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
-        outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+        outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome == SEGMENT_DONE && reads)
-        dict_reads_replace(reads, &state->room.reads);
-    if (outcome == SEGMENT_UNDONE && state->room.needed_count > 0)
-        outcome = long_garbage_drop(lookup, state->room.needed, state->room.needed_count);
+        dict_reads_replace(reads, &state->compaction.reads);
+    if (outcome == SEGMENT_UNDONE && state->compaction.needed_count > 0)
+        outcome = long_garbage_evict_owners(lookup, state->compaction.needed, state->compaction.needed_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
-        dict_lookup_set_damaged(with, block_at, lookup->err);
+        dict_lookup_set_damaged(executor, block_at, lookup->err);
     if (state->status == DICT_REFUSED && state->skipped_block)
         outcome = SEGMENT_BUSY;
     lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
     if (lookup->is_out_of_space && outcome != SEGMENT_BUSY)
-        structure_table_count_refusal(with->node->structures, lookup->dict.id, offset);
+        structure_table_count_refusal(executor->node->structures, lookup->dict.id, offset);
     free(state);
     return outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }

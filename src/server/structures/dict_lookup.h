@@ -9,7 +9,7 @@
 
 /** State of a structure_source that copies bytes out of a region of the segment. */
 struct copy_source {
-    const struct executor *with;
+    const struct executor *executor;
     uint64_t offset;              /* Start of the region in the segment. */
     enum segment_outcome outcome; /* Out: result of the last read. */
 };
@@ -17,7 +17,7 @@ struct copy_source {
 static inline const uint8_t *copy_source_read(void *self, uint64_t offset, uint32_t length, uint8_t *buffer)
 {
     struct copy_source *source = self;
-    source->outcome = segment_read(source->with->node->segment, source->offset + offset, length, buffer, source->with->may_sleep);
+    source->outcome = segment_read(source->executor->node->segment, source->offset + offset, length, buffer, source->executor->may_sleep);
     return source->outcome == SEGMENT_DONE ? buffer : NULL;
 }
 
@@ -25,19 +25,19 @@ static inline const uint8_t *copy_source_read(void *self, uint64_t offset, uint3
 struct optimistic_source {
     const struct segment *segment;
     uint64_t offset; /* Start of the region in the segment. */
-    struct segment_glance *seen;
+    struct segment_glance *seq_check;
 };
 
 static inline const uint8_t *optimistic_source_read(void *self, uint64_t offset, uint32_t length, uint8_t *buffer UNUSED)
 {
     const struct optimistic_source *source = self;
-    return segment_look(source->segment, source->seen, source->offset + offset, length);
+    return segment_look(source->segment, source->seq_check, source->offset + offset, length);
 }
 
 /** State of the lookup of one key or piece. */
 struct dict_lookup {
-    const struct executor *with;
-    const struct dictionary *at;
+    const struct executor *executor;
+    const struct structure_ref *structure;
     struct err *err;
     uint64_t now_us;
     const uint8_t *key;    /* NULL to look up `piece` instead. */
@@ -46,7 +46,7 @@ struct dict_lookup {
     bool is_owner;         /* Look up the entry that owns the piece, not the piece itself. */
     uint32_t entry_bytes;  /* Maximum size of the key and value that the step stores. */
     /* Results: */
-    uint8_t head[DICT_HEADER_BYTES]; /* The region's header as last read. */
+    uint8_t header[DICT_HEADER_BYTES]; /* The region's header as last read. */
     struct dict dict;      /* The parsed header. */
     uint64_t hash;         /* Hash of the key. */
     uint32_t slot, block;  /* Location of the key when it was last looked up. */
@@ -57,10 +57,10 @@ struct dict_lookup {
 };
 
 /** Initializes the lookup for a step, and clears *err. The caller sets now_us, and for a job also the key. */
-static inline void dict_lookup_init(struct dict_lookup *lookup, const struct executor *with, const struct step *step, struct err *err)
+static inline void dict_lookup_init(struct dict_lookup *lookup, const struct executor *executor, const struct step *step, struct err *err)
 {
-    lookup->with = with;
-    lookup->at = &step->at;
+    lookup->executor = executor;
+    lookup->structure = &step->structure;
     lookup->err = err;
     lookup->key = step->dict.key;
     lookup->key_bytes = step->dict.key_bytes;
@@ -71,10 +71,10 @@ static inline void dict_lookup_init(struct dict_lookup *lookup, const struct exe
 }
 
 /** Sets *err to DATA_LOSS for damaged bytes at this segment offset. */
-void dict_lookup_set_damaged(const struct executor *with, uint64_t offset, struct err *err);
+void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err);
 
-/** Parses a region's header, and checks that its id and kind match `at`. */
-MUST_CHECK enum mcomp_status dict_lookup_parse_header(const struct dictionary *at, const uint8_t *head, struct dict *dict, struct err *err);
+/** Parses a region's header, and checks that its id and kind match `structure`. */
+MUST_CHECK enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header, struct dict *dict, struct err *err);
 
 /** Looks up the key's block. The result may be out of date by the time the block is locked. */
 MUST_CHECK enum segment_outcome dict_lookup_find(struct dict_lookup *lookup);
@@ -85,12 +85,13 @@ MUST_CHECK const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, c
 /** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other dictionaries. */
 static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const uint8_t *block, const uint8_t *key)
 {
-    struct dict_reads *reads = cache_reads_of(lookup->with->node, &lookup->dict, lookup->at->offset + dict_block_offset(&lookup->dict, lookup->block));
+    struct dict_reads *reads = cache_reads_of(lookup->executor->node, &lookup->dict, lookup->structure->offset + dict_block_offset(&lookup->dict,
+                                                                                                                                   lookup->block));
     if (reads)
         dict_reads_mark(reads, block, key);
 }
 
-/** Fills in the spans that a step must lock: the slot's word and the block. Returns their number. */
+/** Fills in the ranges that a step must lock: the key's hash table slot and its block. Returns their number. */
 uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write);
 
 /** Frees space in the key's block. This is a separate transaction that locks the slot table and changes no value. */

@@ -10,7 +10,7 @@ MUST_CHECK enum mcomp_status dict_check_part(const struct node *node, const Mcom
 MUST_CHECK enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err);
 
 /** Converts a validated Part message to a region of this node's segment. */
-struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__Part *part);
+struct structure_ref structure_ref_from_part(const struct node *node, const Mcomp__V1__Part *part);
 
 /** Finishes a request that was not executed. Replies with `err` if the outcome is UNDONE, and otherwise defers the request. */
 enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
@@ -38,14 +38,14 @@ bool step_returns_value(const Mcomp__V1__Step *message);
 typedef bool dict_visit_entry(void *arg, const struct dict_entry *entry);
 /** Visits the entries of some blocks, starting at the cursor *from. Sets *from to the next cursor, or to 0 at the end. With only_keys, long values are not
  *  loaded and `visit` must not use values. */
-MUST_CHECK enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
-                                          dict_visit_entry *visit, void *arg, struct err *err);
+MUST_CHECK enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
+                                          bool only_keys, dict_visit_entry *visit, void *arg, struct err *err);
 #define DICT_SCAN_REPLY_BYTES (192u << 10) /* Enough for one dict_scan(): an entry is at most a quarter larger in a message than in its block. */
 
 /** Growable array of the messages that a scan has collected. All zeros is an empty array. */
 struct dict_list {
     void **message; /* Allocated in the arena. */
-    size_t count, room;
+    size_t count, capacity;
 };
 /** Appends a message. Returns false if memory runs out or `message` is NULL. */
 bool dict_list_add(struct arena *arena, struct dict_list *list, void *message);

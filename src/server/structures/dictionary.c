@@ -17,94 +17,98 @@
 
 /* ---- the header ---- */
 
-enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err)
+enum segment_outcome dictionary_read_header(const struct executor *executor, const struct structure_ref *structure, struct dict *dict, struct err *err)
 {
-    uint8_t head[DICT_HEADER_BYTES];
-    enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof head, head, with->may_sleep);
+    uint8_t header[DICT_HEADER_BYTES];
+    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_lookup_parse_header(at, head, dict, err) != MCOMP_OK)
+    if (dict_lookup_parse_header(structure, header, dict, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    structure_table_register(with->node->structures, dict->id, at->offset, at->length);
+    structure_table_register(executor->node->structures, dict->id, structure->offset, structure->length);
     return SEGMENT_DONE;
 }
 
 /** Creates a structure of the kind at->kind. `options` applies to a dictionary, and `attempts` to a queue. */
-static enum segment_outcome create_structure(const struct executor *with, const struct dictionary *at, const struct dict_options *options, uint32_t attempts,
+static enum segment_outcome create_structure(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
+                                             uint32_t attempts,
                                  struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
-    const struct node *node = with->node;
-    uint8_t head[DICT_HEADER_BYTES];
-    uint64_t id = at->id, address = node->base + at->offset;
+    const struct node *node = executor->node;
+    uint8_t header[DICT_HEADER_BYTES];
+    uint64_t id = structure->id, address = node->base + structure->offset;
     struct lane_view view;
     while (id == 0)
         MC_ASSERT(getrandom(&id, sizeof id, 0) == (ssize_t)sizeof id); /* Such a short request cannot fail after boot. */
-    bool fits = at->kind == DICTIONARY_LOG ? dict_init_log_header(head, at->length, at->offset, id) :
-                    attempts ? dict_init_queue_header(head, at->length, at->offset, id, attempts) : dict_init_header(head, at->length, at->offset, id, options);
+    bool fits = structure->kind == DICTIONARY_LOG ? dict_init_log_header(header, structure->length, structure->offset, id) :
+                    attempts ? dict_init_queue_header(header, structure->length, structure->offset, id, attempts) : dict_init_header(header, structure->length,
+                        structure->offset, id, options);
     if (!fits) {
-        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", at->length);
+        (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", structure->length);
         return SEGMENT_UNDONE;
     }
     static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
     const struct txn_item list[] = {
-        {.address = address, .length = sizeof head, .data = zeros, .kind = TXN_ITEM_COMPARE},
-        {.address = address, .length = sizeof head, .data = head, .kind = TXN_ITEM_WRITE},
+        {.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
+        {.address = address, .length = sizeof header, .data = header, .kind = TXN_ITEM_WRITE},
         {.address = address + DICT_CLOCK_SAVED_AT, .length = sizeof clock, .data = (const uint8_t *)&clock, .kind = TXN_ITEM_WRITE}};
-    struct segment_items items = {.items = list, .count = at->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
-    return segment_execute(node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    struct segment_items items = {.items = list, .count = structure->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
+    return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 
-enum segment_outcome dictionary_create(const struct executor *with, const struct dictionary *at, const struct dict_options *options, struct err *err)
+enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
+                                       struct err *err)
 {
-    return create_structure(with, at, options, 0, err);
+    return create_structure(executor, structure, options, 0, err);
 }
 
-enum segment_outcome dictionary_create_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err)
+enum segment_outcome dictionary_create_queue(const struct executor *executor, const struct structure_ref *structure, uint32_t attempts, struct err *err)
 {
-    return create_structure(with, at, NULL, attempts, err);
+    return create_structure(executor, structure, NULL, attempts, err);
 }
 
-enum segment_outcome dictionary_create_log(const struct executor *with, const struct dictionary *at, struct err *err)
+enum segment_outcome dictionary_create_log(const struct executor *executor, const struct structure_ref *structure, struct err *err)
 {
-    return create_structure(with, at, NULL, 0, err);
+    return create_structure(executor, structure, NULL, 0, err);
 }
 
-struct needs_context {
-    const struct dictionary *at;
+struct feature_context {
+    const struct structure_ref *structure;
     struct err *err;
     uint32_t needs;
 };
 
-static enum step_result run_add_needs(struct segment_step *step, const uint8_t *bytes)
+static enum step_result run_require_features(struct segment_step *step, const uint8_t *bytes)
 {
-    struct needs_context *context = step->arg;
-    const uint8_t *head = bytes + context->at->offset;
+    struct feature_context *context = step->arg;
+    const uint8_t *header = bytes + context->structure->offset;
     struct dict dict;
-    if (dict_lookup_parse_header(context->at, head, &dict, context->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(context->structure, header, &dict, context->err) != MCOMP_OK)
         return STEP_NOTHING;
-    context->needs |= le32_get(head + DICT_NEEDS_AT);
-    step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
+    context->needs |= le32_get(header + DICT_NEEDS_AT);
+    step->store[step->store_count++] = (struct step_store){context->structure->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
     return STEP_DONE;
 }
 
-enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err)
+enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure, uint32_t needs, struct err *err)
 {
-    struct needs_context context = {.at = at, .err = err, .needs = needs};
-    struct segment_step step = {.span = {{at->offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs, .run = run_add_needs,
-                                .arg = &context};
+    struct feature_context context = {.structure = structure, .err = err, .needs = needs};
+    struct segment_step step = {.span = {{structure->offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof needs,
+                                .run = run_require_features, .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    return segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
 }
 
-enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err)
+enum segment_outcome dictionary_require_step_features(const struct executor *executor, const struct structure_ref *structure, const struct dict_step *step,
+                                                      struct err *err)
 {
     struct dict dict;
     if (step->kind != DICT_ALLOW_STRICT)
         return SEGMENT_DONE;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
-    return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_add_needs(with, at, DICT_NEEDS_WINDOWS, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
+    return outcome != SEGMENT_DONE || dict.has_windows ? outcome : dictionary_require_features(executor, structure, DICT_NEEDS_WINDOWS, err);
 }
 
 /* ---- one block ---- */
@@ -112,9 +116,9 @@ enum segment_outcome dictionary_prepare_for(const struct executor *with, const s
 /** State of a get or a change of one key. */
 struct key_context {
     struct dict_lookup lookup;
-    struct dictionary_value *value; /* For a get, like `found`. */
+    struct dictionary_value *value; /* Results of a get: the entry, and whether it exists. */
     bool *found;
-    struct step *step;              /* For a change, like the next two. */
+    struct step *step;              /* This and the next two fields are used only by changes. */
     struct step_txn *txn;
     struct dict_change change;
 };
@@ -129,7 +133,7 @@ static enum step_result run_get(struct segment_step *step, const uint8_t *bytes)
     uint64_t hash = dict_hash(&context->lookup.dict, context->lookup.key, context->lookup.key_bytes);
     enum dict_status status = dict_get(block, hash, context->lookup.key, context->lookup.key_bytes, context->lookup.now_us / US_PER_MS, &value->entry);
     if (status == DICT_DAMAGED) {
-        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+        dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
     *context->found = status == DICT_DONE;
@@ -152,7 +156,7 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     enum dict_status status = dict_eval_step(block, &context->step->dict, context->lookup.now_us, change, &answer);
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
-        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+        dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
     if (context->lookup.is_full && context->lookup.is_out_of_space) {
         change->refusal = DICT_FULL;
         status = DICT_REFUSED;
@@ -161,7 +165,8 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
     if (__builtin_expect(context->lookup.dict.has_pieces, 0) &&
-        !long_refs_record(&context->step->refs, context->lookup.with->may_sleep, context->lookup.hash, answer.has_value ? &answer.value : NULL, &answer.gone))
+        !long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, context->lookup.hash, answer.has_value ? &answer.value : NULL,
+                          &answer.gone))
         return STEP_NOTHING;
     if (context->step->dict.kind == DICT_RENEW && answer.has_value)
         dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
@@ -173,25 +178,25 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
 }
 _Static_assert(DICT_STORES_MAX <= STEP_STORES_MAX, "all stores of a dictionary fit");
 
-/** Tries an optimistic read, without permits. Returns false if a writer interfered or anything is unusual; the caller then reads with permits. */
+/** Tries an optimistic read, without locking stripes. Returns false if a writer interfered or anything is unusual; the caller then reads with locks. */
 static bool try_optimistic_get(struct key_context *context)
 {
     struct dict_lookup *lookup = &context->lookup;
-    const struct segment *segment = lookup->with->node->segment;
+    const struct segment *segment = lookup->executor->node->segment;
     struct dictionary_value *value = context->value;
     struct dict *dict = &lookup->dict;
     struct segment_glance glance = {0};
     struct dict_clock clock;
-    uint8_t head[DICT_HEADER_BYTES];
-    const uint8_t *bytes = segment_look(segment, &glance, lookup->at->offset, DICT_CLOCK_END);
+    uint8_t header[DICT_HEADER_BYTES];
+    const uint8_t *bytes = segment_look(segment, &glance, lookup->structure->offset, DICT_CLOCK_END);
     if (!bytes)
         return false;
-    memcpy(head, bytes, sizeof head);
+    memcpy(header, bytes, sizeof header);
     memcpy(&clock, bytes + DICT_CLOCK_AT, sizeof clock);
-    if (!segment_stood_still(segment, &glance) || dict_lookup_parse_header(lookup->at, head, dict, lookup->err) != MCOMP_OK)
+    if (!segment_stood_still(segment, &glance) || dict_lookup_parse_header(lookup->structure, header, dict, lookup->err) != MCOMP_OK)
         return false;
     uint64_t hash = dict_hash(dict, lookup->key, lookup->key_bytes);
-    struct optimistic_source source = {segment, lookup->at->offset, &glance};
+    struct optimistic_source source = {segment, lookup->structure->offset, &glance};
     lookup->slot = dict_slot(dict, hash);
     bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &lookup->block);
     if (!bytes)
@@ -206,17 +211,17 @@ static bool try_optimistic_get(struct key_context *context)
     value->entry.value.data = value->bytes;
     *context->found = status == DICT_DONE;
     if (status == DICT_DONE && value->entry.end_ms != 0) { /* Most entries never expire, and need no clock. */
-        structure_table_register(lookup->with->node->structures, dict->id, lookup->at->offset, lookup->at->length);
+        structure_table_register(lookup->executor->node->structures, dict->id, lookup->structure->offset, lookup->structure->length);
         value->time = structure_time_of(&clock);
         *context->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
     }
     return true;
 }
 
-/** Sets up a segment step that reads the header and the slot's word, and reads or writes the block. */
+/** Sets up a segment step that reads the header and the key's hash table slot, and reads or writes the block. */
 static void init_segment_step(struct segment_step *step, struct key_context *context, bool write)
 {
-    step->span[0] = (struct step_span){context->lookup.at->offset, DICT_HEADER_BYTES, false};
+    step->span[0] = (struct step_span){context->lookup.structure->offset, DICT_HEADER_BYTES, false};
     step->span_count = 1 + dict_lookup_spans(&context->lookup, step->span + 1, write);
     step->answer_bytes = 0;
     step->store_bytes = 0;
@@ -228,22 +233,22 @@ static void init_segment_step(struct segment_step *step, struct key_context *con
 static uint64_t journal_position(const struct key_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
-    struct segment *segment = lookup->with->node->segment;
-    uint64_t region = lookup->at->offset, header = segment_journal_horizon(segment, region, DICT_HEADER_BYTES);
+    struct segment *segment = lookup->executor->node->segment;
+    uint64_t region = lookup->structure->offset, header = segment_journal_horizon(segment, region, DICT_HEADER_BYTES);
     uint64_t word = segment_journal_horizon(segment, region + dict_slot_offset(lookup->slot), DICT_WORD_BYTES);
     uint64_t block = segment_journal_horizon(segment, region + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
     uint64_t last = header > word ? header : word;
     return block > last ? block : last;
 }
 
-enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
+enum segment_outcome dictionary_get(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
                                     struct dictionary_value *value, bool *found, struct err *err)
 {
     struct key_context context;
     struct lane_view view;
     enum segment_outcome outcome;
-    context.lookup.with = with;
-    context.lookup.at = at;
+    context.lookup.executor = executor;
+    context.lookup.structure = structure;
     context.lookup.err = err;
     context.lookup.key = key;
     context.lookup.key_bytes = key_bytes;
@@ -251,10 +256,10 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
     context.found = found;
     value->time = (struct structure_time){0};
     if (try_optimistic_get(&context)) {
-        value->position = with->node->journal ? journal_position(&context) : 0;
+        value->position = executor->node->journal ? journal_position(&context) : 0;
         return SEGMENT_DONE;
     }
-    outcome = structure_clock_read(with, at, &value->time);
+    outcome = structure_clock_read(executor, structure, &value->time);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context.lookup.now_us = value->time.now_us;
@@ -266,8 +271,8 @@ enum segment_outcome dictionary_get(const struct executor *with, const struct di
         init_segment_step(&step, &context, false);
         struct segment_items items = {.step = &step};
         context.lookup.moved = false;
-        outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
-        value->position = with->node->journal ? journal_position(&context) : 0;
+        outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+        value->position = executor->node->journal ? journal_position(&context) : 0;
     } while (outcome == SEGMENT_UNDONE && context.lookup.moved);
     return outcome;
 }
@@ -290,7 +295,7 @@ static enum segment_outcome attempt_change(void *arg, enum step_retry *retry)
     step.store_bytes = sizeof context->change;
     struct segment_items items = {.step = &step, .answer = context->txn->answer};
     context->lookup.moved = context->lookup.is_full = false;
-    enum segment_outcome outcome = step_txn_submit(context->lookup.with, context->txn, &items);
+    enum segment_outcome outcome = step_txn_submit(context->lookup.executor, context->txn, &items);
     *retry = context->lookup.is_full ? STEP_RETRY_CLEANUP : context->lookup.moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
     return outcome;
 }
@@ -301,37 +306,38 @@ static enum segment_outcome free_space(void *arg)
     return dict_lookup_free_space(&context->lookup);
 }
 
-enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err)
+enum segment_outcome dictionary_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
     struct key_context context;
     struct step *step = txn->steps;
-    dict_lookup_init(&context.lookup, with, step, err);
+    dict_lookup_init(&context.lookup, executor, step, err);
     context.step = step;
     context.txn = txn;
     step->answer = txn->answer;
-    enum segment_outcome outcome = dictionary_prepare_for(with, &step->at, &step->dict, err);
+    enum segment_outcome outcome = dictionary_require_step_features(executor, &step->structure, &step->dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read_for_change(with, &step->at, dict_step_stores_time(&step->dict), &step->time, err);
+        outcome = structure_clock_read_for_change(executor, &step->structure, dict_step_stores_time(&step->dict), &step->time, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context.lookup.now_us = step->time.now_us;
-    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_change, free_space}, &context);
+    return step_retry_loop(executor, (struct step_callbacks){find_block, attempt_change, free_space}, &context);
 }
 
 /* ---- scanning ---- */
 
-/** Atomically reads the run's words of the table and the first block_bytes of a block. */
-static enum segment_outcome read_words_and_block(const struct executor *with, const struct dictionary *at, const struct dictionary_run *run, uint32_t block,
+/** Atomically reads a run of hash table slots and the first block_bytes of a block. */
+static enum segment_outcome read_words_and_block(const struct executor *executor, const struct structure_ref *structure, const struct dictionary_run *run,
+                                                 uint32_t block,
                                       uint32_t block_bytes, uint8_t *answer)
 {
-    const struct node *node = with->node;
-    uint64_t address = node->base + at->offset;
+    const struct node *node = executor->node;
+    uint64_t address = node->base + structure->offset;
     const struct txn_item items[] = {
         {.address = address + dict_slot_offset(run->slot), .length = (run->until - run->slot) * DICT_WORD_BYTES, .kind = TXN_ITEM_READ},
         {.address = address + dict_block_offset(&run->dict, block), .length = block_bytes, .kind = TXN_ITEM_READ}};
     struct segment_items both = {.items = items, .count = 2, .base = node->base, .answer = answer};
     struct lane_view view;
-    return segment_execute(node->segment, with->writer, NULL, &both, &view, with->may_sleep);
+    return segment_execute(node->segment, executor->writer, NULL, &both, &view, executor->may_sleep);
 }
 
 /** Shortens the run to the slots that map to the same block as its first slot, and returns that block. */
@@ -344,27 +350,28 @@ static uint32_t trim_run(struct dictionary_run *run, const uint8_t *words)
     return block;
 }
 
-enum segment_outcome dictionary_read_run(const struct executor *with, const struct dictionary *at, struct dictionary_run *run, struct err *err)
+enum segment_outcome dictionary_read_run(const struct executor *executor, const struct structure_ref *structure, struct dictionary_run *run, struct err *err)
 {
     uint8_t words[RUN_SLOTS_MAX * DICT_WORD_BYTES + DICT_BLOCK_HEADER_BYTES];
     struct dict_counts counts;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &run->dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &run->dict, err);
     run->block = NULL;
     if (outcome != SEGMENT_DONE)
         return outcome;
     run->until = run->dict.slots - run->slot < RUN_SLOTS_MAX ? run->dict.slots : run->slot + RUN_SLOTS_MAX;
-    outcome = segment_read(with->node->segment, at->offset + dict_slot_offset(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words, with->may_sleep);
+    outcome = segment_read(executor->node->segment, structure->offset + dict_slot_offset(run->slot), (run->until - run->slot) * DICT_WORD_BYTES, words,
+                           executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     uint32_t block = trim_run(run, words), bytes = DICT_BLOCK_HEADER_BYTES;
     uint8_t *answer = words;
     while (block < run->dict.used) { /* Repeat until the copy covers all used bytes of the block. */
         uint32_t words_bytes = (run->until - run->slot) * DICT_WORD_BYTES;
-        outcome = read_words_and_block(with, at, run, block, bytes, answer);
+        outcome = read_words_and_block(executor, structure, run, block, bytes, answer);
         if (outcome != SEGMENT_DONE)
             return outcome;
         if (trim_run(run, answer) != block)
-            return dictionary_read_run(with, at, run, err); /* The slot has moved meanwhile. */
+            return dictionary_read_run(executor, structure, run, err); /* The slot has moved meanwhile. */
         if (!dict_count(answer + words_bytes, &counts))
             break;
         if (counts.entries == 0)
@@ -375,12 +382,12 @@ enum segment_outcome dictionary_read_run(const struct executor *with, const stru
             return SEGMENT_DONE;
         }
         bytes = counts.end;
-        answer = arena_alloc(with->arena, (run->until - run->slot) * DICT_WORD_BYTES + bytes);
+        answer = arena_alloc(executor->arena, (run->until - run->slot) * DICT_WORD_BYTES + bytes);
         if (!answer) {
             (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
             return SEGMENT_UNDONE;
         }
     }
-    dict_lookup_set_damaged(with, at->offset + dict_slot_offset(run->slot), err);
+    dict_lookup_set_damaged(executor, structure->offset + dict_slot_offset(run->slot), err);
     return SEGMENT_UNDONE;
 }

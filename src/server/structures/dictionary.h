@@ -10,7 +10,7 @@
 enum dictionary_kind { DICTIONARY_PLAIN, DICTIONARY_QUEUE, DICTIONARY_LOG, DICTIONARY_ANY };
 
 /** The region of a dictionary, queue or log on this node, as specified by a request. */
-struct dictionary {
+struct structure_ref {
     uint64_t offset, length;   /* Position in the segment. */
     uint64_t id;               /* Expected id, or 0 for any. */
     enum dictionary_kind kind; /* Expected kind of structure. */
@@ -31,38 +31,43 @@ struct structure_time {
 /** For the functions below, any outcome other than SEGMENT_DONE means that nothing was changed. With SEGMENT_UNDONE, *err has the reason. */
 
 /** Reads and parses the region's header. Errors: as dict_parse_header(), and NOT_FOUND if the id differs. */
-MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *with, const struct dictionary *at, struct dict *dict, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *executor, const struct structure_ref *structure, struct dict *dict,
+                                                       struct err *err);
 
 /** Creates a dictionary if the region's header is all zeros, and otherwise does nothing. Its id is at->id, or random if that is 0. */
-MUST_CHECK enum segment_outcome dictionary_create(const struct executor *with, const struct dictionary *at, const struct dict_options *options,
+MUST_CHECK enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
                                                   struct err *err);
 /** Like dictionary_create(), for a job queue. */
-MUST_CHECK enum segment_outcome dictionary_create_queue(const struct executor *with, const struct dictionary *at, uint32_t attempts, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_create_queue(const struct executor *executor, const struct structure_ref *structure, uint32_t attempts,
+                                                        struct err *err);
 
 /** Like dictionary_create(), for an event log. */
-MUST_CHECK enum segment_outcome dictionary_create_log(const struct executor *with, const struct dictionary *at, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_create_log(const struct executor *executor, const struct structure_ref *structure, struct err *err);
 
 /** Sets DICT_NEEDS_… bits in the header, so that older servers refuse the region from now on. Errors: as dictionary_read_header(). */
-MUST_CHECK enum segment_outcome dictionary_add_needs(const struct executor *with, const struct dictionary *at, uint32_t needs, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure, uint32_t needs,
+                                                            struct err *err);
 
 /** Marks the region if the step stores an entry that older servers cannot read. Call this before the step. Errors: as dictionary_read_header(). */
-MUST_CHECK enum segment_outcome dictionary_prepare_for(const struct executor *with, const struct dictionary *at, const struct dict_step *step, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_require_step_features(const struct executor *executor, const struct structure_ref *structure,
+                                                                 const struct dict_step *step, struct err *err);
 
 /** A copy of the entry that dictionary_get() has found. */
 struct dictionary_value {
-    struct dict_entry entry; /* Its key is not valid. */
+    struct dict_entry entry; /* The entry's key pointer is not valid. */
     struct structure_time time; /* When it was read. May be all zero if the entry never expires. */
     uint64_t position;       /* Journal position of the last change to the data read (see segment_journal_horizon). */
     uint8_t bytes[DICT_STORED_BYTES_MAX];
 };
 /** Looks up a key and copies its entry to *value. Sets *found to whether the key exists. */
-MUST_CHECK enum segment_outcome dictionary_get(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
+MUST_CHECK enum segment_outcome dictionary_get(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
                                                struct dictionary_value *value, bool *found, struct err *err);
 
 struct step_txn;
 
-/** Executes a transaction that is one step on a dictionary, freeing space if necessary. Call long_steps_execute() instead if long values may be involved. */
-MUST_CHECK enum segment_outcome dictionary_execute(const struct executor *with, struct step_txn *txn, struct err *err);
+/** Executes a transaction that is one step on a dictionary, freeing space if necessary. Call execute_with_long_values() instead if long values may be
+ *  involved. */
+MUST_CHECK enum segment_outcome dictionary_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
 
 /** A run of consecutive slots, [slot, until), that map to the same block. */
 struct dictionary_run {
@@ -72,6 +77,7 @@ struct dictionary_run {
     uint32_t block_bytes;
 };
 /** Reads the run that starts at run->slot, and its block, atomically. */
-MUST_CHECK enum segment_outcome dictionary_read_run(const struct executor *with, const struct dictionary *at, struct dictionary_run *run, struct err *err);
+MUST_CHECK enum segment_outcome dictionary_read_run(const struct executor *executor, const struct structure_ref *structure, struct dictionary_run *run,
+                                                    struct err *err);
 
 #endif

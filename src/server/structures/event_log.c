@@ -17,12 +17,12 @@
 
 static uint64_t block_offset(const struct dict_lookup *lookup, uint32_t block)
 {
-    return lookup->at->offset + dict_block_offset(&lookup->dict, block);
+    return lookup->structure->offset + dict_block_offset(&lookup->dict, block);
 }
 
 static enum segment_outcome report_damage(const struct dict_lookup *lookup, uint32_t block)
 {
-    dict_lookup_set_damaged(lookup->with, block_offset(lookup, block), lookup->err);
+    dict_lookup_set_damaged(lookup->executor, block_offset(lookup, block), lookup->err);
     return SEGMENT_UNDONE;
 }
 
@@ -35,16 +35,17 @@ static enum segment_outcome report_grown(const struct dict_lookup *lookup)
 /** A log never becomes full, so its clients would never notice that the region has grown. Therefore a request with an outdated length is refused. */
 enum segment_outcome event_log_find(struct dict_lookup *lookup)
 {
-    const struct executor *with = lookup->with;
-    enum segment_outcome outcome = segment_read(with->node->segment, lookup->at->offset, sizeof lookup->head, lookup->head, with->may_sleep);
+    const struct executor *executor = lookup->executor;
+    enum segment_outcome outcome = segment_read(executor->node->segment, lookup->structure->offset, sizeof lookup->header, lookup->header, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (dict_lookup_parse_header(lookup->at, lookup->head, &lookup->dict, lookup->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(lookup->structure, lookup->header, &lookup->dict, lookup->err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    struct structure_table *table = with->node->structures;
-    if (lookup->at->id == 0)
-        structure_table_confirm_length(table, lookup->dict.id, lookup->at->offset, lookup->at->length, segment_region_epoch(with->node->segment));
-    else if (!structure_table_register(table, lookup->dict.id, lookup->at->offset, lookup->at->length))
+    struct structure_table *table = executor->node->structures;
+    if (lookup->structure->id == 0)
+        structure_table_confirm_length(table, lookup->dict.id, lookup->structure->offset, lookup->structure->length,
+                                       segment_region_epoch(executor->node->segment));
+    else if (!structure_table_register(table, lookup->dict.id, lookup->structure->offset, lookup->structure->length))
         return report_grown(lookup);
     lookup->block = lookup->dict.current;
     return SEGMENT_DONE;
@@ -52,7 +53,7 @@ enum segment_outcome event_log_find(struct dict_lookup *lookup)
 
 bool event_log_header_unchanged(struct dict_lookup *lookup, const uint8_t *bytes)
 {
-    lookup->moved = memcmp(bytes + lookup->at->offset, lookup->head, sizeof lookup->head) != 0;
+    lookup->moved = memcmp(bytes + lookup->structure->offset, lookup->header, sizeof lookup->header) != 0;
     return !lookup->moved;
 }
 
@@ -75,7 +76,7 @@ static enum step_result run_append(struct segment_step *step, const uint8_t *byt
         return STEP_NOTHING;
     enum dict_status status = events_append(bytes + place, &append->txn->steps->dict.value, append->now_ms, change);
     append->is_full = status == DICT_NO_SPACE;
-    if (status == DICT_DAMAGED || status == DICT_REFUSED) /* The current block must not be closed. */
+    if (status == DICT_DAMAGED || status == DICT_REFUSED) /* A refusal means that the current block is closed, which only damage can cause. */
         (void)report_damage(&append->lookup, append->lookup.dict.current);
     if (status != DICT_DONE)
         return STEP_NOTHING;
@@ -91,12 +92,13 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
     struct append_context *append = arg;
     const struct dict_lookup *lookup = &append->lookup;
     struct step_txn *txn = append->txn;
-    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEADER_BYTES, false}, {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES, true}},
+    struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, false}, {block_offset(lookup, lookup->dict.current), DICT_BLOCK_BYTES,
+                                                                                                 true}},
                                 .span_count = 2, .answer_bytes = txn->answer_bytes, .store_bytes = sizeof append->change + txn->steps->dict.value.bytes,
                                 .run = run_append, .arg = append};
     struct segment_items items = {.step = &step, .answer = txn->answer};
     append->is_full = append->lookup.moved = false;
-    enum segment_outcome outcome = step_txn_submit(lookup->with, txn, &items);
+    enum segment_outcome outcome = step_txn_submit(lookup->executor, txn, &items);
     *retry = append->is_full ? STEP_RETRY_CLEANUP : lookup->moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
     return outcome;
 }
@@ -120,7 +122,7 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
         (void)report_damage(lookup, lookup->dict.current);
         return STEP_NOTHING;
     }
-    step->store[step->store_count++] = (struct step_store){lookup->at->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring};
+    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + EVENTS_RING_AT, sizeof advance->ring, &advance->ring};
     step->store[step->store_count++] = (struct step_store){full, sizeof advance->closed, &advance->closed};
     step->store[step->store_count++] = (struct step_store){block_offset(lookup, advance->ring.current), sizeof advance->opened, &advance->opened};
     return STEP_DONE;
@@ -129,18 +131,18 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
 /** If any region has changed, a client must look up this region's length again before entries are overwritten. */
 enum segment_outcome event_log_advance(struct dict_lookup *lookup)
 {
-    const struct executor *with = lookup->with;
+    const struct executor *executor = lookup->executor;
     struct advance_context advance = {.lookup = lookup, .ring = events_next_block(&lookup->dict)};
     if (advance.ring.used == lookup->dict.used &&
-        !structure_table_is_confirmed(with->node->structures, lookup->dict.id, lookup->at->offset, segment_region_epoch(with->node->segment)))
+        !structure_table_is_confirmed(executor->node->structures, lookup->dict.id, lookup->structure->offset, segment_region_epoch(executor->node->segment)))
         return report_grown(lookup);
-    struct segment_step step = {.span = {{lookup->at->offset, DICT_HEADER_BYTES, true},
+    struct segment_step step = {.span = {{lookup->structure->offset, DICT_HEADER_BYTES, true},
                                          {block_offset(lookup, lookup->dict.current), sizeof advance.closed, true},
                                          {block_offset(lookup, advance.ring.current), sizeof advance.opened, true}},
                                 .span_count = 3, .store_bytes = sizeof advance, .run = run_advance, .arg = &advance};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     return outcome == SEGMENT_UNDONE && lookup->moved ? SEGMENT_DONE : outcome;
 }
 
@@ -156,28 +158,29 @@ static enum segment_outcome start_next_block(void *arg)
     return event_log_advance(&append->lookup);
 }
 
-enum segment_outcome event_log_append(const struct executor *with, struct step_txn *txn, struct err *err)
+enum segment_outcome event_log_append(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
     struct append_context append;
-    dict_lookup_init(&append.lookup, with, txn->steps, err);
+    dict_lookup_init(&append.lookup, executor, txn->steps, err);
     append.txn = txn;
     append.now_ms = system_wall_us() / US_PER_MS;
     txn->steps->answer = txn->answer;
-    return step_retry_loop(with, (struct step_callbacks){find_current_block, attempt_append, start_next_block}, &append);
+    return step_retry_loop(executor, (struct step_callbacks){find_current_block, attempt_append, start_next_block}, &append);
 }
 
 /* ---- reading ---- */
 
-static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
+static bool read_block_header(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_HEADER_BYTES])
 {
     const struct dict_lookup *lookup = arg;
-    return segment_read(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_HEADER_BYTES, head, lookup->with->may_sleep) == SEGMENT_DONE;
+    return segment_read(lookup->executor->node->segment, block_offset(lookup, block), DICT_BLOCK_HEADER_BYTES, header,
+                        lookup->executor->may_sleep) == SEGMENT_DONE;
 }
 
 /** Reads the header of the current block. Returns UNDONE without an error if the log has advanced meanwhile. */
 static enum segment_outcome read_newest(struct dict_lookup *lookup, struct events_block *newest)
 {
-    struct copy_source source = {lookup->with, lookup->at->offset, SEGMENT_DONE};
+    struct copy_source source = {lookup->executor, lookup->structure->offset, SEGMENT_DONE};
     enum structure_status status = structure_read_log_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->dict.current, newest);
     if (status == STRUCTURE_UNREADABLE)
         return source.outcome;
@@ -195,17 +198,18 @@ static enum segment_outcome report_no_memory(const struct dict_lookup *lookup)
 /** Returns the later of `position` and the journal position of the block's last change. */
 static uint64_t journal_position(const struct dict_lookup *lookup, uint32_t block, uint64_t position)
 {
-    uint64_t seen = lookup->with->node->journal ? segment_journal_horizon(lookup->with->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES) : 0;
+    uint64_t seen = lookup->executor->node->journal ? segment_journal_horizon(lookup->executor->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES) :
+        0;
     return seen > position ? seen : position;
 }
 
-/** Copies entries of a block optimistically, which nearly always works. Returns false if the caller must read with permits. */
+/** Copies entries of a block without locks, which nearly always works. Returns false if the caller must read with locks. */
 static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run, uint8_t **copy)
 {
-    const struct segment *segment = lookup->with->node->segment;
+    const struct segment *segment = lookup->executor->node->segment;
     struct segment_glance glance = {0};
     const uint8_t *bytes = segment_look(segment, &glance, block_offset(lookup, block), DICT_BLOCK_BYTES);
-    if (!bytes || !events_select(bytes, number, entries, READ_BYTES, run) || !(*copy = arena_alloc(lookup->with->arena, run->end - run->at + 1)))
+    if (!bytes || !events_select(bytes, number, entries, READ_BYTES, run) || !(*copy = arena_alloc(lookup->executor->arena, run->end - run->at + 1)))
         return false;
     memcpy(*copy, bytes + run->at, run->end - run->at);
     return segment_stood_still(segment, &glance);
@@ -214,13 +218,13 @@ static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t blo
 static enum segment_outcome select_entries(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run,
                                            uint8_t **copy)
 {
-    const struct executor *with = lookup->with;
+    const struct executor *executor = lookup->executor;
     if (try_optimistic_select(lookup, block, number, entries, run, copy))
         return SEGMENT_DONE;
-    uint8_t *whole = arena_alloc(with->arena, DICT_BLOCK_BYTES);
+    uint8_t *whole = arena_alloc(executor->arena, DICT_BLOCK_BYTES);
     if (!whole)
         return report_no_memory(lookup);
-    enum segment_outcome outcome = segment_read(with->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES, whole, with->may_sleep);
+    enum segment_outcome outcome = segment_read(executor->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES, whole, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     *copy = whole;
@@ -241,7 +245,7 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
         block = events_find(&lookup->dict, number, read_block_header, lookup);
     if (block == DICT_NO_BLOCK)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = select_entries(lookup, block, number, query->most, &run, &copy);
+    enum segment_outcome outcome = select_entries(lookup, block, number, query->max_entries, &run, &copy);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (run.entries == 0)
@@ -249,7 +253,7 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
     if (run.number != number) { /* The entry was overwritten. The run starts at the oldest entry only if the log has not advanced meanwhile. */
         struct dict_lookup now = *lookup;
         outcome = event_log_find(&now);
-        if (outcome != SEGMENT_DONE || memcmp(now.head, lookup->head, sizeof now.head) != 0)
+        if (outcome != SEGMENT_DONE || memcmp(now.header, lookup->header, sizeof now.header) != 0)
             return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
     }
     query->number = run.number;
@@ -293,8 +297,8 @@ static enum segment_outcome verify_position(struct dict_lookup *lookup, struct e
 static enum segment_outcome try_query(struct dict_lookup *lookup, void *arg)
 {
     struct event_log_query *query = arg;
-    query->place = block_offset(lookup, lookup->dict.current);
-    query->seen = segment_page_writes(lookup->with->node->segment, query->place);
+    query->append_offset = block_offset(lookup, lookup->dict.current);
+    query->page_writes = segment_page_writes(lookup->executor->node->segment, query->append_offset);
     enum segment_outcome outcome = read_newest(lookup, &query->newest);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -312,7 +316,7 @@ static enum segment_outcome try_query(struct dict_lookup *lookup, void *arg)
 
 static enum segment_outcome try_usage(struct dict_lookup *lookup, void *arg)
 {
-    struct copy_source source = {lookup->with, lookup->at->offset, SEGMENT_DONE};
+    struct copy_source source = {lookup->executor, lookup->structure->offset, SEGMENT_DONE};
     struct events_block newest;
     struct dict_lookup now = *lookup;
     enum segment_outcome outcome = read_newest(lookup, &newest);
@@ -322,7 +326,7 @@ static enum segment_outcome try_usage(struct dict_lookup *lookup, void *arg)
     outcome = status == STRUCTURE_UNREADABLE ? source.outcome : event_log_find(&now);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (memcmp(now.head, lookup->head, sizeof now.head) != 0)
+    if (memcmp(now.header, lookup->header, sizeof now.header) != 0)
         return SEGMENT_UNDONE;
     return status == STRUCTURE_OK ? SEGMENT_DONE : report_damage(lookup, events_oldest_block(&lookup->dict));
 }
@@ -332,7 +336,7 @@ static enum segment_outcome retry_read(struct dict_lookup *lookup, enum segment_
 {
     lookup->err->code = MCOMP_OK;
     for (uint32_t rounds = 0; rounds < ROUNDS_MAX; rounds++) {
-        if (!lookup->with->may_sleep && rounds == ROUNDS_AT_ONCE)
+        if (!lookup->executor->may_sleep && rounds == ROUNDS_AT_ONCE)
             return SEGMENT_BUSY;
         enum segment_outcome outcome = event_log_find(lookup);
         if (outcome == SEGMENT_DONE)
@@ -343,13 +347,13 @@ static enum segment_outcome retry_read(struct dict_lookup *lookup, enum segment_
     return report_damage(lookup, lookup->dict.current);
 }
 
-enum segment_outcome event_log_usage(const struct executor *with, const struct dictionary *at, struct structure_usage *usage, struct err *err)
+enum segment_outcome event_log_usage(const struct executor *executor, const struct structure_ref *structure, struct structure_usage *usage, struct err *err)
 {
-    return retry_read(&(struct dict_lookup){.with = with, .at = at, .err = err}, try_usage, usage);
+    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_usage, usage);
 }
 
-enum segment_outcome event_log_read(const struct executor *with, const struct dictionary *at, struct event_log_query *query, struct err *err)
+enum segment_outcome event_log_read(const struct executor *executor, const struct structure_ref *structure, struct event_log_query *query, struct err *err)
 {
-    query->most = query->most && query->most < READ_ENTRIES ? query->most : READ_ENTRIES;
-    return retry_read(&(struct dict_lookup){.with = with, .at = at, .err = err}, try_query, query);
+    query->max_entries = query->max_entries && query->max_entries < READ_ENTRIES ? query->max_entries : READ_ENTRIES;
+    return retry_read(&(struct dict_lookup){.executor = executor, .structure = structure, .err = err}, try_query, query);
 }

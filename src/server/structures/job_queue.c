@@ -10,7 +10,7 @@
 
 #define DUE_BYTES 8u        /* Size of a block's due time. */
 #define DUES_READ_MAX 1024u /* Number of due times read at once. */
-#define HEAD_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
+#define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 
 uint64_t job_queue_started_us(const struct node *node, const struct structure_time *time)
 {
@@ -21,9 +21,9 @@ uint64_t job_queue_started_us(const struct node *node, const struct structure_ti
     return time->now_us > serving_us ? time->now_us - serving_us : 0;
 }
 
-static enum segment_outcome read_queue_header(const struct executor *with, const struct dictionary *at, struct jobs_header *head)
+static enum segment_outcome read_queue_header(const struct executor *executor, const struct structure_ref *structure, struct jobs_header *header)
 {
-    return segment_read(with->node->segment, job_queue_header_offset(at), sizeof *head, (uint8_t *)head, with->may_sleep);
+    return segment_read(executor->node->segment, job_queue_header_offset(structure), sizeof *header, (uint8_t *)header, executor->may_sleep);
 }
 
 /* ---- one step ---- */
@@ -37,7 +37,7 @@ struct job_context {
     uint64_t number;         /* Number of the job, except for TAKE. */
     uint64_t due_us;         /* TAKE: due time of the chosen block, or 0 if no job is due. */
     uint64_t others_due_us;  /* TAKE: earliest due time of the other blocks, or 0 if they have no jobs. */
-    bool is_untidy;
+    bool needs_tidying;
     struct jobs_change change;
 };
 
@@ -50,12 +50,12 @@ static bool is_take(const struct job_context *context)
 static const uint8_t *load_view(struct job_context *context, const uint8_t *bytes, struct jobs_view *view)
 {
     struct dict_lookup *lookup = &context->lookup;
-    const uint8_t *region = bytes + lookup->at->offset;
+    const uint8_t *region = bytes + lookup->structure->offset;
     if (!is_take(context)) {
         view->block = dict_lookup_locked_block(lookup, bytes);
     } else {
         struct dict dict;
-        if (dict_lookup_parse_header(lookup->at, region, &dict, lookup->err) != MCOMP_OK)
+        if (dict_lookup_parse_header(lookup->structure, region, &dict, lookup->err) != MCOMP_OK)
             return NULL;
         lookup->moved = dict.slots != lookup->dict.slots || le64_get(region + dict_due_offset(&dict, lookup->block)) != context->due_us;
         view->block = lookup->moved ? NULL : region + dict_block_offset(&dict, lookup->block);
@@ -66,8 +66,8 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     memcpy(&view->head, region + JOBS_HEADER_AT, sizeof view->head);
     view->due_us = le64_get(region + dict_due_offset(&lookup->dict, lookup->block));
     view->now_us = lookup->now_us;
-    view->started_us = job_queue_started_us(lookup->with->node, &context->step->time);
-    /* Another put may have taken this number. */
+    view->started_us = job_queue_started_us(lookup->executor->node, &context->step->time);
+    /* A concurrent put may have used this job number. */
     lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
 }
@@ -80,9 +80,10 @@ static void add_stores(const struct job_context *context, const uint8_t *bytes, 
         const struct dict_store *one = &change->block.store[i];
         step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
     }
-    step->store[step->store_count++] = (struct step_store){lookup->at->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES, &change->due_us};
+    step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
+                                                           &change->due_us};
     if (change->has_head)
-        step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->at), sizeof change->head, &change->head};
+        step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->structure), sizeof change->head, &change->head};
 }
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
@@ -92,7 +93,7 @@ static bool record_long_values(struct job_context *context)
     struct jobs_change *change = &context->change;
     uint8_t key[JOBS_KEY_BYTES];
     jobs_key(is_take(context) ? change->job.number : context->number, key);
-    return long_refs_record(&context->step->refs, context->lookup.with->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
+    return long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
                           is_take(context) ? &change->job.value : NULL, &change->gone);
 }
 
@@ -104,10 +105,10 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     if (!block)
         return STEP_NOTHING;
     enum dict_status status = jobs_eval_step(&view, &context->step->job, &context->change);
-    context->is_untidy = status == DICT_TIDY;
+    context->needs_tidying = status == DICT_TIDY;
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
-        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+        dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
     if (status == DICT_REFUSED || (context->lookup.is_full && context->lookup.is_out_of_space)) {
         step->refusal = status == DICT_REFUSED ? context->change.block.refusal : DICT_FULL;
         return STEP_REFUSED;
@@ -127,7 +128,7 @@ static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes
     if (!block)
         return STEP_NOTHING;
     if (jobs_tidy(&view, &context->change) != DICT_DONE) {
-        dict_lookup_set_damaged(context->lookup.with, (uint64_t)(block - bytes), context->lookup.err);
+        dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
     add_stores(context, bytes, block, step);
@@ -144,8 +145,8 @@ static enum step_result run_without_job(struct segment_step *step, const uint8_t
 static struct segment_step build_segment_step(struct job_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
-    uint64_t offset = lookup->at->offset;
-    struct segment_step step = {.span = {{offset, HEAD_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context->change, .arg = context};
+    uint64_t offset = lookup->structure->offset;
+    struct segment_step step = {.span = {{offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context->change, .arg = context};
     if (is_take(context) && context->due_us == 0) {
         step.run = run_without_job;
         return step;
@@ -165,18 +166,19 @@ static struct segment_step build_segment_step(struct job_context *context)
 static enum segment_outcome find_earliest(struct job_context *context)
 {
     struct dict_lookup *lookup = &context->lookup;
-    const struct executor *with = lookup->with;
+    const struct executor *executor = lookup->executor;
     uint8_t words[DUES_READ_MAX * DUE_BYTES];
     struct job_wakeup *wakeup = &context->txn->wakeup;
     struct structure_time *time = &context->step->time;
-    wakeup->page_writes = segment_page_writes(with->node->segment, job_queue_header_offset(lookup->at));
-    enum segment_outcome outcome = dictionary_read_header(with, lookup->at, &lookup->dict, lookup->err);
+    wakeup->page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(lookup->structure));
+    enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read(with, lookup->at, time);
+        outcome = structure_clock_read(executor, lookup->structure, time);
     context->due_us = context->others_due_us = 0;
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
         count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
-        outcome = segment_read(with->node->segment, lookup->at->offset + dict_due_offset(&lookup->dict, first), count * DUE_BYTES, words, with->may_sleep);
+        outcome = segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first), count * DUE_BYTES, words,
+                               executor->may_sleep);
         for (uint32_t i = 0; outcome == SEGMENT_DONE && i < count; i++) {
             uint64_t due_us = le64_get(words + i * DUE_BYTES);
             bool is_first = due_us != 0 && (context->due_us == 0 || due_us < context->due_us);
@@ -192,8 +194,8 @@ static enum segment_outcome find_earliest(struct job_context *context)
     wakeup->due_us = context->due_us;
     if (context->due_us > time->now_us)
         context->due_us = 0; /* No job is due yet. */
-    if (outcome == SEGMENT_DONE && context->due_us != 0 && time->is_stale) /* Workers that only wait do not change the queue. */
-        outcome = structure_clock_save(with, lookup->at, time, lookup->err);
+    if (outcome == SEGMENT_DONE && context->due_us != 0 && time->is_stale) /* A take that finds no due job does not change the queue. */
+        outcome = structure_clock_save(executor, lookup->structure, time, lookup->err);
     lookup->now_us = wakeup->now_us = time->now_us; /* The step must use the same time, or the retries might never end. */
     return outcome;
 }
@@ -202,19 +204,20 @@ static enum segment_outcome find_block(void *arg)
 {
     struct job_context *context = arg;
     const struct job_step *step = &context->step->job;
-    struct jobs_header head;
+    struct jobs_header header;
     if (step->kind == JOB_TAKE)
         return find_earliest(context);
-    enum segment_outcome outcome = structure_clock_read_for_change(context->lookup.with, context->lookup.at, true, &context->step->time, context->lookup.err);
+    enum segment_outcome outcome = structure_clock_read_for_change(context->lookup.executor, context->lookup.structure, true, &context->step->time,
+                                                                   context->lookup.err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context->lookup.now_us = context->step->time.now_us;
     context->number = step->number;
     if (step->kind == JOB_PUT && !step->number) {
-        outcome = read_queue_header(context->lookup.with, context->lookup.at, &head);
+        outcome = read_queue_header(context->lookup.executor, context->lookup.structure, &header);
         if (outcome != SEGMENT_DONE)
             return outcome;
-        context->number = head.last + 1;
+        context->number = header.last + 1;
     }
     jobs_key(context->number, context->key);
     return dict_lookup_find(&context->lookup);
@@ -225,12 +228,12 @@ static enum segment_outcome find_block(void *arg)
 /** Runs jobs_tidy() on the block, in a separate transaction that no session records. */
 static enum segment_outcome tidy_block(struct job_context *context)
 {
-    const struct executor *with = context->lookup.with;
+    const struct executor *executor = context->lookup.executor;
     struct segment_step step = build_segment_step(context);
     struct segment_items items = {.step = &step};
     struct lane_view view;
     step.run = run_tidy;
-    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     return outcome == SEGMENT_UNDONE && context->lookup.err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
 }
 
@@ -242,33 +245,33 @@ static enum segment_outcome attempt_step(void *arg, enum step_retry *retry)
     bool has_no_job = step.run == run_without_job;
     step.answer_bytes = txn->answer_bytes;
     struct segment_items items = {.step = &step, .answer = txn->answer, .waits = txn->may_wait && has_no_job};
-    context->lookup.moved = context->lookup.is_full = context->is_untidy = false;
-    enum segment_outcome outcome = step_txn_submit(context->lookup.with, txn, &items);
-    if (outcome == SEGMENT_DONE && is_take(context) && !has_no_job && txn->said.fresh) {
+    context->lookup.moved = context->lookup.is_full = context->needs_tidying = false;
+    enum segment_outcome outcome = step_txn_submit(context->lookup.executor, txn, &items);
+    if (outcome == SEGMENT_DONE && is_take(context) && !has_no_job && txn->result.fresh) {
         uint64_t next_us = context->change.due_us, others_us = context->others_due_us;
         txn->wakeup.due_us = next_us == 0 || (others_us != 0 && others_us < next_us) ? others_us : next_us;
     }
     txn->must_wait = outcome == SEGMENT_UNDONE && has_no_job;
-    *retry = context->lookup.moved ? STEP_RETRY_LOOKUP : context->lookup.is_full || context->is_untidy ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
+    *retry = context->lookup.moved ? STEP_RETRY_LOOKUP : context->lookup.is_full || context->needs_tidying ? STEP_RETRY_CLEANUP : STEP_RETRY_NO;
     return outcome;
 }
 
 static enum segment_outcome clean_up_block(void *arg)
 {
     struct job_context *context = arg;
-    return context->is_untidy ? tidy_block(context) : dict_lookup_free_space(&context->lookup);
+    return context->needs_tidying ? tidy_block(context) : dict_lookup_free_space(&context->lookup);
 }
 
-enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err)
+enum segment_outcome job_queue_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
     struct job_context context;
     context.txn = txn;
     context.step = txn->steps;
     context.step->answer = txn->answer;
     context.step->time = (struct structure_time){0};
-    dict_lookup_init(&context.lookup, with, context.step, err);
+    dict_lookup_init(&context.lookup, executor, context.step, err);
     context.lookup.key = context.key;
     context.lookup.key_bytes = sizeof context.key;
     txn->must_wait = false;
-    return step_retry_loop(with, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &context);
+    return step_retry_loop(executor, (struct step_callbacks){find_block, attempt_step, clean_up_block}, &context);
 }

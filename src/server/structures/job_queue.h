@@ -5,13 +5,14 @@
 
 #include "server/structures/step.h"
 
-/** Executes a transaction that is one step on a job queue, freeing space if necessary. Call long_steps_execute() instead if long values may be involved. */
-MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *with, struct step_txn *txn, struct err *err);
+/** Executes a transaction that is one step on a job queue, freeing space if necessary. Call execute_with_long_values() instead if long values may be
+ *  involved. */
+MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
 
 /** Returns the segment offset of the queue's header, which is written whenever a job becomes due earlier than before. */
-static inline uint64_t job_queue_header_offset(const struct dictionary *at)
+static inline uint64_t job_queue_header_offset(const struct structure_ref *structure)
 {
-    return at->offset + JOBS_HEADER_AT;
+    return structure->offset + JOBS_HEADER_AT;
 }
 
 /** Returns when this server began to serve queues, by the clock that `time` was read from. For jobs_due_us(). Any thread. */

@@ -12,7 +12,7 @@
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
 
-#define HEAD_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
+#define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 #define SPANS_OF_STEP 4u
 #define STORES_OF_STEP (DICT_STORES_MAX + 2)
 _Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
@@ -21,9 +21,9 @@ _Static_assert(MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all ste
 
 /** A region that the transaction's steps use. */
 struct region_state {
-    const struct dictionary *at;
-    struct jobs_header head; /* For a queue: its header after the steps so far. */
-    bool is_queue, is_log, has_head;
+    const struct structure_ref *structure;
+    struct jobs_header header; /* For a queue: its header after the steps so far. */
+    bool is_queue, is_log, has_header;
     bool stores_time;      /* A step may store a time here. */
     struct structure_time time;
     uint64_t last;         /* Number of the newest job, including those that this transaction puts. */
@@ -34,7 +34,7 @@ struct block_state {
     const struct region_state *region;
     uint64_t offset, due_at; /* Segment offsets of the block and, for a queue, of its due time. */
     uint32_t steps;          /* Number of steps that use the block. */
-    const uint8_t *now;      /* The block's bytes after the steps so far. */
+    const uint8_t *current;  /* The block's bytes after the steps so far. */
     uint8_t *copy;           /* Private copy if several steps use the block, else NULL. */
     uint64_t due_us;         /* The block's due time after the steps so far. */
     uint64_t found_due_us;   /* The block's due time before the transaction. */
@@ -48,8 +48,8 @@ struct step_state {
     struct region_state *region;
     struct block_state *block;
     uint8_t key[JOBS_KEY_BYTES];
-    uint64_t number;   /* Number of the job. */
-    uint32_t longer;   /* Bytes by which this step has extended the block's used space. */
+    uint64_t number;      /* Number of the job. */
+    uint32_t added_bytes; /* Bytes by which this step has extended the block's used space. */
     union {
         struct dict_change dict;
         struct jobs_change job;
@@ -58,7 +58,7 @@ struct step_state {
 };
 
 struct txn_context {
-    const struct executor *with;
+    const struct executor *executor;
     struct step_txn *txn;
     struct err *err;
     struct step_state *state;       /* This array and the next three have one element per step. */
@@ -68,9 +68,9 @@ struct txn_context {
     uint32_t region_count, block_count, copy_count;
     uint64_t *sum;         /* The new value of each add item. */
     struct step_span *span;
-    struct step_span *kept; /* Spans that stay locked after a prepare (see struct step_wide). */
+    struct step_span *held_span; /* Spans that stay locked after a prepare (see struct step_wide). */
     struct step_store *store;
-    uint32_t span_count, kept_count, store_count;
+    uint32_t span_count, held_count, store_count;
     bool moved;            /* A lookup is out of date and must be repeated. */
     struct step_state *full;      /* The step that found its block full, or NULL. */
 };
@@ -87,17 +87,17 @@ static bool is_append(const struct step_state *state)
 
 /* ---- finding the blocks ---- */
 
-static struct region_state *find_region(struct txn_context *context, const struct dictionary *at)
+static struct region_state *find_region(struct txn_context *context, const struct structure_ref *structure)
 {
     struct region_state *region = context->region, *end = region + context->region_count;
-    while (region < end && region->at->offset != at->offset)
+    while (region < end && region->structure->offset != structure->offset)
         region++;
     if (region == end) {
-        *region = (struct region_state){.at = at};
+        *region = (struct region_state){.structure = structure};
         context->region_count++;
     }
-    region->is_queue |= at->kind == DICTIONARY_QUEUE;
-    region->is_log |= at->kind == DICTIONARY_LOG;
+    region->is_queue |= structure->kind == DICTIONARY_QUEUE;
+    region->is_log |= structure->kind == DICTIONARY_LOG;
     return region;
 }
 
@@ -105,7 +105,7 @@ static struct region_state *find_region(struct txn_context *context, const struc
 static struct block_state *block_of(struct txn_context *context, const struct step_state *state)
 {
     const struct dict_lookup *lookup = &state->lookup;
-    uint64_t region_offset = lookup->at->offset, offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
+    uint64_t region_offset = lookup->structure->offset, offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
     struct block_state *block = context->block, *end = block + context->block_count;
     while (block < end && block->offset != offset)
         block++;
@@ -116,7 +116,7 @@ static struct block_state *block_of(struct txn_context *context, const struct st
     if (++block->steps != 2)
         return block;
     uint8_t **copy = &context->copy[context->copy_count++];
-    *copy = *copy ? *copy : arena_alloc(context->with->arena, DICT_BLOCK_BYTES);
+    *copy = *copy ? *copy : arena_alloc(context->executor->arena, DICT_BLOCK_BYTES);
     block->copy = *copy;
     return *copy ? block : NULL;
 }
@@ -143,15 +143,15 @@ static enum segment_outcome find_step_block(struct txn_context *context, struct 
 static enum segment_outcome find_blocks(void *arg)
 {
     struct txn_context *context = arg;
-    const struct executor *with = context->with;
+    const struct executor *executor = context->executor;
     enum segment_outcome outcome = SEGMENT_DONE;
     context->block_count = context->copy_count = 0;
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < context->region_count; i++) {
         struct region_state *region = &context->region[i];
-        struct jobs_header head = {0};
+        struct jobs_header header = {0};
         if (region->is_queue)
-            outcome = segment_read(with->node->segment, job_queue_header_offset(region->at), sizeof head, (uint8_t *)&head, with->may_sleep);
-        region->last = head.last;
+            outcome = segment_read(executor->node->segment, job_queue_header_offset(region->structure), sizeof header, (uint8_t *)&header, executor->may_sleep);
+        region->last = header.last;
     }
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < context->txn->step_count; i++)
         outcome = find_step_block(context, &context->state[i]);
@@ -169,16 +169,16 @@ static void collect_spans(struct txn_context *context)
     const struct step_txn *txn = context->txn;
     context->span_count = 0;
     for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        add_span(context, region->at->offset, region->is_log ? DICT_HEADER_BYTES : HEAD_BYTES, region->is_queue);
+        add_span(context, region->structure->offset, region->is_log ? DICT_HEADER_BYTES : HEADER_BYTES, region->is_queue);
     for (const struct step_state *state = context->state; state < context->state + txn->step_count; state++)
-        add_span(context, state->lookup.at->offset + dict_slot_offset(state->lookup.slot), is_append(state) ? 0 : DICT_WORD_BYTES, false);
+        add_span(context, state->lookup.structure->offset + dict_slot_offset(state->lookup.slot), is_append(state) ? 0 : DICT_WORD_BYTES, false);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
             add_span(context, block->due_at, sizeof block->due_us, true);
     }
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
-        add_span(context, item->address - context->with->node->base, item->length, txn_item_changes(item));
+        add_span(context, item->address - context->executor->node->base, item->length, txn_item_changes(item));
 }
 
 /* ---- addresses ---- */
@@ -198,7 +198,7 @@ static bool eval_compares(struct txn_context *context, const uint8_t *bytes, uin
     uint32_t compares = 0;
     txn->difference_count = 0;
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
-        const uint8_t *found = bytes + (item->address - context->with->node->base);
+        const uint8_t *found = bytes + (item->address - context->executor->node->base);
         if (item->kind == TXN_ITEM_COMPARE && item->length > 0 && memcmp(found, item->data, item->length) != 0)
             record_difference(txn, compares, item, found);
         compares += item->kind == TXN_ITEM_COMPARE;
@@ -223,11 +223,11 @@ static uint8_t *eval_items(struct txn_context *context, const uint8_t *bytes)
     for (const struct txn_item *item = txn->items; item < end; item++) {
         if (item->kind != TXN_ITEM_READ || item->length == 0)
             continue;
-        memcpy(answer, bytes + (item->address - context->with->node->base), item->length);
+        memcpy(answer, bytes + (item->address - context->executor->node->base), item->length);
         answer += item->length;
     }
     for (const struct txn_item *item = txn->items; item < end; item++) {
-        uint64_t offset = item->address - context->with->node->base;
+        uint64_t offset = item->address - context->executor->node->base;
         if (item->kind == TXN_ITEM_WRITE && item->length > 0)
             add_store(context, offset, item->length, item->data);
         if (item->kind != TXN_ITEM_ADD)
@@ -256,11 +256,11 @@ static uint32_t used_bytes(const struct step_state *state, const uint8_t *block)
 static void apply_stores(struct txn_context *context, struct step_state *state, const struct dict_store *stores, uint32_t count)
 {
     struct block_state *block = state->block;
-    uint32_t end = used_bytes(state, block->now);
+    uint32_t end = used_bytes(state, block->current);
     block->is_changed |= count > 0;
-    if (block->copy && block->now != block->copy) {
-        memcpy(block->copy, block->now, end);
-        block->now = block->copy;
+    if (block->copy && block->current != block->copy) {
+        memcpy(block->copy, block->current, end);
+        block->current = block->copy;
     }
     for (const struct dict_store *store = stores; store < stores + count; store++) {
         if (block->copy && store->bytes > 0)
@@ -268,14 +268,14 @@ static void apply_stores(struct txn_context *context, struct step_state *state, 
         if (store->bytes > 0)
             add_store(context, block->offset + store->at, store->bytes, block->copy ? block->copy + store->at : store->data);
     }
-    state->longer = block->copy ? used_bytes(state, block->copy) - end : 0;
+    state->added_bytes = block->copy ? used_bytes(state, block->copy) - end : 0;
 }
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
-static bool record_long_values(const struct step_state *state, struct dict_value *value, const struct dict_long_ref *gone)
+static bool record_long_values(const struct step_state *state, struct dict_value *value, const struct dict_long_ref *removed)
 {
     const struct dict_lookup *lookup = &state->lookup;
-    return !lookup->dict.has_pieces || long_refs_record(&state->step->refs, lookup->with->may_sleep, lookup->hash, value, gone);
+    return !lookup->dict.has_pieces || long_refs_record(&state->step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
 }
 
 /** Evaluates a queue step. Like the next function, returns DICT_TIDY if a long value keeps the step from proceeding. */
@@ -284,8 +284,8 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
     struct block_state *block = state->block;
     struct region_state *region = state->region;
     struct jobs_change *change = &state->change.job;
-    const struct jobs_view view = {.dict = &state->lookup.dict, .block = block->now, .head = region->head, .due_us = block->due_us,
-                                   .now_us = state->lookup.now_us, .started_us = job_queue_started_us(context->with->node, &region->time)};
+    const struct jobs_view view = {.dict = &state->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
+                                   .now_us = state->lookup.now_us, .started_us = job_queue_started_us(context->executor->node, &region->time)};
     enum dict_status status = jobs_eval_step(&view, &state->step->job, change);
     *refusal = change->block.refusal;
     if (status != DICT_DONE || !record_long_values(state, NULL, &change->gone))
@@ -293,15 +293,15 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
     state->step->encode(state->step, NULL, &change->job);
     apply_stores(context, state, change->block.store, change->block.store_count);
     block->due_us = change->due_us;
-    region->head = change->head;
-    region->has_head |= change->has_head;
+    region->header = change->head;
+    region->has_header |= change->has_head;
     return DICT_DONE;
 }
 
 static enum dict_status eval_entry(struct txn_context *context, struct step_state *state, uint32_t *refusal)
 {
     struct dict_step_result answer;
-    enum dict_status status = dict_eval_step(state->block->now, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
+    enum dict_status status = dict_eval_step(state->block->current, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
     if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.gone))
         return status == DICT_DONE ? DICT_TIDY : status;
@@ -313,9 +313,9 @@ static enum dict_status eval_entry(struct txn_context *context, struct step_stat
 static enum dict_status eval_append(struct txn_context *context, struct step_state *state)
 {
     struct events_change *change = &state->change.event;
-    enum dict_status status = events_append(state->block->now, &state->step->dict.value, state->lookup.now_us / 1000, change);
+    enum dict_status status = events_append(state->block->current, &state->step->dict.value, state->lookup.now_us / 1000, change);
     if (status != DICT_DONE)
-        return status == DICT_REFUSED ? DICT_DAMAGED : status; /* The current block must not be closed. */
+        return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A refusal means that the current block is closed, which only damage can cause. */
     state->step->encode(state->step, &(struct dict_step_result){.number = change->number}, NULL);
     apply_stores(context, state, change->store, EVENTS_STORES);
     return DICT_DONE;
@@ -327,7 +327,7 @@ static enum step_result eval_step(struct txn_context *context, struct step_state
     struct dict_lookup *lookup = &state->lookup;
     bool is_next = state->step->job.kind == JOB_PUT && !state->step->job.number;
     if (!(is_append(state) ? event_log_header_unchanged(lookup, bytes) : dict_lookup_locked_block(lookup, bytes) != NULL) ||
-        (is_next && state->region->head.last + 1 != state->number)) {
+        (is_next && state->region->header.last + 1 != state->number)) {
         context->moved = context->err->code == MCOMP_OK;
         return STEP_NOTHING;
     }
@@ -340,7 +340,7 @@ static enum step_result eval_step(struct txn_context *context, struct step_state
     if (status == DICT_NO_SPACE)
         context->full = state;
     if (status == DICT_DAMAGED)
-        dict_lookup_set_damaged(context->with, state->block->offset, context->err);
+        dict_lookup_set_damaged(context->executor, state->block->offset, context->err);
     return status == DICT_DONE ? STEP_DONE : status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
 }
 
@@ -352,11 +352,11 @@ static void load_state(struct txn_context *context, const uint8_t *bytes)
     context->moved = false;
     context->full = NULL;
     for (struct region_state *region = context->region; region < context->region + context->region_count; region++) {
-        memcpy(&region->head, bytes + job_queue_header_offset(region->at), sizeof region->head);
-        region->has_head = false;
+        memcpy(&region->header, bytes + job_queue_header_offset(region->structure), sizeof region->header);
+        region->has_header = false;
     }
     for (struct block_state *block = context->block; block < context->block + context->block_count; block++) {
-        block->now = bytes + block->offset;
+        block->current = bytes + block->offset;
         block->due_us = block->found_due_us = block->region->is_queue ? le64_get(bytes + block->due_at) : 0;
         block->is_changed = false;
     }
@@ -389,8 +389,8 @@ static void finish_stores(struct txn_context *context)
 {
     merge_stores(context);
     for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        if (region->has_head)
-            add_store(context, job_queue_header_offset(region->at), sizeof region->head, &region->head);
+        if (region->has_header)
+            add_store(context, job_queue_header_offset(region->structure), sizeof region->header, &region->header);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++)
         if (block->due_us != block->found_due_us)
             add_store(context, block->due_at, sizeof block->due_us, &block->due_us);
@@ -399,7 +399,7 @@ static void finish_stores(struct txn_context *context)
 static void add_lock(struct txn_context *context, uint64_t offset, uint64_t length, bool write)
 {
     if (length > 0)
-        context->kept[context->kept_count++] = (struct step_span){offset, length, write};
+        context->held_span[context->held_count++] = (struct step_span){offset, length, write};
 }
 
 /** Lists the ranges that a prepared transaction locks until the decision. Blocks are locked entirely, because steps and reads use entire blocks. The table
@@ -407,15 +407,15 @@ static void add_lock(struct txn_context *context, uint64_t offset, uint64_t leng
 static void collect_locks(struct txn_context *context)
 {
     const struct step_txn *txn = context->txn;
-    context->kept_count = 0;
+    context->held_count = 0;
     for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
-        add_lock(context, job_queue_header_offset(region->at), region->has_head ? sizeof region->head : 0, true);
+        add_lock(context, job_queue_header_offset(region->structure), region->has_header ? sizeof region->header : 0, true);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_lock(context, block->offset, DICT_BLOCK_BYTES, block->is_changed);
         add_lock(context, block->due_at, block->due_us != block->found_due_us ? sizeof block->due_us : 0, true);
     }
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
-        add_lock(context, item->address - context->with->node->base, item->length, txn_item_changes(item));
+        add_lock(context, item->address - context->executor->node->base, item->length, txn_item_changes(item));
 }
 
 static enum step_result run_transaction(struct segment_step *step, const uint8_t *bytes)
@@ -444,7 +444,7 @@ static enum step_result run_transaction(struct segment_step *step, const uint8_t
     step->store_count = context->store_count;
     if (txn->participants)
         collect_locks(context);
-    step->kept_count = context->kept_count;
+    step->kept_count = context->held_count;
     return STEP_DONE;
 }
 
@@ -466,11 +466,11 @@ static enum segment_outcome attempt_steps(void *arg, enum step_retry *retry)
     collect_spans(context);
     struct segment_step step = {.span_count = context->span_count, .answer_bytes = txn->answer_bytes, .store_bytes = store_bytes(txn),
                                 .run = run_transaction, .arg = context};
-    const struct step_wide wide = {context->span, context->store, context->kept};
+    const struct step_wide wide = {context->span, context->store, context->held_span};
     struct segment_items items = {.step = &step, .wide = &wide, .answer = txn->answer};
     context->moved = false;
     context->full = NULL;
-    enum segment_outcome outcome = step_txn_submit(context->with, txn, &items);
+    enum segment_outcome outcome = step_txn_submit(context->executor, txn, &items);
     *retry = context->full ? STEP_RETRY_CLEANUP : context->moved ? STEP_RETRY_LOOKUP : STEP_RETRY_NO;
     return outcome;
 }
@@ -482,11 +482,11 @@ static enum step_result run_abort(struct segment_step *step, const uint8_t *byte
     return STEP_BUSY;
 }
 
-enum segment_outcome multi_step_abort(const struct executor *with, struct step_txn *txn)
+enum segment_outcome multi_step_abort(const struct executor *executor, struct step_txn *txn)
 {
     struct segment_step step = {.run = run_abort};
     struct segment_items items = {.step = &step, .wide = &(struct step_wide){0}};
-    return step_txn_submit(with, txn, &items);
+    return step_txn_submit(executor, txn, &items);
 }
 
 /** Frees space for the step that found its block full, and for the earlier steps in that block. */
@@ -499,8 +499,8 @@ static enum segment_outcome free_space(void *arg)
     if (is_append(full))
         return event_log_advance(&full->lookup);
     for (const struct step_state *state = context->state; state < full; state++)
-        if (state->block == full->block && state->longer > 0)
-            planned[count++] = (struct dict_planned_entry){state->lookup.hash, state->longer};
+        if (state->block == full->block && state->added_bytes > 0)
+            planned[count++] = (struct dict_planned_entry){state->lookup.hash, state->added_bytes};
     return dict_lookup_free_space_for(&full->lookup, planned, count);
 }
 
@@ -508,7 +508,7 @@ static enum segment_outcome free_space(void *arg)
 static bool init_context(struct txn_context *context)
 {
     struct step_txn *txn = context->txn;
-    struct arena *arena = context->with->arena;
+    struct arena *arena = context->executor->arena;
     uint32_t steps = txn->step_count, items = txn->item_count;
     context->state = arena_alloc(arena, steps * sizeof *context->state);
     context->region = arena_alloc(arena, steps * sizeof *context->region);
@@ -516,19 +516,19 @@ static bool init_context(struct txn_context *context)
     context->copy = arena_alloc(arena, steps * sizeof *context->copy);
     context->sum = arena_alloc(arena, items * sizeof *context->sum);
     context->span = arena_alloc(arena, (steps * SPANS_OF_STEP + items) * sizeof *context->span);
-    context->kept = arena_alloc(arena, (steps * SPANS_OF_STEP + items) * sizeof *context->kept);
+    context->held_span = arena_alloc(arena, (steps * SPANS_OF_STEP + items) * sizeof *context->held_span);
     context->store = arena_alloc(arena, (steps * STORES_OF_STEP + items) * sizeof *context->store);
-    if (!context->state || !context->region || !context->block || !context->copy || !context->sum || !context->span || !context->kept || !context->store)
+    if (!context->state || !context->region || !context->block || !context->copy || !context->sum || !context->span || !context->held_span || !context->store)
         return false;
     memset(context->copy, 0, steps * sizeof *context->copy);
     for (uint32_t i = 0; i < steps; i++) {
         struct step_state *state = &context->state[i];
         struct step *step = &txn->steps[i];
         state->step = step;
-        state->region = find_region(context, &step->at);
+        state->region = find_region(context, &step->structure);
         state->region->stores_time |= is_job(state) || dict_step_stores_time(&step->dict);
-        dict_lookup_init(&state->lookup, context->with, step, context->err);
-        state->lookup.hash = state->lookup.slot = 0; /* Appends have neither. */
+        dict_lookup_init(&state->lookup, context->executor, step, context->err);
+        state->lookup.hash = state->lookup.slot = 0; /* Appends to a log use no hash and no slot. */
         if (is_job(state)) {
             state->lookup.key = state->key;
             state->lookup.key_bytes = sizeof state->key;
@@ -545,7 +545,7 @@ static enum segment_outcome read_clocks(struct txn_context *context)
         if (region->is_log)
             region->time.now_us = system_wall_us();
         else
-            outcome = structure_clock_read_for_change(context->with, region->at, region->stores_time, &region->time, context->err);
+            outcome = structure_clock_read_for_change(context->executor, region->structure, region->stores_time, &region->time, context->err);
     }
     for (struct step_state *state = context->state; state < context->state + context->txn->step_count; state++) {
         state->step->time = state->region->time;
@@ -554,15 +554,15 @@ static enum segment_outcome read_clocks(struct txn_context *context)
     return outcome;
 }
 
-enum segment_outcome multi_step_execute(const struct executor *with, struct step_txn *txn, struct err *err)
+enum segment_outcome multi_step_execute(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
-    struct txn_context context = {.with = with, .txn = txn, .err = err};
+    struct txn_context context = {.executor = executor, .txn = txn, .err = err};
     if (!init_context(&context)) {
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
     enum segment_outcome outcome = read_clocks(&context);
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < txn->step_count; i++)
-        outcome = dictionary_prepare_for(with, &txn->steps[i].at, &txn->steps[i].dict, err);
-    return outcome == SEGMENT_DONE ? step_retry_loop(with, (struct step_callbacks){find_blocks, attempt_steps, free_space}, &context) : outcome;
+        outcome = dictionary_require_step_features(executor, &txn->steps[i].structure, &txn->steps[i].dict, err);
+    return outcome == SEGMENT_DONE ? step_retry_loop(executor, (struct step_callbacks){find_blocks, attempt_steps, free_space}, &context) : outcome;
 }

@@ -23,9 +23,9 @@ static inline uint32_t multi_step_refusal(uint32_t recorded, uint32_t *step)
 }
 
 /** Executes or prepares the transaction, freeing space if necessary. With SEGMENT_UNDONE, *err has the reason. */
-MUST_CHECK enum segment_outcome multi_step_execute(const struct executor *with, struct step_txn *txn, struct err *err);
+MUST_CHECK enum segment_outcome multi_step_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
 
 /** Records a transaction as aborted because a lock or a frozen segment kept it from being prepared. */
-MUST_CHECK enum segment_outcome multi_step_abort(const struct executor *with, struct step_txn *txn);
+MUST_CHECK enum segment_outcome multi_step_abort(const struct executor *executor, struct step_txn *txn);
 
 #endif

@@ -13,8 +13,8 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
 
-#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of blocks, */
-#define SCAN_RUNS 4096u              /* or after this many runs of slots. */
+#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of blocks. */
+#define SCAN_RUNS 4096u              /* Maximum runs of hash table slots that one DictScan visits. */
 
 /* ---- validation ---- */
 
@@ -63,9 +63,9 @@ enum mcomp_status check_dict_scan(const struct node *node, const struct wire_req
 
 /* ---- replies ---- */
 
-struct dictionary dict_region_of_part(const struct node *node, const Mcomp__V1__Part *part)
+struct structure_ref structure_ref_from_part(const struct node *node, const Mcomp__V1__Part *part)
 {
-    return (struct dictionary){.offset = part->address - node->base, .length = part->length, .id = part->id};
+    return (struct structure_ref){.offset = part->address - node->base, .length = part->length, .id = part->id};
 }
 
 enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
@@ -90,50 +90,52 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
 /* ---- OpenPart ---- */
 
 /** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
-static enum segment_outcome refuse_to_create(const struct executor *with, const struct dictionary *at, struct err *err)
+static enum segment_outcome refuse_to_create(const struct executor *executor, const struct structure_ref *structure, struct err *err)
 {
-    uint64_t magic, address = with->node->base + at->offset;
-    enum segment_outcome outcome = segment_read(with->node->segment, at->offset, sizeof magic, &magic, with->may_sleep);
+    uint64_t magic, address = executor->node->base + structure->offset;
+    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof magic, &magic, executor->may_sleep);
     if (outcome == SEGMENT_DONE && magic == 0)
         (void)err_set(err, MCOMP_PERMISSION_DENIED, "the region is empty, and creating a dictionary, queue or log there takes  write = \"0x%" PRIx64
-                      "..0x%" PRIx64 "\"  in the user's section", address, address + at->length);
+                      "..0x%" PRIx64 "\"  in the user's section", address, address + structure->length);
     return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
 }
 
 /** Reads the header, first creating the structure if the request asks for that. Only creation needs the right to write. */
-static enum segment_outcome open_or_create(const struct executor *with, const struct dictionary *at, const Mcomp__V1__OpenPart *open, bool may_create,
+static enum segment_outcome open_or_create(const struct executor *executor, const struct structure_ref *structure, const Mcomp__V1__OpenPart *open,
+                                           bool may_create,
                                     struct dict *dict, struct err *err)
 {
-    enum segment_outcome outcome = dictionary_read_header(with, at, dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, dict, err);
     if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
         return outcome;
     if (!may_create)
-        return refuse_to_create(with, at, err);
+        return refuse_to_create(executor, structure, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
-    outcome = open->dict ? dictionary_create(with, at, &options, err) :
-              open->jobs ? dictionary_create_queue(with, at, attempts, err) : dictionary_create_log(with, at, err);
-    return outcome == SEGMENT_DONE ? dictionary_read_header(with, at, dict, err) : outcome;
+    outcome = open->dict ? dictionary_create(executor, structure, &options, err) :
+              open->jobs ? dictionary_create_queue(executor, structure, attempts, err) : dictionary_create_log(executor, structure, err);
+    return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
 }
 
-enum execute_result run_open_part(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    struct dictionary at = dict_region_of_part(with->node, open->part);
+    struct structure_ref structure = structure_ref_from_part(executor->node, open->part);
     struct dict dict;
     struct err err;
-    at.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
-    enum segment_outcome outcome = open_or_create(with, &at, open, reply->caller->may_create, &dict, &err);
+    structure.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
+    enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     if (open->dict && dict.cache != (bool)open->dict->cache)
-        return reply_fail(with->node, request, reply, MCOMP_FAILED_PRECONDITION,
+        return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION,
                           dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
     struct structure_usage usage = {0};
-    at.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
-    outcome = dict.is_log ? event_log_usage(with, &at, &usage, &err) : open->count ? structure_count(with, &at, &dict, &usage, &err) : SEGMENT_DONE;
+    structure.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
+    outcome = dict.is_log ? event_log_usage(executor, &structure, &usage, &err) : open->count ? structure_count(executor, &structure, &dict, &usage, &err) :
+        SEGMENT_DONE;
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
     struct part_message message;
     part_message_init(&message, &dict, &usage, &result);
@@ -142,33 +144,34 @@ enum execute_result run_open_part(const struct executor *with, const struct wire
 
 /* ---- DictGet ---- */
 
-uint64_t size_dict_get_reply(const struct wire_request *request)
+uint64_t dict_get_reply_size(const struct wire_request *request)
 {
     (void)request;
     return REPLY_SMALL_BYTES + DICT_VALUE_BYTES_MAX;
 }
 
 /** Loads a long value and enlarges the reply for it. Returns BUSY if that requires a worker. */
-static __attribute__((noinline)) enum segment_outcome long_get(const struct executor *with, const struct dictionary *at, const Mcomp__V1__DictGet *get,
-                                                               struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
+static __attribute__((noinline)) enum segment_outcome load_long_value(const struct executor *executor, const struct structure_ref *structure,
+                                                                      const Mcomp__V1__DictGet *get,
+                                                                      struct reply *reply, struct dictionary_value *value, bool *found, struct err *err)
 {
-    if (!with->may_sleep && long_value_ref(&value->entry.value).bytes > with->node->inline_max)
+    if (!executor->may_sleep && long_value_ref(&value->entry.value).bytes > executor->node->inline_max)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = long_value_fetch(with, at, get->key.data, (uint32_t)get->key.len, value, found, err);
+    enum segment_outcome outcome = long_value_fetch(executor, structure, get->key.data, (uint32_t)get->key.len, value, found, err);
     return outcome == SEGMENT_DONE && *found ? long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)value->entry.value.bytes, err) : outcome;
 }
 
-enum execute_result run_dict_get(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_get(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const Mcomp__V1__DictGet *get = request->full->dict_get;
-    const struct dictionary at = dict_region_of_part(node, get->part);
+    const struct structure_ref structure = structure_ref_from_part(node, get->part);
     struct dictionary_value value;
     struct err err;
     bool found = false;
-    enum segment_outcome outcome = dictionary_get(with, &at, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
+    enum segment_outcome outcome = dictionary_get(executor, &structure, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
     if (outcome == SEGMENT_DONE && found && dict_is_long(&value.entry.value))
-        outcome = long_get(with, &at, get, reply, &value, &found, &err);
+        outcome = load_long_value(executor, &structure, get, reply, &value, &found, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(node, request, reply, outcome, &err);
     reply->position = value.position;
@@ -198,22 +201,22 @@ static void visit_if_in_run(void *arg, uint64_t hash, const struct dict_entry *e
         visitor->no_memory |= !visitor->visit(visitor->arg, entry);
 }
 
-enum segment_outcome dict_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
+enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from, bool only_keys,
                                dict_visit_entry *visit, void *arg, struct err *err)
 {
     struct dictionary_run run = {.until = (uint32_t)*from};
     struct run_visitor visitor = {.run = &run, .visit = visit, .arg = arg};
     uint64_t bytes = 0;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &run.dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &run.dict, err);
     if (outcome == SEGMENT_DONE && (run.until >= run.dict.slots || (*from > UINT32_MAX && !run.dict.has_pieces))) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "from is neither 0 nor the `next` of an earlier result");
         return SEGMENT_UNDONE;
     }
     if (outcome == SEGMENT_DONE && run.dict.has_pieces)
-        return long_scan(with, at, now_ms, from, only_keys, visit, arg, err);
+        return long_value_scan(executor, structure, now_ms, from, only_keys, visit, arg, err);
     for (unsigned runs = 0; outcome == SEGMENT_DONE && runs < SCAN_RUNS && bytes < SCAN_BYTES && run.until < run.dict.slots; runs++) {
         run.slot = run.until;
-        outcome = dictionary_read_run(with, at, &run, err);
+        outcome = dictionary_read_run(executor, structure, &run, err);
         if (outcome != SEGMENT_DONE || !run.block)
             continue;
         bytes += run.block_bytes;
@@ -231,21 +234,21 @@ enum segment_outcome dict_scan(const struct executor *with, const struct diction
 
 bool dict_list_add(struct arena *arena, struct dict_list *list, void *message)
 {
-    if (list->count == list->room) {
-        size_t room = list->room ? 2 * list->room : 256;
+    if (list->count == list->capacity) {
+        size_t room = list->capacity ? 2 * list->capacity : 256;
         void **larger = arena_alloc(arena, room * sizeof *larger);
         if (!larger)
             return false;
         if (list->count > 0)
             memcpy(larger, list->message, list->count * sizeof *larger);
         list->message = larger;
-        list->room = room;
+        list->capacity = room;
     }
     list->message[list->count++] = message;
     return message;
 }
 
-uint64_t size_dict_scan_reply(const struct wire_request *request)
+uint64_t dict_scan_reply_size(const struct wire_request *request)
 {
     (void)request;
     return DICT_SCAN_REPLY_BYTES;
@@ -270,21 +273,21 @@ static bool add_entry(void *arg, const struct dict_entry *entry)
     return dict_list_add(context->arena, &context->list, &message->entry);
 }
 
-enum execute_result run_dict_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_dict_scan(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
-    const struct dictionary at = dict_region_of_part(with->node, scan->part);
-    struct scan_context context = {.arena = with->arena, .only_keys = scan->only_keys};
+    const struct structure_ref structure = structure_ref_from_part(executor->node, scan->part);
+    struct scan_context context = {.arena = executor->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
-    enum segment_outcome outcome = structure_clock_read(with, &at, &context.time);
+    enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
-        outcome = dict_scan(with, &at, context.time.now_us / 1000, &next, scan->only_keys, add_entry, &context, &err);
+        outcome = dict_scan(executor, &structure, context.time.now_us / 1000, &next, scan->only_keys, add_entry, &context, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     Mcomp__V1__DictScanResult result = MCOMP__V1__DICT_SCAN_RESULT__INIT;
     result.n_entries = context.list.count;
     result.entries = (Mcomp__V1__DictEntry **)context.list.message;
     result.next = next;
-    return dict_reply_scan(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_SCAN, &result);
+    return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_SCAN, &result);
 }

@@ -32,12 +32,12 @@ enum mcomp_status check_log_read(const struct node *node, const struct wire_requ
 }
 
 /** Sets up a wait for the next entry. Returns false if the request's wait time has run out. */
-static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, struct wait_for *wait)
+static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, struct wait_condition *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     uint64_t now_ns = clock_mono_ns(), until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
-    *wait = (struct wait_for){.kind = WAIT_PAGE, .place = query->place, .seen = query->seen, .until_ns = until_ns,
-                              .region_epoch = request->region_epoch};
+    *wait = (struct wait_condition){.kind = WAIT_PAGE, .location = query->append_offset, .page_writes = query->page_writes, .until_ns = until_ns,
+                                    .region_epoch = request->region_epoch};
     return now_ns < until_ns;
 }
 
@@ -59,23 +59,23 @@ static enum execute_result write_reply(const struct node *node, const struct wir
     return executed;
 }
 
-enum execute_result run_log_read(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_log_read(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
-    struct dictionary at = dict_region_of_part(with->node, read->part);
-    struct event_log_query query = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .most = read->most};
+    struct structure_ref structure = structure_ref_from_part(executor->node, read->part);
+    struct event_log_query query = {.after = read->after, .after_ms = read->after_time_ms, .wants_after_ms = read->wait_ms == 0, .max_entries = read->most};
     Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
     struct err err;
-    at.kind = DICTIONARY_LOG;
-    enum segment_outcome outcome = event_log_read(with, &at, &query, &err);
+    structure.kind = DICTIONARY_LOG;
+    enum segment_outcome outcome = event_log_read(executor, &structure, &query, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, &reply->wait))
         return EXECUTED_WAIT;
     reply->position = query.position;
-    if (build_entries(with->arena, &query, &result, &err) != MCOMP_OK)
-        return reply_fail(with->node, request, reply, err.code, err.text);
+    if (build_entries(executor->arena, &query, &result, &err) != MCOMP_OK)
+        return reply_fail(executor->node, request, reply, err.code, err.text);
     result.next = query.next;
     result.after_time_ms = query.entries == 0 ? query.after_ms : 0;
-    return write_reply(with->node, request, reply, &result);
+    return write_reply(executor->node, request, reply, &result);
 }

@@ -85,16 +85,16 @@ static bool parse_job(struct scan_context *context, const struct dict_entry *ent
     return is_job;
 }
 
-static enum segment_outcome begin_scan(const struct executor *with, const struct dictionary *at, struct scan_context *context, struct err *err)
+static enum segment_outcome begin_scan(const struct executor *executor, const struct structure_ref *structure, struct scan_context *context, struct err *err)
 {
     struct structure_time time;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &context->dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &context->dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read(with, at, &time);
+        outcome = structure_clock_read(executor, structure, &time);
     if (outcome != SEGMENT_DONE)
         return outcome;
     context->now_us = time.now_us;
-    context->started_us = job_queue_started_us(with->node, &time);
+    context->started_us = job_queue_started_us(executor->node, &time);
     return SEGMENT_DONE;
 }
 
@@ -126,22 +126,22 @@ static bool add_job(void *arg, const struct dict_entry *entry)
     return dict_list_add(context->arena, &context->list, &message->job);
 }
 
-enum execute_result run_job_scan(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_job_scan(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__JobScan *scan = request->full->job_scan;
-    struct dictionary at = dict_region_of_part(with->node, scan->part);
-    struct scan_context context = {.arena = with->arena};
+    struct structure_ref structure = structure_ref_from_part(executor->node, scan->part);
+    struct scan_context context = {.arena = executor->arena};
     uint64_t next = scan->from;
     struct err err;
-    at.kind = DICTIONARY_QUEUE;
-    enum segment_outcome outcome = begin_scan(with, &at, &context, &err);
-    outcome = outcome == SEGMENT_DONE ? dict_scan(with, &at, 0, &next, false, add_job, &context, &err) : outcome;
+    structure.kind = DICTIONARY_QUEUE;
+    enum segment_outcome outcome = begin_scan(executor, &structure, &context, &err);
+    outcome = outcome == SEGMENT_DONE ? dict_scan(executor, &structure, 0, &next, false, add_job, &context, &err) : outcome;
     outcome = finish_scan(&context, outcome, &err);
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     Mcomp__V1__JobScanResult result = MCOMP__V1__JOB_SCAN_RESULT__INIT;
     result.n_jobs = context.list.count;
     result.jobs = (Mcomp__V1__Job **)context.list.message;
     result.next = next;
-    return dict_reply_scan(with->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SCAN, &result);
+    return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SCAN, &result);
 }

@@ -134,7 +134,7 @@ enum mcomp_status check_steps(const struct node *node, const struct wire_request
 
 /* ---- results ---- */
 
-uint64_t size_steps_reply(const struct wire_request *request)
+uint64_t steps_reply_size(const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
     const Mcomp__V1__Items *items = items_of(request);
@@ -168,7 +168,7 @@ static bool decode_results(struct arena *arena, const uint8_t *answer, uint64_t 
  *  out. */
 static bool add_failed_compares(struct arena *arena, const struct step_txn *txn, uint32_t first, Mcomp__V1__TransactionResult *result)
 {
-    uint32_t count = txn->said.fresh ? txn->difference_count : 1;
+    uint32_t count = txn->result.fresh ? txn->difference_count : 1;
     result->failed_compares = arena_alloc(arena, count * sizeof *result->failed_compares);
     result->found = arena_alloc(arena, count * sizeof *result->found);
     if (!result->failed_compares || !result->found)
@@ -176,7 +176,7 @@ static bool add_failed_compares(struct arena *arena, const struct step_txn *txn,
     result->n_failed_compares = result->n_found = count;
     result->failed_compares[0] = first;
     result->found[0] = (ProtobufCBinaryData){0};
-    for (uint32_t i = 0; txn->said.fresh && i < count; i++) {
+    for (uint32_t i = 0; txn->result.fresh && i < count; i++) {
         struct segment_difference *difference = &txn->differences[i];
         result->failed_compares[i] = difference->compare;
         result->found[i] = (ProtobufCBinaryData){difference->bytes, difference->found};
@@ -186,90 +186,91 @@ static bool add_failed_compares(struct arena *arena, const struct step_txn *txn,
 
 /** Adds the bytes read and the steps' results to the result of a committed or prepared transaction. Returns false if the recorded answer is gone or belongs
  *  to another request, or if memory runs out. */
-static bool add_answer(const struct executor *with, const struct wire_request *request, const struct step_txn *txn,
+static bool add_answer(const struct executor *executor, const struct wire_request *request, const struct step_txn *txn,
                         Mcomp__V1__TransactionResult *result)
 {
     uint64_t bytes = txn->answer_bytes, read = request->txn ? wire_txn_answer_bytes(request->txn) : 0;
     const uint8_t *answer = txn->answer;
-    if (!txn->said.fresh)
-        answer = segment_lane_answer(with->node->segment, txn->id->session, txn->id->lane, &bytes);
+    if (!txn->result.fresh)
+        answer = segment_lane_answer(executor->node->segment, txn->id->session, txn->id->lane, &bytes);
     bool may_be_longer = request->txn || txn->answer_bytes > STEP_RESULT_BYTES; /* Long values enlarge the recorded answer. */
     if (!answer || bytes < txn->answer_bytes || (bytes > txn->answer_bytes && !may_be_longer))
         return false;
     result->answer = (ProtobufCBinaryData){read, (uint8_t *)answer};
-    return decode_results(with->arena, answer + read, bytes - read, txn->step_count, result);
+    return decode_results(executor->arena, answer + read, bytes - read, txn->step_count, result);
 }
 
 /** Writes the reply with the transaction's outcome. Its session, if it has one, must be locked. */
-static enum execute_result write_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
+static enum execute_result write_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct step_txn *txn)
 {
-    const struct txn_answer *says = &txn->said.answer;
+    const struct txn_answer *outcome_code = &txn->result.answer;
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
-    result.outcome = (Mcomp__V1__TransactionResult__Outcome)says->says;
-    result.reason = (Mcomp__V1__TransactionResult__Reason)says->reason;
-    bool is_done = says->says == TXN_COMMITTED || says->says == TXN_PREPARED;
+    result.outcome = (Mcomp__V1__TransactionResult__Outcome)outcome_code->says;
+    result.reason = (Mcomp__V1__TransactionResult__Reason)outcome_code->reason;
+    bool is_done = outcome_code->says == TXN_COMMITTED || outcome_code->says == TXN_PREPARED;
     reply->aborted = !is_done;
-    if (is_done && !add_answer(with, request, txn, &result)) {
+    if (is_done && !add_answer(executor, request, txn, &result)) {
         reply->aborted = true;
         mcomp__v1__transaction_result__init(&result);
-        result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE; /* Same as if the lane had been reused. */
-    } else if (says->says == TXN_ABORTED && says->reason == LANE_COMPARE) {
-        if (says->failed_compare & STEP_REFUSAL)
-            result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(says->failed_compare, &result.refused_step);
-        else if (!add_failed_compares(with->arena, txn, says->failed_compare, &result))
-            return reply_fail_memory(with->node, request, reply);
+        /* Report it like an outcome whose record was overwritten by a later transaction. */
+        result.outcome = (Mcomp__V1__TransactionResult__Outcome)TXN_STALE;
+    } else if (outcome_code->says == TXN_ABORTED && outcome_code->reason == LANE_COMPARE) {
+        if (outcome_code->failed_compare & STEP_REFUSAL)
+            result.refusal = (Mcomp__V1__Refusal)multi_step_refusal(outcome_code->failed_compare, &result.refused_step);
+        else if (!add_failed_compares(executor->arena, txn, outcome_code->failed_compare, &result))
+            return reply_fail_memory(executor->node, request, reply);
     }
     struct err err;
     bool is_small = result.n_steps == 0 && result.n_found == 0;
     enum segment_outcome outcome = is_small ? SEGMENT_DONE
                                             : long_reply_reserve(reply, REPLY_SMALL_BYTES + protobuf_c_message_get_packed_size(&result.base), &err);
     if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     return reply_put_long(request, reply, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &result);
 }
 
 /* ---- running ---- */
 
-/** Returns true, and sets txn->said, if the session has a record of this transaction. A client may resend one after its reply was lost, and get the recorded
+/** Returns true, and sets txn->result, if the session has a record of this transaction. A client may resend one after its reply was lost, and get the recorded
  *  outcome although the steps would fail now, for example because the region has grown. The session must be locked. */
-static bool find_recorded_outcome(const struct executor *with, struct step_txn *txn)
+static bool find_recorded_outcome(const struct executor *executor, struct step_txn *txn)
 {
     struct lane_view view;
     if (!txn->id)
         return false;
-    const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
-    segment_lane_view(with->node->segment, txn->id->session, txn->id->lane, &view);
+    const struct txn_request work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .owner = txn->owner};
+    segment_lane_view(executor->node->segment, txn->id->session, txn->id->lane, &view);
     return view.generation == txn->id->generation && view.sequence >= txn->id->sequence &&
-           txn_sessions_apply(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said) == SEGMENT_DONE;
+           txn_sessions_apply(executor->node->sessions, executor->writer, executor->may_sleep, &work, &txn->result) == SEGMENT_DONE;
 }
 
 /** Reports when the queue's next job is due, for the requests that wait for one. */
-static void set_wakeup(const struct step_txn *txn, struct wait_for *wait)
+static void set_wakeup(const struct step_txn *txn, struct wait_condition *wait)
 {
     const struct job_wakeup *wakeup = &txn->wakeup;
     wait->kind = WAIT_JOB;
-    wait->place = job_queue_header_offset(&txn->steps->at);
-    wait->seen = wakeup->page_writes;
+    wait->location = job_queue_header_offset(&txn->steps->structure);
+    wait->page_writes = wakeup->page_writes;
     wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
 }
 
 /** Runs the transaction and writes the reply. Its session, if it has one, must be locked. */
-static enum execute_result run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     struct err err;
-    enum segment_outcome outcome = long_steps_execute(with, reply, txn, &err);
-    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->said.fresh)))
+    enum segment_outcome outcome = execute_with_long_values(executor, reply, txn, &err);
+    if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->result.fresh)))
         set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
     if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN))
-        outcome = multi_step_abort(with, txn); /* Waiting would hold up the other nodes. */
-    if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(with, txn)))
-        return dict_reply_not_executed(with->node, request, reply, outcome, &err);
-    if (txn->id && txn->said.answer.says != TXN_NO_SESSION)
-        txn_sessions_touch(with->node->sessions, txn->id->session, reply->caller->connection, true);
-    if (request->txn || txn->said.answer.says != TXN_COMMITTED || !txn->said.fresh)
-        return write_outcome(with, request, reply, txn);
+        outcome = multi_step_abort(executor, txn); /* Waiting would hold up the other nodes. */
+    if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(executor, txn)))
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    if (txn->id && txn->result.answer.says != TXN_NO_SESSION)
+        txn_sessions_touch(executor->node->sessions, txn->id->session, reply->caller->connection, true);
+    if (request->txn || txn->result.answer.says != TXN_COMMITTED || !txn->result.fresh)
+        return write_outcome(executor, request, reply, txn);
     struct varint_cursor in = {txn->answer, txn->answer + txn->answer_bytes}; /* Send a lone step's encoded result without decoding it. */
     uint64_t bytes = 0;
     MC_ASSERT(varint_take(&in, &bytes));
@@ -277,36 +278,38 @@ static enum execute_result run_locked(const struct executor *with, const struct 
 }
 
 /** Returns true if earlier requests wait for a job of the same queue, and so go first. */
-static bool must_queue_up(const struct executor *with, const struct step_txn *txn, const struct reply *reply)
+static bool has_earlier_waiters(const struct executor *executor, const struct step_txn *txn, const struct reply *reply)
 {
-    bool is_first = reply->grow && reply->kept->waiter.row; /* reply->kept is valid only if reply->grow is set. */
-    return !is_first && waiting_has_job_waiters(with->node->waiting, job_queue_header_offset(&txn->steps->at)) && (!txn->id || txn_is_new(with->node, txn->id));
+    bool is_first = reply->grow && reply->retained->waiter.fifo; /* reply->kept is valid only if reply->grow is set. */
+    return !is_first && waiting_has_job_waiters(executor->node->waiting, job_queue_header_offset(&txn->steps->structure)) &&
+        (!txn->id || txn_is_new(executor->node, txn->id));
 }
 
-static enum execute_result run_txn(const struct executor *with, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
+static enum execute_result run_txn(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     if (txn->id && !txn_sessions_has_session(node->sessions, txn->id->session)) {
-        txn->said = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
-        return write_outcome(with, request, reply, txn);
+        txn->result = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
+        return write_outcome(executor, request, reply, txn);
     }
-    if (txn->may_wait && must_queue_up(with, txn, reply)) {
-        reply->wait = (struct wait_for){.kind = WAIT_JOB, .place = job_queue_header_offset(&txn->steps->at), .until_ns = reply->wait.until_ns, .due_ns = 1};
+    if (txn->may_wait && has_earlier_waiters(executor, txn, reply)) {
+        reply->wait = (struct wait_condition){.kind = WAIT_JOB, .location = job_queue_header_offset(&txn->steps->structure), .until_ns = reply->wait.until_ns,
+                                              .due_ns = 1};
         return EXECUTED_WAIT;
     }
     if (txn->id && !segment_session_lock_try(node->segment, txn->id->session)) {
-        if (!with->may_sleep)
+        if (!executor->may_sleep)
             return EXECUTED_WORKER;
         segment_session_lock(node->segment, txn->id->session);
     }
-    enum execute_result executed = run_locked(with, request, reply, txn);
+    enum execute_result executed = run_locked(executor, request, reply, txn);
     if (txn->id)
         segment_session_unlock(node->segment, txn->id->session);
     return executed;
 }
 
 /** Returns true if the request's wait time has not run out. The first call sets the deadline. */
-static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_for *wait)
+static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_condition *wait)
 {
     uint64_t now_ns = clock_mono_ns();
     if (!wait->until_ns)
@@ -315,39 +318,39 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_for *wait)
 }
 
 /** Runs an execute_steps request that has one step and nothing else. Needs no memory from the arena. */
-static enum execute_result run_single_step(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static enum execute_result run_single_step(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__Execute *execute = request->full->execute_steps;
     uint8_t answer[STEP_RESULT_BYTES + DICT_VALUE_BYTES_MAX];
     struct step step;
     struct lane_id id;
     struct err err;
-    MC_ASSERT(step_parse(with->node, execute->items->steps[0], &step, &err) == MCOMP_OK); /* check_steps() has accepted it. */
+    MC_ASSERT(step_parse(executor->node, execute->items->steps[0], &step, &err) == MCOMP_OK); /* check_steps() has accepted it. */
     struct step_txn txn = {.steps = &step, .step_count = 1, .owner = reply->caller->owner, .answer = answer, .answer_bytes = step.answer_bytes};
     if (execute->id) {
         id = (struct lane_id){execute->id->session, execute->id->lane, execute->id->generation, execute->id->sequence};
         txn.id = &id;
     }
     txn.may_wait = execute->wait_ms && may_wait(execute, &reply->wait);
-    return run_txn(with, request, reply, &txn);
+    return run_txn(executor, request, reply, &txn);
 }
 
-enum execute_result run_steps(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_steps(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *wire = request->txn;
     if (!wire)
-        return run_single_step(with, request, reply);
+        return run_single_step(executor, request, reply);
     const Mcomp__V1__Items *items = items_of(request);
     struct err err;
     struct step_txn txn = {.step_count = (uint32_t)items->n_steps, .items = wire->items, .item_count = wire->item_count,
                            .participants = is_prepare(request) ? wire->participants : NULL, .participant_count = wire->participant_count,
                            .id = wire->has_id ? &wire->id : NULL, .owner = reply->caller->owner, .answer_bytes = (uint32_t)wire_txn_answer_bytes(wire)};
-    txn.steps = arena_alloc(with->arena, txn.step_count * sizeof *txn.steps);
-    txn.differences = arena_alloc(with->arena, wire->of_kind[TXN_ITEM_COMPARE] * sizeof *txn.differences);
+    txn.steps = arena_alloc(executor->arena, txn.step_count * sizeof *txn.steps);
+    txn.differences = arena_alloc(executor->arena, wire->of_kind[TXN_ITEM_COMPARE] * sizeof *txn.differences);
     for (uint32_t i = 0; txn.steps && i < txn.step_count; i++) {
-        MC_ASSERT(step_parse(with->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK); /* check_steps() has accepted it. */
+        MC_ASSERT(step_parse(executor->node, items->steps[i], &txn.steps[i], &err) == MCOMP_OK); /* check_steps() has accepted it. */
         txn.answer_bytes += txn.steps[i].answer_bytes;
     }
-    txn.answer = arena_alloc(with->arena, txn.answer_bytes);
-    return txn.steps && txn.differences && txn.answer ? run_txn(with, request, reply, &txn) : reply_fail_memory(with->node, request, reply);
+    txn.answer = arena_alloc(executor->arena, txn.answer_bytes);
+    return txn.steps && txn.differences && txn.answer ? run_txn(executor, request, reply, &txn) : reply_fail_memory(executor->node, request, reply);
 }

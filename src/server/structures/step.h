@@ -12,7 +12,7 @@
 
 /** One operation on one structure. */
 struct step {
-    struct dictionary at;
+    struct structure_ref structure;
     struct dict_step dict;      /* Operation on a dictionary or log; its kind is 0 for a queue. The executor sets its hash. */
     struct job_step job;        /* Operation on a job queue; its kind is 0 for other structures. */
     /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`, any other gets `result`. Must not block. */
@@ -47,9 +47,10 @@ struct step_txn {
     uint8_t *answer;                             /* Out, also recorded: the bytes read, the old values of adds, each step's result, then zeros. */
     uint32_t answer_bytes;
     bool may_wait;                               /* JOB_TAKE: if no job is due, set must_wait and return UNDONE instead of aborting. */
-    bool must_wait;                              /* Out. */
+    bool must_wait;                              /* Out: no job is due, so the request must wait. */
     struct job_wakeup wakeup;                    /* Out: set if JOB_TAKE succeeded or must wait. */
-    struct txn_sessions_result said;                        /* Out: the outcome. failed_compare is a compare's index, or a refusal with the bit STEP_REFUSAL. */
+    /* Out: the outcome. failed_compare is a compare's index, or a refusal with the bit STEP_REFUSAL. */
+    struct txn_sessions_result result;
 };
 
 /** Returns true if the transaction is one step and nothing else, and is not being prepared. */
@@ -64,14 +65,14 @@ static inline uint32_t step_entry_bytes(const struct step *step)
     return step->job.kind ? JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + step->job.value.bytes : dict_step_bytes(&step->dict);
 }
 
-/** Executes or prepares `items` in the segment, and sets txn->said. The outcome is recorded in the session if the transaction has an id. */
-static inline enum segment_outcome step_txn_submit(const struct executor *with, struct step_txn *txn, struct segment_items *items)
+/** Executes or prepares `items` in the segment, and sets txn->result. The outcome is recorded in the session if the transaction has an id. */
+static inline enum segment_outcome step_txn_submit(const struct executor *executor, struct step_txn *txn, struct segment_items *items)
 {
     if (!txn->id)
-        return txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &txn->said);
-    const struct txn_work work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .items = items,
-                                  .participants = txn->participants, .participant_count = txn->participant_count, .owner = txn->owner};
-    return txn_sessions_apply(with->node->sessions, with->writer, with->may_sleep, &work, &txn->said);
+        return txn_sessions_execute_once(executor->node->sessions, executor->writer, executor->may_sleep, items, &txn->result);
+    const struct txn_request work = {.message = txn->participants ? TXN_PREPARE : TXN_EXECUTE, .id = *txn->id, .items = items,
+                                     .participants = txn->participants, .participant_count = txn->participant_count, .owner = txn->owner};
+    return txn_sessions_apply(executor->node->sessions, executor->writer, executor->may_sleep, &work, &txn->result);
 }
 
 /* ---- the retry loop ---- */
@@ -94,9 +95,9 @@ struct step_callbacks {
 };
 
 /** Runs a transaction until it has an outcome or fails. Returns SEGMENT_BUSY if an I/O thread has used up its attempts. */
-static ALWAYS_INLINE enum segment_outcome step_retry_loop(const struct executor *with, const struct step_callbacks callbacks, void *context)
+static ALWAYS_INLINE enum segment_outcome step_retry_loop(const struct executor *executor, const struct step_callbacks callbacks, void *context)
 {
-    for (uint32_t attempts = 0; attempts < STEP_INLINE_ATTEMPTS || with->may_sleep; attempts++) {
+    for (uint32_t attempts = 0; attempts < STEP_INLINE_ATTEMPTS || executor->may_sleep; attempts++) {
         enum step_retry retry;
         enum segment_outcome outcome = callbacks.find(context);
         if (outcome != SEGMENT_DONE)

@@ -24,7 +24,7 @@ enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes
     if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
     *to = (struct dict_value){(enum dict_type)value->value_case, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
-    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* Both are at the same offset in the union. */
+    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* The integer and the real are at the same offset in the union. */
         return MCOMP_OK;
     if (value->data.len > bytes_max)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
@@ -139,7 +139,7 @@ bool step_returns_value(const Mcomp__V1__Step *step)
     }
 }
 
-static uint64_t size_step(const Mcomp__V1__Step *step)
+static uint64_t step_payload_size(const Mcomp__V1__Step *step)
 {
     const Mcomp__V1__Value *value = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT  ? step->dict_put->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
@@ -157,12 +157,12 @@ static uint64_t size_step(const Mcomp__V1__Step *step)
 }
 
 /** Returns the payload bytes of the request, which are counted as written by the client. */
-uint64_t size_steps(const struct wire_request *request)
+uint64_t steps_payload_size(const struct wire_request *request)
 {
     const Mcomp__V1__Items *items = wire_steps(request->full);
     uint64_t bytes = request->txn ? wire_txn_payload(request->txn) : 0;
     for (size_t i = 0; i < items->n_steps; i++)
-        bytes += size_step(items->steps[i]);
+        bytes += step_payload_size(items->steps[i]);
     return bytes;
 }
 
@@ -231,8 +231,8 @@ enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *mes
     enum mcomp_status code = is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);
     if (code != MCOMP_OK)
         return code;
-    step->at = dict_region_of_part(node, message->part);
-    step->at.kind = is_job ? DICTIONARY_QUEUE : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
+    step->structure = structure_ref_from_part(node, message->part);
+    step->structure.kind = is_job ? DICTIONARY_QUEUE : step->dict.kind == DICT_APPEND ? DICTIONARY_LOG : DICTIONARY_PLAIN;
     step->encode = is_job ? encode_job_result : encode;
     step->answer_bytes = STEP_RESULT_BYTES + (step_returns_value(message) ? DICT_VALUE_BYTES_MAX : 0);
     step->is_full = false;

@@ -19,22 +19,22 @@ struct structure_time structure_time_of(const struct dict_clock *clock)
                                    .is_stale = dict_clock_is_stale(clock, &now, now_us), .is_unused = is_unused};
 }
 
-static enum segment_outcome load_clock(const struct executor *with, const struct dictionary *at, struct dict_clock *clock)
+static enum segment_outcome load_clock(const struct executor *executor, const struct structure_ref *structure, struct dict_clock *clock)
 {
-    return segment_read(with->node->segment, at->offset + DICT_CLOCK_AT, sizeof *clock, clock, with->may_sleep);
+    return segment_read(executor->node->segment, structure->offset + DICT_CLOCK_AT, sizeof *clock, clock, executor->may_sleep);
 }
 
-enum segment_outcome structure_clock_read(const struct executor *with, const struct dictionary *at, struct structure_time *time)
+enum segment_outcome structure_clock_read(const struct executor *executor, const struct structure_ref *structure, struct structure_time *time)
 {
     struct dict_clock clock;
-    enum segment_outcome outcome = load_clock(with, at, &clock);
+    enum segment_outcome outcome = load_clock(executor, structure, &clock);
     if (outcome == SEGMENT_DONE)
         *time = structure_time_of(&clock);
     return outcome;
 }
 
 struct save_context {
-    const struct dictionary *at;
+    const struct structure_ref *structure;
     struct err *err;
     struct dict_clock clock;
 };
@@ -42,66 +42,67 @@ struct save_context {
 static enum step_result run_save(struct segment_step *step, const uint8_t *bytes)
 {
     struct save_context *context = step->arg;
-    const uint8_t *region = bytes + context->at->offset;
+    const uint8_t *region = bytes + context->structure->offset;
     struct dict dict;
-    if (dict_lookup_parse_header(context->at, region, &dict, context->err) != MCOMP_OK)
+    if (dict_lookup_parse_header(context->structure, region, &dict, context->err) != MCOMP_OK)
         return STEP_NOTHING;
-    if (dict.is_log) /* Its entries may begin where the others have their clock. */
+    if (dict.is_log) /* A log has no clock; its entries may start at that offset. */
         return STEP_DONE;
     memcpy(&context->clock, region + DICT_CLOCK_AT, sizeof context->clock);
     const struct system_time now = system_time_now();
     context->clock.saved = dict_clock_save(&context->clock, &now);
-    step->store[step->store_count++] = (struct step_store){context->at->offset + DICT_CLOCK_SAVED_AT, sizeof context->clock.saved, &context->clock.saved};
+    step->store[step->store_count++] = (struct step_store){context->structure->offset + DICT_CLOCK_SAVED_AT, sizeof context->clock.saved,
+                                                           &context->clock.saved};
     return STEP_DONE;
 }
 
-enum segment_outcome structure_clock_save(const struct executor *with, const struct dictionary *at, struct structure_time *time, struct err *err)
+enum segment_outcome structure_clock_save(const struct executor *executor, const struct structure_ref *structure, struct structure_time *time, struct err *err)
 {
-    struct save_context context = {.at = at, .err = err};
-    struct segment_step step = {.span = {{at->offset, DICT_CLOCK_END, true}}, .span_count = 1, .store_bytes = sizeof context.clock.saved, .run = run_save,
-                                .arg = &context};
+    struct save_context context = {.structure = structure, .err = err};
+    struct segment_step step = {.span = {{structure->offset, DICT_CLOCK_END, true}}, .span_count = 1, .store_bytes = sizeof context.clock.saved,
+                                .run = run_save, .arg = &context};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome == SEGMENT_DONE)
         *time = structure_time_of(&context.clock);
     return outcome;
 }
 
-enum segment_outcome structure_clock_read_for_change(const struct executor *with, const struct dictionary *at, bool stores_time, struct structure_time *time,
-                                                     struct err *err)
+enum segment_outcome structure_clock_read_for_change(const struct executor *executor, const struct structure_ref *structure, bool stores_time,
+                                                     struct structure_time *time, struct err *err)
 {
-    enum segment_outcome outcome = structure_clock_read(with, at, time);
-    return outcome == SEGMENT_DONE && stores_time && time->is_stale ? structure_clock_save(with, at, time, err) : outcome;
+    enum segment_outcome outcome = structure_clock_read(executor, structure, time);
+    return outcome == SEGMENT_DONE && stores_time && time->is_stale ? structure_clock_save(executor, structure, time, err) : outcome;
 }
 
 /** Returns true if the clock was saved. */
-static bool sync_clock(const struct executor *with, const struct structure_record *place)
+static bool sync_clock(const struct executor *executor, const struct structure_record *record)
 {
-    const struct dictionary at = {.offset = place->offset, .length = place->length, .id = place->id, .kind = DICTIONARY_ANY};
+    const struct structure_ref structure = {.offset = record->offset, .length = record->length, .id = record->id, .kind = DICTIONARY_ANY};
     struct structure_time time;
     struct dict_clock clock;
     struct dict dict;
     struct err err;
-    if (dictionary_read_header(with, &at, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(with, &at, &clock) != SEGMENT_DONE)
+    if (dictionary_read_header(executor, &structure, &dict, &err) != SEGMENT_DONE || dict.is_log || load_clock(executor, &structure, &clock) != SEGMENT_DONE)
         return false;
     const struct system_time now = system_time_now();
-    return dict_clock_is_out_of_sync(&clock, &now) && structure_clock_save(with, &at, &time, &err) == SEGMENT_DONE;
+    return dict_clock_is_out_of_sync(&clock, &now) && structure_clock_save(executor, &structure, &time, &err) == SEGMENT_DONE;
 }
 
-void structure_clock_sync_all(const struct executor *with)
+void structure_clock_sync_all(const struct executor *executor)
 {
-    const struct node *node = with->node;
-    uint32_t ticket = journal_writer_refuses(node->journal) ? 0 : restore_gate_enter(node->gate, with->writer);
+    const struct node *node = executor->node;
+    uint32_t ticket = journal_writer_refuses_changes(node->journal) ? 0 : restore_gate_enter(node->gate, executor->writer);
     if (!ticket)
         return;
     bool has_saved = false;
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
-        struct structure_record place;
-        if (structure_table_get(node->structures, i, &place))
-            has_saved |= sync_clock(with, &place);
+        struct structure_record record;
+        if (structure_table_get(node->structures, i, &record))
+            has_saved |= sync_clock(executor, &record);
     }
-    restore_gate_leave(node->gate, with->writer, ticket);
+    restore_gate_leave(node->gate, executor->writer, ticket);
     if (has_saved && node->feed) /* No reply waits for these changes, so nothing else would wake the journal or the backup. */
         (void)feed_request_all(node->feed, feed_position(node->feed), false);
 }

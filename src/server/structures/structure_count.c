@@ -12,19 +12,19 @@
 /* ---- one structure ---- */
 
 /** Adds a block to the counts. `copy` is scratch space. Returns UNDONE if the block is damaged. */
-static enum segment_outcome count_block(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint32_t block,
+static enum segment_outcome count_block(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint32_t block,
                                         const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
 {
-    struct copy_source source = {with, at->offset, SEGMENT_DONE};
-    const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(with->node, time) : 0, !time->is_unused};
+    struct copy_source source = {executor, structure->offset, SEGMENT_DONE};
+    const struct structure_count_time when = {time->now_us, dict->attempts ? job_queue_started_us(executor->node, time) : 0, !time->is_unused};
     if (structure_count_block((struct structure_source){copy_source_read, &source}, dict, block, &when, copy, usage) != STRUCTURE_DAMAGED)
         return source.outcome;
-    dict_lookup_set_damaged(with, at->offset + dict_block_offset(dict, block), err);
+    dict_lookup_set_damaged(executor, structure->offset + dict_block_offset(dict, block), err);
     return SEGMENT_UNDONE;
 }
 
-enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict, struct structure_usage *usage,
-                                     struct err *err)
+enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict,
+                                     struct structure_usage *usage, struct err *err)
 {
     struct structure_time time;
     uint8_t *copy = malloc(DICT_BLOCK_BYTES);
@@ -33,9 +33,9 @@ enum segment_outcome structure_count(const struct executor *with, const struct d
         return SEGMENT_UNDONE;
     }
     *usage = (struct structure_usage){0};
-    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    enum segment_outcome outcome = structure_clock_read(executor, structure, &time);
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict->used; block++)
-        outcome = count_block(with, at, dict, block, &time, copy, usage, err);
+        outcome = count_block(executor, structure, dict, block, &time, copy, usage, err);
     structure_finish_count(dict, usage);
     free(copy);
     return outcome;
@@ -44,7 +44,7 @@ enum segment_outcome structure_count(const struct executor *with, const struct d
 /* ---- all structures, for the metrics ---- */
 
 /** Progress of counting the structure that has the same index in the structure table. */
-struct tally {
+struct count_progress {
     uint64_t id, offset;                 /* Identifies the structure. The id is 0 if the slot is unused. */
     uint32_t block;                      /* Next block to count. */
     bool is_known;                       /* `complete` holds a complete count. */
@@ -52,9 +52,9 @@ struct tally {
 };
 
 struct structure_counter {
-    uint64_t count_ns, pause_ns;         /* Constant. */
+    uint64_t count_ns, pause_ns;         /* Time budget of one call, and minimum pause between calls. Constant. */
     pthread_mutex_t lock;                /* Protects the fields below. */
-    struct tally tallies[STRUCTURES_MAX];
+    struct count_progress tallies[STRUCTURES_MAX];
     uint32_t next;                       /* Index of the structure to count next. */
     uint64_t counted_ns;                 /* Time of the last count, or 0. */
     uint8_t copy[DICT_BLOCK_BYTES];
@@ -77,56 +77,56 @@ void structure_counter_close(struct structure_counter *counter)
 }
 
 /** Counts a log, which needs only the headers of its oldest and newest block. */
-static void count_log(const struct executor *with, const struct dictionary *at, struct tally *tally)
+static void count_log(const struct executor *executor, const struct structure_ref *structure, struct count_progress *tally)
 {
     struct structure_usage state;
     struct err err;
-    enum segment_outcome outcome = event_log_usage(with, at, &state, &err);
+    enum segment_outcome outcome = event_log_usage(executor, structure, &state, &err);
     bool is_damaged = outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS;
     if (outcome != SEGMENT_DONE && !is_damaged)
         return;
     tally->is_known = true;
-    tally->complete = (struct structure_counts){.address = with->node->base + at->offset, .is_log = true, .is_damaged = is_damaged};
+    tally->complete = (struct structure_counts){.address = executor->node->base + structure->offset, .is_log = true, .is_damaged = is_damaged};
     if (!is_damaged)
         tally->complete.usage = state;
 }
 
 /** Continues counting one structure until it is complete or end_ns has passed. Counts at least one block. */
-static void count_structure(struct structure_counter *counter, const struct executor *with, uint32_t index, uint64_t end_ns)
+static void count_structure(struct structure_counter *counter, const struct executor *executor, uint32_t index, uint64_t end_ns)
 {
-    struct structure_table *table = with->node->structures;
-    struct tally *tally = &counter->tallies[index];
-    struct structure_record place;
+    struct structure_table *table = executor->node->structures;
+    struct count_progress *tally = &counter->tallies[index];
+    struct structure_record record;
     struct dict dict;
     struct err err;
-    if (!structure_table_get(table, index, &place)) {
+    if (!structure_table_get(table, index, &record)) {
         tally->id = 0;
         return;
     }
-    const struct dictionary at = {.offset = place.offset, .length = place.length, .id = place.id, .kind = DICTIONARY_ANY};
-    if (tally->id != at.id || tally->offset != at.offset)
-        *tally = (struct tally){.id = at.id, .offset = at.offset};
-    enum segment_outcome outcome = dictionary_read_header(with, &at, &dict, &err);
+    const struct structure_ref structure = {.offset = record.offset, .length = record.length, .id = record.id, .kind = DICTIONARY_ANY};
+    if (tally->id != structure.id || tally->offset != structure.offset)
+        *tally = (struct count_progress){.id = structure.id, .offset = structure.offset};
+    enum segment_outcome outcome = dictionary_read_header(executor, &structure, &dict, &err);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_DATA_LOSS) {
-        tally->complete.address = with->node->base + at.offset;
+        tally->complete.address = executor->node->base + structure.offset;
         tally->complete.is_damaged = tally->is_known = true;
     } else if (outcome == SEGMENT_UNDONE) { /* The dictionary was deleted or has grown. A grown one is registered again on its next use. */
-        structure_table_remove(table, index, at.id);
+        structure_table_remove(table, index, structure.id);
         tally->id = 0;
     }
     if (outcome != SEGMENT_DONE)
         return;
     if (dict.is_log) {
-        count_log(with, &at, tally);
+        count_log(executor, &structure, tally);
         return;
     }
     struct structure_time time;
-    if (structure_clock_read(with, &at, &time) != SEGMENT_DONE)
+    if (structure_clock_read(executor, &structure, &time) != SEGMENT_DONE)
         return;
     if (tally->block == 0)
-        tally->part = (struct structure_counts){.address = with->node->base + at.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
+        tally->part = (struct structure_counts){.address = executor->node->base + structure.offset, .is_queue = dict.attempts != 0, .is_cache = dict.cache};
     do {
-        tally->part.is_damaged |= count_block(with, &at, &dict, tally->block, &time, counter->copy, &tally->part.usage, &err) == SEGMENT_UNDONE;
+        tally->part.is_damaged |= count_block(executor, &structure, &dict, tally->block, &time, counter->copy, &tally->part.usage, &err) == SEGMENT_UNDONE;
     } while (++tally->block < dict.used && clock_mono_ns() < end_ns);
     if (tally->block < dict.used)
         return;
@@ -138,24 +138,24 @@ static void count_structure(struct structure_counter *counter, const struct exec
 
 size_t structure_counter_run(struct structure_counter *counter, const struct node *node, struct structure_counts list[STRUCTURES_MAX])
 {
-    const struct executor with = {.node = node, .may_sleep = true};
-    struct structure_record place;
+    const struct executor executor = {.node = node, .may_sleep = true};
+    struct structure_record record;
     size_t count = 0;
     pthread_mutex_lock(&counter->lock);
     uint64_t now_ns = clock_mono_ns(), end_ns = now_ns + counter->count_ns;
     bool is_due = counter->counted_ns == 0 || now_ns >= counter->counted_ns + counter->pause_ns;
     for (uint32_t i = 0; is_due && i < STRUCTURES_MAX && (i == 0 || clock_mono_ns() < end_ns); i++) {
-        count_structure(counter, &with, counter->next, end_ns);
+        count_structure(counter, &executor, counter->next, end_ns);
         if (counter->tallies[counter->next].block == 0)
             counter->next = (counter->next + 1) % STRUCTURES_MAX;
     }
     counter->counted_ns = is_due ? now_ns : counter->counted_ns;
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
-        const struct tally *tally = &counter->tallies[i];
-        if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &place) || place.id != tally->id)
+        const struct count_progress *tally = &counter->tallies[i];
+        if (tally->id == 0 || !tally->is_known || !structure_table_get(node->structures, i, &record) || record.id != tally->id)
             continue;
         list[count] = tally->complete;
-        list[count++].refused = place.refused;
+        list[count++].refused = record.refused;
     }
     pthread_mutex_unlock(&counter->lock);
     return count;

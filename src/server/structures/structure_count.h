@@ -17,7 +17,7 @@ struct structure_counts {
 };
 
 /** Counts the entries of a dictionary or the jobs of a queue, one block at a time. */
-MUST_CHECK enum segment_outcome structure_count(const struct executor *with, const struct dictionary *at, const struct dict *dict,
+MUST_CHECK enum segment_outcome structure_count(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict,
                                                 struct structure_usage *usage, struct err *err);
 
 /** Counts all structures for the metrics. Each call takes a bounded time, so large structures take several calls. Thread-safe. Outlives server restarts

@@ -23,7 +23,7 @@ static void write_names(FILE *out, const struct node *node)
 {
     const struct region_source source = {.grid_bytes = config_grid_bytes(node->config), .segment_bytes = node->size, .atomic_bytes = node->max_message,
                                          .read = read_local, .self = (void *)(uintptr_t)node};
-    const struct executor with = {.node = node, .may_sleep = true};
+    const struct executor executor = {.node = node, .may_sleep = true};
     struct region_directory directory;
     struct err err;
     if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size ||
@@ -36,10 +36,10 @@ static void write_names(FILE *out, const struct node *node)
         if (entry->state != REGION_IN_USE || !region_is_structure_name(region->name))
             continue;
         fprintf(out, "mcomp_region_info{address=\"0x%08" PRIx64 "\",name=\"%s\"} 1\n", region->address, region->name); /* Names need no escaping. */
-        const struct dictionary at = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
+        const struct structure_ref structure = {.offset = region->address - node->base, .length = region->bytes, .kind = DICTIONARY_ANY};
         struct dict dict;
         if (region->address >= node->base && region->bytes >= DICT_HEADER_BYTES && region->address + region->bytes <= node->base + node->size)
-            (void)!dictionary_read_header(&with, &at, &dict, &err);
+            (void)!dictionary_read_header(&executor, &structure, &dict, &err);
     }
     region_directory_free(&directory);
 }

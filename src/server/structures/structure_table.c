@@ -15,7 +15,7 @@ struct slot {
 
 struct structure_table {
     pthread_mutex_t lock; /* Held to add or remove an entry, or to change its length. */
-    _Atomic uint64_t first_queue_use_us; /* Uptime, or 0. */
+    _Atomic uint64_t first_queue_use_us; /* Uptime at which a job queue was first used, or 0. */
     struct slot slots[STRUCTURES_MAX];
 };
 
@@ -32,39 +32,39 @@ void structure_table_close(struct structure_table *table)
     free(table);
 }
 
-static uint64_t get(const _Atomic uint64_t *value)
+static uint64_t load_relaxed(const _Atomic uint64_t *value)
 {
     return atomic_load_explicit(value, memory_order_relaxed);
 }
 
-static void set(_Atomic uint64_t *value, uint64_t to)
+static void store_relaxed(_Atomic uint64_t *value, uint64_t to)
 {
     atomic_store_explicit(value, to, memory_order_relaxed);
 }
 
 /** Returns a structure's slot if `match_id` is its id, or a free slot for it if `match_id` is 0. The offset is part of the key, because a copy of a region
  *  has the same id. */
-static struct slot *find(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t match_id)
+static struct slot *find_slot(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t match_id)
 {
     for (uint32_t i = 0; i < PROBES; i++) {
         struct slot *slot = &table->slots[((id ^ offset / PLACE_BYTES) + i) % STRUCTURES_MAX];
-        if (get(&slot->id) == match_id && (match_id == 0 || get(&slot->offset) == offset))
+        if (load_relaxed(&slot->id) == match_id && (match_id == 0 || load_relaxed(&slot->offset) == offset))
             return slot;
     }
     return NULL;
 }
 
 /** Returns the structure's slot, creating it if necessary, or NULL if the table is full. The caller holds the lock. */
-static struct slot *find_or_add(struct structure_table *table, uint64_t id, uint64_t offset)
+static struct slot *find_or_add_slot(struct structure_table *table, uint64_t id, uint64_t offset)
 {
-    struct slot *slot = find(table, id, offset, id);
-    if (slot || !(slot = find(table, id, offset, 0)))
+    struct slot *slot = find_slot(table, id, offset, id);
+    if (slot || !(slot = find_slot(table, id, offset, 0)))
         return slot;
-    set(&slot->offset, offset);
-    set(&slot->length, 0);
-    set(&slot->refused, 0);
-    set(&slot->epoch, 0);
-    set(&slot->id, id);
+    store_relaxed(&slot->offset, offset);
+    store_relaxed(&slot->length, 0);
+    store_relaxed(&slot->refused, 0);
+    store_relaxed(&slot->epoch, 0);
+    store_relaxed(&slot->id, id);
     return slot;
 }
 
@@ -72,14 +72,14 @@ bool structure_table_register(struct structure_table *table, uint64_t id, uint64
 {
     if (!table || id == 0)
         return true;
-    struct slot *slot = find(table, id, offset, id);
-    uint64_t known = slot ? get(&slot->length) : 0;
+    struct slot *slot = find_slot(table, id, offset, id);
+    uint64_t known = slot ? load_relaxed(&slot->length) : 0;
     if (known >= length) /* Some clients may not know yet that the region has grown. */
         return known == length;
     pthread_mutex_lock(&table->lock);
-    slot = find_or_add(table, id, offset);
-    if (slot && get(&slot->length) < length)
-        set(&slot->length, length);
+    slot = find_or_add_slot(table, id, offset);
+    if (slot && load_relaxed(&slot->length) < length)
+        store_relaxed(&slot->length, length);
     pthread_mutex_unlock(&table->lock);
     return true;
 }
@@ -89,31 +89,31 @@ void structure_table_confirm_length(struct structure_table *table, uint64_t id, 
     if (!table || id == 0)
         return;
     pthread_mutex_lock(&table->lock);
-    struct slot *slot = find_or_add(table, id, offset);
+    struct slot *slot = find_or_add_slot(table, id, offset);
     if (slot) {
-        set(&slot->length, length); /* A restore may have shortened the region. */
-        set(&slot->epoch, epoch);
+        store_relaxed(&slot->length, length); /* A restore may have shortened the region. */
+        store_relaxed(&slot->epoch, epoch);
     }
     pthread_mutex_unlock(&table->lock);
 }
 
 bool structure_table_is_confirmed(struct structure_table *table, uint64_t id, uint64_t offset, uint64_t epoch)
 {
-    const struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
-    return !slot || get(&slot->epoch) == epoch;
+    const struct slot *slot = table && id ? find_slot(table, id, offset, id) : NULL;
+    return !slot || load_relaxed(&slot->epoch) == epoch;
 }
 
 uint64_t structure_table_first_queue_use(struct structure_table *table, uint64_t uptime_us)
 {
     if (!table)
         return 0;
-    uint64_t first_us = get(&table->first_queue_use_us);
+    uint64_t first_us = load_relaxed(&table->first_queue_use_us);
     return first_us == 0 && atomic_compare_exchange_strong(&table->first_queue_use_us, &first_us, uptime_us) ? uptime_us : first_us;
 }
 
 void structure_table_count_refusal(struct structure_table *table, uint64_t id, uint64_t offset)
 {
-    struct slot *slot = table && id ? find(table, id, offset, id) : NULL;
+    struct slot *slot = table && id ? find_slot(table, id, offset, id) : NULL;
     if (slot)
         atomic_fetch_add_explicit(&slot->refused, 1, memory_order_relaxed);
 }
@@ -121,10 +121,10 @@ void structure_table_count_refusal(struct structure_table *table, uint64_t id, u
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record)
 {
     struct slot *slot = &table->slots[index];
-    if (get(&slot->id) == 0)
+    if (load_relaxed(&slot->id) == 0)
         return false;
     pthread_mutex_lock(&table->lock);
-    *record = (struct structure_record){get(&slot->id), get(&slot->offset), get(&slot->length), get(&slot->refused)};
+    *record = (struct structure_record){load_relaxed(&slot->id), load_relaxed(&slot->offset), load_relaxed(&slot->length), load_relaxed(&slot->refused)};
     pthread_mutex_unlock(&table->lock);
     return record->id != 0;
 }
@@ -132,7 +132,7 @@ bool structure_table_get(struct structure_table *table, uint32_t index, struct s
 void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id)
 {
     pthread_mutex_lock(&table->lock);
-    if (get(&table->slots[index].id) == id)
-        set(&table->slots[index].id, 0);
+    if (load_relaxed(&table->slots[index].id) == id)
+        store_relaxed(&table->slots[index].id, 0);
     pthread_mutex_unlock(&table->lock);
 }

@@ -28,31 +28,31 @@ void prefetch_items(const struct node *node, const struct wire_txn *txn)
     }
 }
 
-uint64_t size_items(const struct wire_request *request)
+uint64_t items_payload_size(const struct wire_request *request)
 {
     return wire_txn_payload(request->txn);
 }
 
 /** Returns an upper bound on the bytes that failed compares report. */
-static uint64_t found_bytes(const struct wire_txn *txn)
+static uint64_t max_mismatch_bytes(const struct wire_txn *txn)
 {
     uint64_t most = txn->of_kind[TXN_ITEM_COMPARE] * (uint64_t)TXN_FOUND_BYTES_MAX;
     return txn->length[TXN_ITEM_COMPARE] < most ? txn->length[TXN_ITEM_COMPARE] : most;
 }
 
-uint64_t size_list_reply(const struct wire_request *request UNUSED)
+uint64_t list_reply_size(const struct wire_request *request UNUSED)
 {
     return TXNS_LIST_MAX * (RESULT_HEADER_BYTES + 2u * GRID_NODES_MAX) + RESULT_HEADER_BYTES;
 }
 
-uint64_t size_items_reply(const struct wire_request *request)
+uint64_t items_reply_size(const struct wire_request *request)
 {
     const struct wire_txn *txn = request->txn;
-    uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + found_bytes(txn), answer = wire_txn_answer_bytes(txn);
+    uint64_t failed = txn->of_kind[TXN_ITEM_COMPARE] * FAILED_BYTES + max_mismatch_bytes(txn), answer = wire_txn_answer_bytes(txn);
     return RESULT_HEADER_BYTES + (failed > answer ? failed : answer) + txn->more_count;
 }
 
-uint64_t size_multi_reply(const struct wire_request *request)
+uint64_t multi_reply_size(const struct wire_request *request)
 {
     return WIRE_HEADER_BYTES + request->txn->length[TXN_ITEM_READ] + request->txn->of_kind[TXN_ITEM_READ] * WIRE_READ_HEADER_BYTES;
 }
@@ -85,18 +85,19 @@ _Static_assert((int)MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED ==
                "so have outcomes");
 
 /** Adds the failed compares and the bytes that they found to the result. Returns false if out of memory. */
-static bool add_failed_compares(const struct txn_sessions_result *said, const struct segment_items *items, struct arena *arena, struct wire_txn_result *result)
+static bool add_failed_compares(const struct txn_sessions_result *outcome_record, const struct segment_items *items, struct arena *arena,
+                                struct wire_txn_result *result)
 {
-    uint32_t count = said->fresh ? items->difference_count : 1;
+    uint32_t count = outcome_record->fresh ? items->difference_count : 1;
     MC_ASSERT(count > 0);
     result->failed = arena_alloc(arena, count * sizeof *result->failed);
     result->found = arena_alloc(arena, count * sizeof *result->found);
     if (!result->failed || !result->found)
         return false;
     result->failed_count = result->found_count = count;
-    result->failed[0] = said->answer.failed_compare; /* all that is known of a previously recorded outcome */
+    result->failed[0] = outcome_record->answer.failed_compare; /* a recorded outcome retains only the index of the first failed compare */
     result->found[0] = (struct wire_blob){0};
-    for (uint32_t i = 0; said->fresh && i < count; i++) {
+    for (uint32_t i = 0; outcome_record->fresh && i < count; i++) {
         const struct segment_difference *difference = &items->differences[i];
         result->failed[i] = difference->compare;
         result->found[i] = (struct wire_blob){difference->bytes, difference->found};
@@ -128,9 +129,9 @@ static uint8_t *put_success_header(const struct wire_request *request, uint8_t *
     return wire_put_txn_done_header(out, request->id, outcome, wire_txn_answer_bytes(request->txn));
 }
 
-static bool is_fresh_success(const struct txn_sessions_result *said)
+static bool is_fresh_success(const struct txn_sessions_result *outcome_record)
 {
-    return said->fresh && (said->answer.says == TXN_COMMITTED || said->answer.says == TXN_PREPARED);
+    return outcome_record->fresh && (outcome_record->answer.says == TXN_COMMITTED || outcome_record->answer.says == TXN_PREPARED);
 }
 
 /* ---- execution ---- */
@@ -171,7 +172,7 @@ static void add_recorded_answer(const struct node *node, const struct wire_reque
 }
 
 /** Replies that a step was refused, and why. `recorded` is the failed_compare value, with STEP_REFUSAL set. */
-static enum execute_result put_refused(const struct wire_request *request, struct reply *reply, uint32_t recorded)
+static enum execute_result put_step_refusal(const struct wire_request *request, struct reply *reply, uint32_t recorded)
 {
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
     result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED;
@@ -182,118 +183,120 @@ static enum execute_result put_refused(const struct wire_request *request, struc
 }
 
 /** Replies with the transaction's outcome, whether new or previously recorded. */
-static ALWAYS_INLINE enum execute_result put_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply,
-                                               const struct segment_items *items, const struct txn_sessions_result *said)
+static ALWAYS_INLINE enum execute_result put_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply,
+                                               const struct segment_items *items, const struct txn_sessions_result *outcome_record)
 {
-    if (items && is_fresh_success(said))
+    if (items && is_fresh_success(outcome_record))
         return reply_end(reply, items->answer + wire_txn_answer_bytes(request->txn));
-    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && said->answer.failed_compare & STEP_REFUSAL)
-        return put_refused(request, reply, said->answer.failed_compare);
-    struct wire_txn_result result = {.outcome = (int)said->answer.says, .reason = (int)said->answer.reason};
-    if (said->answer.says == TXN_PREPARED || said->answer.says == TXN_COMMITTED)
-        add_recorded_answer(with->node, request, &result);
-    if (said->answer.says == TXN_ABORTED && said->answer.reason == LANE_COMPARE && !add_failed_compares(said, items, with->arena, &result))
-        return reply_fail_memory(with->node, request, reply);
-    return put_result(with->node, request, reply, &result);
+    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE && outcome_record->answer.failed_compare & STEP_REFUSAL)
+        return put_step_refusal(request, reply, outcome_record->answer.failed_compare);
+    struct wire_txn_result result = {.outcome = (int)outcome_record->answer.says, .reason = (int)outcome_record->answer.reason};
+    if (outcome_record->answer.says == TXN_PREPARED || outcome_record->answer.says == TXN_COMMITTED)
+        add_recorded_answer(executor->node, request, &result);
+    if (outcome_record->answer.says == TXN_ABORTED && outcome_record->answer.reason == LANE_COMPARE && !add_failed_compares(outcome_record, items,
+                                                                                                                            executor->arena, &result))
+        return reply_fail_memory(executor->node, request, reply);
+    return put_result(executor->node, request, reply, &result);
 }
 
 /** Executes a transaction message and writes the reply. The session must be locked. */
-static enum execute_result run_locked(const struct executor *with, const struct wire_request *request, struct reply *reply, const struct txn_work *work,
+static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct txn_request *work,
                                 const struct refusal *refusal)
 {
-    const struct node *node = with->node;
-    struct txn_sessions_result said;
-    enum segment_outcome outcome = txn_sessions_apply(node->sessions, with->writer, with->may_sleep, work, &said);
+    const struct node *node = executor->node;
+    struct txn_sessions_result outcome_record;
+    enum segment_outcome outcome = txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
     if (outcome != SEGMENT_DONE)
         return reply_defer(reply, outcome);
-    if (said.later)
+    if (outcome_record.later)
         return reply_fail(node, request, reply, MCOMP_UNAVAILABLE, "the transaction's Prepare may still arrive; ask again");
-    if (said.answer.says != TXN_NO_SESSION)
+    if (outcome_record.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(node->sessions, work->id.session, reply->caller->connection, has_items(request));
-    if (refusal && said.fresh)
+    if (refusal && outcome_record.fresh)
         return reply_fail(node, request, reply, refusal->status, refusal->text);
-    return put_outcome(with, request, reply, work->items, &said);
+    return put_outcome(executor, request, reply, work->items, &outcome_record);
 }
 
 /** Locks the session. Returns false if it is busy and this thread may not block. */
-static bool lock_session(const struct executor *with, uint32_t session)
+static bool lock_session(const struct executor *executor, uint32_t session)
 {
-    if (!with->may_sleep)
-        return segment_session_lock_try(with->node->segment, session);
-    segment_session_lock(with->node->segment, session);
+    if (!executor->may_sleep)
+        return segment_session_lock_try(executor->node->segment, session);
+    segment_session_lock(executor->node->segment, session);
     return true;
 }
 
 /** Executes a message for a transaction that has an ID. */
-static enum execute_result run_message(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items,
+static enum execute_result run_message(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct segment_items *items,
                                  const struct refusal *refusal)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const struct wire_txn *txn = request->txn;
-    const struct txn_work work = {.message = refusal ? TXN_RESOLVE : message_of(request),
-                                  .id = txn->id,
-                                  .items = items,
-                                  .participants = txn->participants,
-                                  .participant_count = txn->participant_count,
-                                  .owner = caller_owner(reply->caller, request),
-                                  .conn = request->op == WIRE_OP_RESOLVE ? reply->caller->connection : 0};
+    const struct txn_request work = {.message = refusal ? TXN_RESOLVE : message_of(request),
+                                     .id = txn->id,
+                                     .items = items,
+                                     .participants = txn->participants,
+                                     .participant_count = txn->participant_count,
+                                     .owner = caller_owner(reply->caller, request),
+                                     .conn = request->op == WIRE_OP_RESOLVE ? reply->caller->connection : 0};
     if (!txn_sessions_has_session(node->sessions, txn->id.session)) {
         struct wire_txn_result result = {.outcome = TXN_NO_SESSION};
         return put_result(node, request, reply, &result);
     }
-    if (!lock_session(with, txn->id.session))
+    if (!lock_session(executor, txn->id.session))
         return EXECUTED_WORKER;
-    enum execute_result executed = run_locked(with, request, reply, &work, refusal);
+    enum execute_result executed = run_locked(executor, request, reply, &work, refusal);
     segment_session_unlock(node->segment, txn->id.session);
     return executed;
 }
 
-/** Applies one decision, and stores the transaction's outcome in *says. */
-static enum execute_result apply_decision(const struct executor *with, struct reply *reply, const struct txn_work *work, uint8_t *says)
+/** Applies one decision, and stores the transaction's outcome in *outcome_code. */
+static enum execute_result apply_decision(const struct executor *executor, struct reply *reply, const struct txn_request *work, uint8_t *outcome_code)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     uint32_t session = work->id.session;
-    struct txn_sessions_result said;
-    *says = TXN_NO_SESSION;
+    struct txn_sessions_result outcome_record;
+    *outcome_code = TXN_NO_SESSION;
     if (!txn_sessions_has_session(node->sessions, session))
         return EXECUTED_DONE;
-    if (!lock_session(with, session))
+    if (!lock_session(executor, session))
         return EXECUTED_WORKER;
-    enum segment_outcome outcome = txn_sessions_apply(node->sessions, with->writer, with->may_sleep, work, &said);
-    if (outcome == SEGMENT_DONE && said.answer.says != TXN_NO_SESSION)
+    enum segment_outcome outcome = txn_sessions_apply(node->sessions, executor->writer, executor->may_sleep, work, &outcome_record);
+    if (outcome == SEGMENT_DONE && outcome_record.answer.says != TXN_NO_SESSION)
         txn_sessions_touch(node->sessions, session, reply->caller->connection, false);
     segment_session_unlock(node->segment, session);
     if (outcome != SEGMENT_DONE)
         return reply_defer(reply, outcome);
-    *says = (uint8_t)said.answer.says;
+    *outcome_code = (uint8_t)outcome_record.answer.says;
     return EXECUTED_DONE;
 }
 
 /** Executes a Decide for several transactions. If one is blocked, the whole request is retried later, which is safe because decisions are
  *  idempotent. */
-static enum execute_result run_decisions(const struct executor *with, const struct wire_request *request, struct reply *reply)
+static enum execute_result run_decisions(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const struct wire_txn *txn = request->txn;
     uint32_t count = txn->more_count + 1;
-    uint8_t *says = arena_alloc(with->arena, count);
-    if (!says)
+    uint8_t *outcome_code = arena_alloc(executor->arena, count);
+    if (!outcome_code)
         return reply_fail_memory(node, request, reply);
-    struct txn_work work = {.message = message_of(request), .owner = caller_owner(reply->caller, request)};
+    struct txn_request work = {.message = message_of(request), .owner = caller_owner(reply->caller, request)};
     enum execute_result executed = EXECUTED_DONE;
     for (uint32_t i = 0; executed == EXECUTED_DONE && i < count; i++) {
         work.id = i ? txn->more[i - 1] : txn->id;
-        executed = apply_decision(with, reply, &work, &says[i]);
+        executed = apply_decision(executor, reply, &work, &outcome_code[i]);
     }
-    struct wire_txn_result result = {.outcome = says[0], .more = {txn->more_count, says + 1}};
+    struct wire_txn_result result = {.outcome = outcome_code[0], .more = {txn->more_count, outcome_code + 1}};
     return executed == EXECUTED_DONE ? put_result(node, request, reply, &result) : executed;
 }
 
-static enum execute_result run_once(const struct executor *with, const struct wire_request *request, struct reply *reply, struct segment_items *items)
+static enum execute_result run_without_session(const struct executor *executor, const struct wire_request *request, struct reply *reply,
+                                               struct segment_items *items)
 {
-    struct txn_sessions_result said;
-    enum segment_outcome outcome = txn_sessions_execute_once(with->node->sessions, with->writer, with->may_sleep, items, &said);
-    return outcome == SEGMENT_DONE ? put_outcome(with, request, reply, items, &said) : reply_defer(reply, outcome);
+    struct txn_sessions_result outcome_record;
+    enum segment_outcome outcome = txn_sessions_execute_once(executor->node->sessions, executor->writer, executor->may_sleep, items, &outcome_record);
+    return outcome == SEGMENT_DONE ? put_outcome(executor, request, reply, items, &outcome_record) : reply_defer(reply, outcome);
 }
 
 bool txn_is_new(const struct node *node, const struct lane_id *id)
@@ -308,7 +311,7 @@ bool txn_is_new(const struct node *node, const struct lane_id *id)
 
 /** Finds the first word that differs from what the compare expects, and describes it in `wait`. Returns false if there is none, or if the
  *  range cannot be read now. */
-static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_for *wait)
+static bool find_difference(const struct node *node, const struct txn_item *compare, struct wait_condition *wait)
 {
     uint8_t found[COMPARE_CHUNK_BYTES];
     uint64_t offset = compare->address - node->base;
@@ -316,7 +319,7 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
         uint64_t to_page_end = PAGE_BYTES - (offset + at) % PAGE_BYTES;
         bytes = compare->length - at < sizeof found ? compare->length - at : sizeof found;
         bytes = bytes < to_page_end ? bytes : to_page_end;
-        wait->seen = segment_page_writes(node->segment, offset + at);
+        wait->page_writes = segment_page_writes(node->segment, offset + at);
         if (segment_read(node->segment, offset + at, bytes, found, false) != SEGMENT_DONE)
             return false;
         if (memcmp(found, compare->data + at, bytes) == 0)
@@ -324,17 +327,17 @@ static bool find_difference(const struct node *node, const struct txn_item *comp
         uint64_t first = 0;
         while (found[first] == compare->data[at + first])
             first++;
-        first -= first % sizeof wait->wanted; /* round down to a whole word */
-        wait->place = offset + at + first;
-        wait->bytes = (uint8_t)(bytes - first < sizeof wait->wanted ? bytes - first : sizeof wait->wanted);
-        memcpy(wait->wanted, compare->data + at + first, wait->bytes);
+        first -= first % sizeof wait->expected; /* round down to a whole word */
+        wait->location = offset + at + first;
+        wait->bytes = (uint8_t)(bytes - first < sizeof wait->expected ? bytes - first : sizeof wait->expected);
+        memcpy(wait->expected, compare->data + at + first, wait->bytes);
         return true;
     }
     return false;
 }
 
 /** Returns true if a transaction with wait_ms must keep waiting because one of its compares fails. */
-static bool has_to_wait(const struct node *node, const struct wire_txn *txn, struct wait_for *wait)
+static bool has_to_wait(const struct node *node, const struct wire_txn *txn, struct wait_condition *wait)
 {
     uint64_t now_ns = clock_mono_ns();
     if (!wait->until_ns)
@@ -345,48 +348,48 @@ static bool has_to_wait(const struct node *node, const struct wire_txn *txn, str
     return fails && (!txn->has_id || txn_is_new(node, &txn->id));
 }
 
-enum execute_result run_items(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_items(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct segment_items items;
     enum execute_result executed;
     do {
-        if (request->txn->wait_ms && has_to_wait(with->node, request->txn, &reply->wait)) {
+        if (request->txn->wait_ms && has_to_wait(executor->node, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;
             reply->wait.region_epoch = request->region_epoch;
             return EXECUTED_WAIT;
         }
-        if (!build_items(with->node, request->txn, with->arena, &items))
-            return reply_fail_memory(with->node, request, reply);
+        if (!build_items(executor->node, request->txn, executor->arena, &items))
+            return reply_fail_memory(executor->node, request, reply);
         items.answer = put_success_header(request, reply->at);
         items.waits = request->txn->wait_ms && clock_mono_ns() < reply->wait.until_ns;
-        executed = request->txn->has_id ? run_message(with, request, reply, &items, NULL) : run_once(with, request, reply, &items);
+        executed = request->txn->has_id ? run_message(executor, request, reply, &items, NULL) : run_without_session(executor, request, reply, &items);
     } while (items.waits && executed == EXECUTED_WAIT && items.difference_count > 0); /* lost a race with another transaction */
     return executed;
 }
 
-enum execute_result refuse_items(const struct executor *with, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
-                                 const char *text)
+enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
+                                       const char *text)
 {
     if (!request->txn->has_id)
-        return reply_fail(with->node, request, reply, status, text);
-    return run_message(with, request, reply, NULL, &(struct refusal){status, text});
+        return reply_fail(executor->node, request, reply, status, text);
+    return run_message(executor, request, reply, NULL, &(struct refusal){status, text});
 }
 
 /** Executes a Decide or a Resolve. */
-enum execute_result run_outcome(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_outcome(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    return request->txn->more_count ? run_decisions(with, request, reply) : run_message(with, request, reply, NULL, NULL);
+    return request->txn->more_count ? run_decisions(executor, request, reply) : run_message(executor, request, reply, NULL, NULL);
 }
 
-enum execute_result run_multi(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_multi(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct wire_txn *txn = request->txn;
-    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = with->node->base};
+    struct segment_items items = {.items = txn->items, .count = txn->item_count, .base = executor->node->base};
     struct lane_view view;
-    items.answer = arena_alloc(with->arena, txn->length[TXN_ITEM_READ]);
+    items.answer = arena_alloc(executor->arena, txn->length[TXN_ITEM_READ]);
     if (!items.answer)
-        return reply_fail_memory(with->node, request, reply);
-    enum segment_outcome outcome = segment_execute(with->node->segment, with->writer, NULL, &items, &view, with->may_sleep);
+        return reply_fail_memory(executor->node, request, reply);
+    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return reply_defer(reply, outcome);
     return reply_end(reply, wire_put_multi_result(reply->at, request->id, txn->items, txn->of_kind[TXN_ITEM_READ], items.answer));
@@ -394,9 +397,9 @@ enum execute_result run_multi(const struct executor *with, const struct wire_req
 
 /* ---- sessions ---- */
 
-enum execute_result run_open_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_open_session(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     Mcomp__V1__OpenSessionResult result = MCOMP__V1__OPEN_SESSION_RESULT__INIT;
     struct err err;
     const struct txn_client client = {.conn = reply->caller->connection,
@@ -410,14 +413,14 @@ enum execute_result run_open_session(const struct executor *with, const struct w
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_SESSION, &result);
 }
 
-enum execute_result run_close_session(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_close_session(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
-    const struct node *node = with->node;
+    const struct node *node = executor->node;
     const Mcomp__V1__CloseSession *close = request->full->close_session;
     Mcomp__V1__CloseSessionResult result = MCOMP__V1__CLOSE_SESSION_RESULT__INIT;
     struct err err;
     if (txn_sessions_has_session(node->sessions, close->session)) {
-        if (!lock_session(with, close->session))
+        if (!lock_session(executor, close->session))
             return EXECUTED_WORKER;
         enum mcomp_status code = txn_sessions_close_session(node->sessions, close->session, close->generation, reply->caller->owner, &err);
         segment_session_unlock(node->segment, close->session);
@@ -427,12 +430,12 @@ enum execute_result run_close_session(const struct executor *with, const struct 
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_CLOSE_SESSION, &result);
 }
 
-enum execute_result run_list(const struct executor *with, const struct wire_request *request, struct reply *reply)
+enum execute_result run_list(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     Mcomp__V1__ListTransactionsResult result = MCOMP__V1__LIST_TRANSACTIONS_RESULT__INIT;
-    void *memory = txn_sessions_list(with->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
+    void *memory = txn_sessions_list(executor->node->sessions, reply->caller->may_monitor ? 0 : reply->caller->owner, &result);
     if (!memory)
-        return reply_fail_memory(with->node, request, reply);
+        return reply_fail_memory(executor->node, request, reply);
     enum execute_result executed = reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_LIST_TRANSACTIONS, &result);
     free(memory);
     return executed;

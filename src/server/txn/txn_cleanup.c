@@ -35,7 +35,7 @@ struct in_doubt_txn {
 };
 
 /** A session that is being collected. */
-struct collection {
+struct session_collection {
     uint32_t session;
     uint64_t generation; /* 0 until the session is first read. */
     uint64_t active_ns;   /* Time of the client's last activity when collection started. */
@@ -46,19 +46,19 @@ struct collection {
 struct txn_cleanup {
     const struct node *node; /* borrowed */
     struct workers *workers; /* borrowed */
-    uint32_t actor;
+    uint32_t thread_index;
     uint32_t sessions;
     struct ev_loop *loop;    /* owned */
     ev_async wake;
     ev_timer tick;
     pthread_t thread;
     struct txn_peers peers;
-    _Atomic bool has_lost;          /* A connection with sessions has closed since the last scan. */
-    struct in_doubt_txn **doubt_of;        /* owned; indexed by session * LANES + lane */
-    LIST_HEAD(, in_doubt_txn) doubts;      /* owned */
-    uint64_t scans;                 /* Number of scans so far. */
-    struct collection **collection; /* owned, as are its elements; indexed by session */
-    bool collects;                  /* Some session is being collected. */
+    _Atomic bool has_disconnects;          /* A connection with sessions has closed since the last scan. */
+    struct in_doubt_txn **in_doubt_by_lane;  /* owned; indexed by session * LANES + lane */
+    LIST_HEAD(, in_doubt_txn) in_doubt_list; /* owned */
+    uint64_t scans;                         /* Number of scans so far. */
+    struct session_collection **collection; /* owned, as are its elements; indexed by session */
+    bool collecting;                        /* Some session is being collected. */
     uint64_t next_search_ns;               /* When to search for abandoned sessions again. */
     uint64_t oldest_found_ns;       /* Oldest prepare time found by the current scan. */
     _Atomic uint64_t end_ns;        /* Deadline for the thread to exit, or UINT64_MAX if it is not stopping. */
@@ -68,9 +68,9 @@ struct txn_cleanup {
 
 /* ---- transactions in doubt ---- */
 
-static struct in_doubt_txn **doubt_at(const struct txn_cleanup *cleanup, uint32_t session, uint32_t lane)
+static struct in_doubt_txn **in_doubt_slot(const struct txn_cleanup *cleanup, uint32_t session, uint32_t lane)
 {
-    return &cleanup->doubt_of[(uint64_t)session * LANES + lane];
+    return &cleanup->in_doubt_by_lane[(uint64_t)session * LANES + lane];
 }
 
 static bool same_id(const struct lane_id *a, const struct lane_id *b)
@@ -79,11 +79,11 @@ static bool same_id(const struct lane_id *a, const struct lane_id *b)
 }
 
 /** Removes the transaction from the in-doubt list, without freeing it. */
-static void remove_doubt(struct txn_cleanup *cleanup, struct in_doubt_txn *doubt)
+static void remove_in_doubt(struct txn_cleanup *cleanup, struct in_doubt_txn *txn)
 {
-    struct in_doubt_txn **at = doubt_at(cleanup, doubt->id.session, doubt->id.lane);
-    LIST_REMOVE(doubt, link);
-    if (*at == doubt)
+    struct in_doubt_txn **at = in_doubt_slot(cleanup, txn->id.session, txn->id.lane);
+    LIST_REMOVE(txn, link);
+    if (*at == txn)
         *at = NULL;
     atomic_fetch_sub_explicit(&cleanup->in_doubt, 1, memory_order_relaxed);
 }
@@ -96,7 +96,7 @@ static void log_txn(const struct lane_id *id, const char *what)
 }
 
 /** Starts resolving a prepared transaction. Its session must be locked. If out of memory, a later scan retries. */
-static void add_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
+static void add_in_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
     struct err err;
@@ -106,15 +106,15 @@ static void add_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, uin
         log_txn(id, "the record of its participants is damaged: it cannot be resolved");
         return;
     }
-    struct in_doubt_txn *doubt = calloc(1, sizeof *doubt + count * sizeof *participants);
-    if (!doubt)
+    struct in_doubt_txn *txn = calloc(1, sizeof *txn + count * sizeof *participants);
+    if (!txn)
         return;
-    doubt->id = *id;
-    doubt->scan = cleanup->scans;
-    memcpy(doubt->participants, participants, count * sizeof *participants);
-    resolver_start(&doubt->resolver, doubt->participants, count, self, now_ns);
-    LIST_INSERT_HEAD(&cleanup->doubts, doubt, link);
-    *doubt_at(cleanup, id->session, id->lane) = doubt;
+    txn->id = *id;
+    txn->scan = cleanup->scans;
+    memcpy(txn->participants, participants, count * sizeof *participants);
+    resolver_start(&txn->resolver, txn->participants, count, self, now_ns);
+    LIST_INSERT_HEAD(&cleanup->in_doubt_list, txn, link);
+    *in_doubt_slot(cleanup, id->session, id->lane) = txn;
     atomic_fetch_add_explicit(&cleanup->in_doubt, 1, memory_order_relaxed);
 }
 
@@ -130,15 +130,15 @@ static void scan_lane(struct txn_cleanup *cleanup, uint32_t session, uint32_t la
     uint64_t prepared_ns = segment_lane_prepared_ns(segment, session, lane);
     if (prepared_ns < cleanup->oldest_found_ns)
         cleanup->oldest_found_ns = prepared_ns;
-    struct in_doubt_txn *doubt = *doubt_at(cleanup, session, lane);
-    if (doubt && same_id(&doubt->id, &id)) {
-        doubt->scan = cleanup->scans;
+    struct in_doubt_txn *txn = *in_doubt_slot(cleanup, session, lane);
+    if (txn && same_id(&txn->id, &id)) {
+        txn->scan = cleanup->scans;
         if (frozen)
-            resolver_hurry(&doubt->resolver, now_ns);
+            resolver_hurry(&txn->resolver, now_ns);
         return;
     }
-    if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) || txn_sessions_is_lost(cleanup->node->sessions, session))
-        add_doubt(cleanup, &id, now_ns);
+    if (now_ns >= prepared_ns + (frozen ? RESOLVER_FROZEN_NS : RESOLVER_DOUBT_NS) || txn_sessions_is_disconnected(cleanup->node->sessions, session))
+        add_in_doubt(cleanup, &id, now_ns);
 }
 
 /** Scans all prepared transactions and updates the in-doubt list. */
@@ -150,55 +150,55 @@ static void scan_prepared(struct txn_cleanup *cleanup, uint64_t now_ns)
     cleanup->oldest_found_ns = UINT64_MAX;
     cleanup->scans++;
     for (; segment_next_prepared(segment, &session, &lane); lane++) {
-        struct in_doubt_txn *doubt = *doubt_at(cleanup, session, lane);
+        struct in_doubt_txn *txn = *in_doubt_slot(cleanup, session, lane);
         if (segment_session_lock_try(segment, session)) {
             scan_lane(cleanup, session, lane, frozen, now_ns);
             segment_session_unlock(segment, session);
-        } else if (doubt) {
-            doubt->scan = cleanup->scans; /* another thread holds the session; keep it until the next scan */
+        } else if (txn) {
+            txn->scan = cleanup->scans; /* another thread holds the session's lock, so keep the transaction until the next scan */
         }
     }
     atomic_store_explicit(&cleanup->oldest_ns, cleanup->oldest_found_ns, memory_order_relaxed);
-    for (struct in_doubt_txn *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
-        next = LIST_NEXT(doubt, link);
-        if (doubt->scan == cleanup->scans)
+    for (struct in_doubt_txn *txn = LIST_FIRST(&cleanup->in_doubt_list), *next; txn; txn = next) {
+        next = LIST_NEXT(txn, link);
+        if (txn->scan == cleanup->scans)
             continue;
-        remove_doubt(cleanup, doubt);
-        free(doubt);
+        remove_in_doubt(cleanup, txn);
+        free(txn);
     }
 }
 
 /** Applies a resolved outcome on a worker. Does nothing during a restore, which closes all sessions. */
-static void apply_outcome(struct task *task, const struct executor *with)
+static void apply_outcome(struct task *task, const struct executor *executor)
 {
-    struct in_doubt_txn *doubt = (struct in_doubt_txn *)task;
-    const struct node *node = with->node;
-    uint32_t writer = with->writer;
-    struct txn_work work = {.message = doubt->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = doubt->id};
-    struct txn_sessions_result said;
+    struct in_doubt_txn *txn = (struct in_doubt_txn *)task;
+    const struct node *node = executor->node;
+    uint32_t writer = executor->writer;
+    struct txn_request work = {.message = txn->resolver.conclusion == RESOLVER_COMMIT ? TXN_COMMIT : TXN_ABORT, .id = txn->id};
+    struct txn_sessions_result outcome_record;
     uint32_t ticket = restore_gate_enter(node->gate, writer);
     if (ticket) {
-        segment_session_lock(node->segment, doubt->id.session);
-        enum segment_outcome outcome = txn_sessions_apply(node->sessions, writer, true, &work, &said);
-        segment_session_unlock(node->segment, doubt->id.session);
+        segment_session_lock(node->segment, txn->id.session);
+        enum segment_outcome outcome = txn_sessions_apply(node->sessions, writer, true, &work, &outcome_record);
+        segment_session_unlock(node->segment, txn->id.session);
         restore_gate_leave(node->gate, writer, ticket);
         MC_ASSERT(outcome == SEGMENT_DONE);
-        if (said.fresh)
-            txn_sessions_count(node->sessions, writer, false);
-        if (doubt->resolver.misused)
-            log_txn(&doubt->id, "its client broke the protocol: another participant has a later transaction, or never received this one");
+        if (outcome_record.fresh)
+            txn_sessions_count_cleanup(node->sessions, writer, false);
+        if (txn->resolver.misused)
+            log_txn(&txn->id, "its client broke the protocol: another participant has a later transaction, or never received this one");
     }
-    free(doubt);
+    free(txn);
 }
 
 /** Passes the transaction to a worker if its outcome is known. */
-static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn *doubt)
+static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn *txn)
 {
-    if (doubt->resolver.conclusion == RESOLVER_IN_DOUBT)
+    if (txn->resolver.conclusion == RESOLVER_IN_DOUBT)
         return;
-    remove_doubt(cleanup, doubt);
-    doubt->task.run = apply_outcome;
-    workers_put(cleanup->workers, &doubt->task);
+    remove_in_doubt(cleanup, txn);
+    txn->task.run = apply_outcome;
+    workers_submit(cleanup->workers, &txn->task);
 }
 
 /** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other users' transactions. */
@@ -209,21 +209,21 @@ static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
 
 static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)
 {
-    for (struct in_doubt_txn *doubt = LIST_FIRST(&cleanup->doubts), *next; doubt; doubt = next) {
+    for (struct in_doubt_txn *txn = LIST_FIRST(&cleanup->in_doubt_list), *next; txn; txn = next) {
         uint32_t index;
-        next = LIST_NEXT(doubt, link);
-        while (resolver_next(&doubt->resolver, now_ns, &index)) {
-            const struct peer_call call = {.message = TXN_RESOLVE, .own = doubt->id, .owner = owner_of(cleanup, doubt->id.session), .index = index};
-            txn_peers_send(&cleanup->peers, doubt->participants[index].node, &call, &doubt->participants[index].id, now_ns);
+        next = LIST_NEXT(txn, link);
+        while (resolver_next(&txn->resolver, now_ns, &index)) {
+            const struct peer_call call = {.message = TXN_RESOLVE, .own = txn->id, .owner = owner_of(cleanup, txn->id.session), .index = index};
+            txn_peers_send(&cleanup->peers, txn->participants[index].node, &call, &txn->participants[index].id, now_ns);
         }
-        submit_if_resolved(cleanup, doubt);
+        submit_if_resolved(cleanup, txn);
     }
 }
 
 /* ---- abandoned sessions ---- */
 
-/** Passes the lane that the collector asked for to it. The session must be locked. */
-static void feed_lane(struct txn_cleanup *cleanup, struct collection *collection, const struct lane_view *view, uint64_t now_ns)
+/** Gives the collector the state of the lane that it asked for. The session must be locked. */
+static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_collection *collection, const struct lane_view *view, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
     uint32_t lane = collection->collector.lane, count = 0, self = 0;
@@ -242,7 +242,7 @@ static void feed_lane(struct txn_cleanup *cleanup, struct collection *collection
 }
 
 /** Advances the collection as far as possible without waiting for other nodes. Returns false once it has finished or was cancelled. */
-static bool advance_collection(struct txn_cleanup *cleanup, struct collection *collection, uint64_t now_ns)
+static bool advance_collection(struct txn_cleanup *cleanup, struct session_collection *collection, uint64_t now_ns)
 {
     const struct node *node = cleanup->node;
     struct collector *collector = &collection->collector;
@@ -258,10 +258,10 @@ static bool advance_collection(struct txn_cleanup *cleanup, struct collection *c
         over = view.generation == 0 || view.generation != collection->generation ||
                txn_sessions_last_active_ns(node->sessions, collection->session) != collection->active_ns;
         if (!over) {
-            feed_lane(cleanup, collection, &view, now_ns);
+            pass_lane_to_collector(cleanup, collection, &view, now_ns);
             over = collector->done;
             if (over && txn_sessions_close_session(node->sessions, collection->session, view.generation, 0, &err) == MCOMP_OK)
-                txn_sessions_count(node->sessions, cleanup->actor, true);
+                txn_sessions_count_cleanup(node->sessions, cleanup->thread_index, true);
         }
         segment_session_unlock(node->segment, collection->session);
     }
@@ -278,9 +278,9 @@ static bool advance_collection(struct txn_cleanup *cleanup, struct collection *c
 }
 
 /** Starts collecting a session. Returns NULL if out of memory; the next scan retries. */
-static struct collection *start_collection(const struct txn_cleanup *cleanup, uint32_t session)
+static struct session_collection *start_collection(const struct txn_cleanup *cleanup, uint32_t session)
 {
-    struct collection *collection = calloc(1, sizeof *collection);
+    struct session_collection *collection = calloc(1, sizeof *collection);
     if (!collection)
         return NULL;
     collection->session = session;
@@ -294,37 +294,37 @@ static void collect_all(struct txn_cleanup *cleanup, uint64_t now_ns)
     bool searches = now_ns >= cleanup->next_search_ns;
     if (searches)
         cleanup->next_search_ns = now_ns + (uint64_t)(TICK_IDLE_S * 1e9);
-    if (!searches && !cleanup->collects)
+    if (!searches && !cleanup->collecting)
         return;
-    cleanup->collects = false;
+    cleanup->collecting = false;
     for (uint32_t i = 0; i < cleanup->sessions; i++) {
-        struct collection **at = &cleanup->collection[i];
+        struct session_collection **at = &cleanup->collection[i];
         if (searches && !*at && txn_sessions_is_abandoned(cleanup->node->sessions, i, now_ns))
             *at = start_collection(cleanup, i);
         if (*at && !advance_collection(cleanup, *at, now_ns)) {
             free(*at);
             *at = NULL;
         }
-        cleanup->collects |= *at != NULL;
+        cleanup->collecting |= *at != NULL;
     }
 }
 
 /* ---- the loop ---- */
 
-static void answer_cb(void *arg, const struct peer_call *call, enum txn_says says)
+static void answer_cb(void *arg, const struct peer_call *call, enum txn_says outcome_code)
 {
     struct txn_cleanup *cleanup = arg;
     if (call->message == TXN_COMMIT) {
-        struct collection *collection = cleanup->collection[call->own.session];
+        struct session_collection *collection = cleanup->collection[call->own.session];
         if (collection && collection->generation == call->own.generation)
-            collector_on_answer(&collection->collector, call->own.lane, call->own.sequence, call->index, says);
+            collector_on_answer(&collection->collector, call->own.lane, call->own.sequence, call->index, outcome_code);
         return;
     }
-    struct in_doubt_txn *doubt = *doubt_at(cleanup, call->own.session, call->own.lane);
-    if (!doubt || !same_id(&doubt->id, &call->own))
+    struct in_doubt_txn *txn = *in_doubt_slot(cleanup, call->own.session, call->own.lane);
+    if (!txn || !same_id(&txn->id, &call->own))
         return;
-    resolver_on_answer(&doubt->resolver, call->index, says);
-    submit_if_resolved(cleanup, doubt);
+    resolver_on_answer(&txn->resolver, call->index, outcome_code);
+    submit_if_resolved(cleanup, txn);
 }
 
 static void set_tick_rate(struct txn_cleanup *cleanup, bool busy)
@@ -339,18 +339,18 @@ static void set_tick_rate(struct txn_cleanup *cleanup, bool busy)
 static void run_scan(struct txn_cleanup *cleanup)
 {
     uint64_t now_ns = clock_mono_ns();
-    uint32_t ticket = restore_gate_enter(cleanup->node->gate, cleanup->actor);
+    uint32_t ticket = restore_gate_enter(cleanup->node->gate, cleanup->thread_index);
     if (ticket) { /* otherwise a restore is running, which closes all sessions */
         scan_prepared(cleanup, now_ns);
         send_queries(cleanup, now_ns);
         collect_all(cleanup, now_ns);
-        set_tick_rate(cleanup, !LIST_EMPTY(&cleanup->doubts) || cleanup->collects || !txn_sessions_unwatch(cleanup->node->sessions));
-        restore_gate_leave(cleanup->node->gate, cleanup->actor, ticket);
+        set_tick_rate(cleanup, !LIST_EMPTY(&cleanup->in_doubt_list) || cleanup->collecting || !txn_sessions_unwatch(cleanup->node->sessions));
+        restore_gate_leave(cleanup->node->gate, cleanup->thread_index, ticket);
     }
     txn_peers_tick(&cleanup->peers, now_ns);
 }
 
-/** Exits the loop when stopping, but first tries to resolve long transactions: an older server would take a segment with one in doubt for
+/** Exits the loop if the server is stopping. First tries to resolve long transactions, since an older server would consider a segment with one in doubt
  *  damaged. */
 static void exit_if_done(struct txn_cleanup *cleanup)
 {
@@ -368,8 +368,8 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 static void wake_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct txn_cleanup *cleanup = watcher->data;
-    if (atomic_exchange(&cleanup->has_lost, false))
-        run_scan(cleanup); /* their transactions are in doubt immediately */
+    if (atomic_exchange(&cleanup->has_disconnects, false))
+        run_scan(cleanup); /* transactions of disconnected clients are in doubt immediately */
     else
         set_tick_rate(cleanup, true);
     exit_if_done(cleanup);
@@ -379,7 +379,7 @@ static void *txn_cleanup_main(void *arg)
 {
     struct txn_cleanup *cleanup = arg;
     (void)pthread_setname_np(pthread_self(), "resolving");
-    run_scan(cleanup); /* handle what an earlier server left prepared */
+    run_scan(cleanup); /* resolve the transactions that an earlier server left prepared */
     ev_run(cleanup->loop, 0);
     return NULL;
 }
@@ -395,7 +395,7 @@ static void prepared_cb(void *arg)
 void txn_cleanup_disconnect(struct txn_cleanup *cleanup, uint64_t conn)
 {
     txn_sessions_disconnect(cleanup->node->sessions, conn, clock_mono_ns());
-    atomic_store(&cleanup->has_lost, true);
+    atomic_store(&cleanup->has_disconnects, true);
     ev_async_send(cleanup->loop, &cleanup->wake);
 }
 
@@ -421,14 +421,14 @@ void txn_cleanup_free(struct txn_cleanup *cleanup)
 {
     if (!cleanup)
         return;
-    for (struct in_doubt_txn *doubt; (doubt = LIST_FIRST(&cleanup->doubts)); free(doubt))
-        LIST_REMOVE(doubt, link);
+    for (struct in_doubt_txn *txn; (txn = LIST_FIRST(&cleanup->in_doubt_list)); free(txn))
+        LIST_REMOVE(txn, link);
     for (uint32_t i = 0; cleanup->collection && i < cleanup->sessions; i++)
         free(cleanup->collection[i]);
     txn_peers_close(&cleanup->peers);
     if (cleanup->loop)
         ev_loop_destroy(cleanup->loop);
-    free(cleanup->doubt_of);
+    free(cleanup->in_doubt_by_lane);
     free(cleanup->collection);
     free(cleanup);
 }
@@ -436,10 +436,10 @@ void txn_cleanup_free(struct txn_cleanup *cleanup)
 static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *err)
 {
     const struct node *node = cleanup->node;
-    cleanup->doubt_of = calloc((size_t)cleanup->sessions * LANES, sizeof(struct in_doubt_txn *));
-    cleanup->collection = calloc(cleanup->sessions, sizeof(struct collection *));
+    cleanup->in_doubt_by_lane = calloc((size_t)cleanup->sessions * LANES, sizeof(struct in_doubt_txn *));
+    cleanup->collection = calloc(cleanup->sessions, sizeof(struct session_collection *));
     cleanup->loop = ev_loop_new(EVFLAG_AUTO);
-    if (!cleanup->doubt_of || !cleanup->collection || !cleanup->loop)
+    if (!cleanup->in_doubt_by_lane || !cleanup->collection || !cleanup->loop)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the loop of the thread that resolves transactions");
     enum mcomp_status code = txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
     if (code != MCOMP_OK)
@@ -454,13 +454,13 @@ static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *e
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread that resolves transactions");
 }
 
-enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node *node, struct workers *workers, uint32_t actor, struct err *err)
+enum mcomp_status txn_cleanup_start(struct txn_cleanup **out, const struct node *node, struct workers *workers, uint32_t thread_index, struct err *err)
 {
     struct txn_cleanup *cleanup = calloc(1, sizeof *cleanup);
     if (!cleanup)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the thread that resolves transactions");
-    *cleanup = (struct txn_cleanup){.node = node, .workers = workers, .actor = actor, .sessions = segment_session_limit(node->segment), .end_ns = UINT64_MAX,
-                                    .oldest_ns = UINT64_MAX};
+    *cleanup = (struct txn_cleanup){.node = node, .workers = workers, .thread_index = thread_index, .sessions = segment_session_limit(node->segment),
+                                    .end_ns = UINT64_MAX, .oldest_ns = UINT64_MAX};
     enum mcomp_status code = start_thread(cleanup, err);
     if (code == MCOMP_OK)
         *out = cleanup;

@@ -15,9 +15,10 @@ struct node;
 struct workers;
 struct txn_cleanup;
 
-/** Starts the thread. Call it before any transaction runs. `workers` apply its decisions. `actor` is its thread index for
+/** Starts the thread. Call it before any transaction runs. `workers` apply its decisions. `thread_index` is its thread index for
  *  restore_gate_enter() and txn_sessions.h; it has no redo record. */
-MUST_CHECK enum mcomp_status txn_cleanup_start(struct txn_cleanup **cleanup, const struct node *node, struct workers *workers, uint32_t actor, struct err *err);
+MUST_CHECK enum mcomp_status txn_cleanup_start(struct txn_cleanup **cleanup, const struct node *node, struct workers *workers, uint32_t thread_index,
+                                               struct err *err);
 
 /** Reports that a connection with sessions has closed. Thread-safe. */
 void txn_cleanup_disconnect(struct txn_cleanup *cleanup, uint64_t conn);

@@ -67,7 +67,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     peers->peer[node].active_ns = clock_mono_ns();
     if (!wire_response_decode(&response, body, bytes, &peers->arena))
         code = err_set(&err, MCOMP_INTERNAL, "invalid response");
-    else if (response.id == 0) /* the reason why the peer is about to close */
+    else if (response.id == 0) /* an error without a request id explains why the peer is about to close */
         code = err_set(&err, response.status == MCOMP_OK ? MCOMP_UNKNOWN : response.status, "%.*s", (int)response.message_bytes,
                        response.message ? response.message : "");
     else
@@ -77,7 +77,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     arena_reset(&peers->arena);
 }
 
-struct outgoing *txn_peers_hello(const struct config *config, uint32_t node)
+struct outgoing *txn_peers_build_hello(const struct config *config, uint32_t node)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     Mcomp__V1__Hello hello = MCOMP__V1__HELLO__INIT;
@@ -97,7 +97,7 @@ struct outgoing *txn_peers_hello(const struct config *config, uint32_t node)
 
 static struct outgoing *build_hello(void *arg, uint32_t node)
 {
-    return txn_peers_hello(((const struct txn_peers *)arg)->config, node);
+    return txn_peers_build_hello(((const struct txn_peers *)arg)->config, node);
 }
 
 /* ---- requests ---- */
@@ -122,7 +122,7 @@ void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_ca
         return;
     numbered.id = peer->last_id + 1;
     struct peer_call *slot = &peer->call[numbered.id % PEER_CALLS_MAX];
-    if (slot->id != 0 || !feed_wait(peers->feed)) /* a decision that others apply must survive this server */
+    if (slot->id != 0 || !feed_wait(peers->feed)) /* a decision must be durable or replicated here before other nodes apply it */
         return;
     struct outgoing *out = build_request(&numbered, remote_id);
     if (!out)

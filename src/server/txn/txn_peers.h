@@ -26,7 +26,7 @@ struct peer_call {
 };
 
 /** Delivers another node's response to a call. Never called from within txn_peers_send(). */
-typedef void peer_response_cb(void *arg, const struct peer_call *call, enum txn_says says);
+typedef void peer_response_cb(void *arg, const struct peer_call *call, enum txn_says outcome_code);
 
 struct peer {
     struct peer_call *call; /* owned; PEER_CALLS_MAX slots, allocated on first use */
@@ -48,7 +48,7 @@ struct txn_peers {
 };
 
 /** Builds the Hello for another node. Returns NULL if out of memory. */
-struct outgoing *txn_peers_hello(const struct config *config, uint32_t node);
+struct outgoing *txn_peers_build_hello(const struct config *config, uint32_t node);
 
 MUST_CHECK enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer,
                                             void *arg, struct feed *feed, struct err *err);

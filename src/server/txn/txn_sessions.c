@@ -13,7 +13,7 @@
 #include "server/monitor/stats.h"
 
 #define EVICT_TRIES 8u /* Sessions tried for immediate eviction, and the most that may be revoked at once. */
-#define REVOKED_NS UINT64_C(500000000) /* A connected client that is idle this long has received all its replies. */
+#define REVOKED_NS UINT64_C(500000000) /* After this much idle time, a connected client is assumed to have received all its replies. */
 #define SCARCE_NS (2 * COLLECTOR_LOST_NS) /* How long sessions count as scarce after a client found none free. */
 
 /** Volatile state of a session's client. */
@@ -45,9 +45,9 @@ struct txn_sessions {
     void (*prepared)(void *arg);
     void *prepared_arg;
     uint32_t sessions;       /* Maximum number of sessions. */
-    struct session_client *contact; /* owned; one per session */
+    struct session_client *clients; /* owned; one per session */
     struct expected_prepare *expected; /* owned; one per lane */
-    uint32_t actors;
+    uint32_t threads;
     struct txn_counters *counts;   /* owned; one per thread */
     _Atomic uint64_t refused_ns; /* When a client last found no free session, or 0. */
     _Alignas(64) _Atomic bool watched;
@@ -55,28 +55,28 @@ struct txn_sessions {
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t actors, struct err *err)
+enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *segment, uint32_t threads, struct err *err)
 {
     struct txn_sessions *sessions = aligned_alloc(_Alignof(struct txn_sessions), sizeof *sessions);
     uint32_t limit = segment_session_limit(segment);
     if (sessions)
-        *sessions = (struct txn_sessions){.segment = segment, .sessions = limit, .contact = calloc(limit, sizeof *sessions->contact),
-                                          .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected), .actors = actors,
-                                          .counts = aligned_alloc(_Alignof(struct txn_counters), actors * sizeof *sessions->counts)};
-    if (!sessions || !sessions->contact || !sessions->expected || !sessions->counts) {
+        *sessions = (struct txn_sessions){.segment = segment, .sessions = limit, .clients = calloc(limit, sizeof *sessions->clients),
+                                          .expected = calloc((size_t)limit * LANES, sizeof *sessions->expected), .threads = threads,
+                                          .counts = aligned_alloc(_Alignof(struct txn_counters), threads * sizeof *sessions->counts)};
+    if (!sessions || !sessions->clients || !sessions->expected || !sessions->counts) {
         txn_sessions_close(sessions);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %" PRIu32 " sessions", limit);
     }
-    memset(sessions->counts, 0, actors * sizeof *sessions->counts);
+    memset(sessions->counts, 0, threads * sizeof *sessions->counts);
     uint64_t now_ns = clock_coarse_ns();
     uint8_t client[SEGMENT_CLIENT_BYTES];
     for (uint32_t i = 0; i < limit; i++) {
-        struct session_client *contact = &sessions->contact[i];
+        struct session_client *tracked = &sessions->clients[i];
         segment_session_lock(segment, i);
         if (segment_session_client(segment, i, client)) { /* its connection closed with the previous server */
-            atomic_init(&contact->active_ns, now_ns);
-            atomic_init(&contact->lost_ns, now_ns);
-            atomic_init(&contact->owner, le64_get(client));
+            atomic_init(&tracked->active_ns, now_ns);
+            atomic_init(&tracked->lost_ns, now_ns);
+            atomic_init(&tracked->owner, le64_get(client));
         }
         segment_session_unlock(segment, i);
     }
@@ -88,7 +88,7 @@ void txn_sessions_close(struct txn_sessions *sessions)
 {
     if (!sessions)
         return;
-    free(sessions->contact);
+    free(sessions->clients);
     free(sessions->expected);
     free(sessions->counts);
     free(sessions);
@@ -109,15 +109,15 @@ bool txn_sessions_has_session(const struct txn_sessions *sessions, uint32_t sess
 
 void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_t conn, bool client)
 {
-    struct session_client *contact = &sessions->contact[session];
-    bool known = atomic_load_explicit(&contact->conn, memory_order_relaxed) == conn;
+    struct session_client *tracked = &sessions->clients[session];
+    bool known = atomic_load_explicit(&tracked->conn, memory_order_relaxed) == conn;
     if (!known && !client)
         return;
-    atomic_store_explicit(&contact->active_ns, clock_coarse_ns(), memory_order_relaxed);
+    atomic_store_explicit(&tracked->active_ns, clock_coarse_ns(), memory_order_relaxed);
     if (known)
         return;
-    atomic_store_explicit(&contact->conn, conn, memory_order_relaxed);
-    atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+    atomic_store_explicit(&tracked->conn, conn, memory_order_relaxed);
+    atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
 }
 
 /** Builds the stored client ID. An owner replaces its first half, so that the owner survives restarts and is the same at all nodes. */
@@ -130,9 +130,9 @@ static void encode_client_id(uint8_t marked[SEGMENT_CLIENT_BYTES], const uint8_t
     le64_put(marked, owner);
 }
 
-bool txn_sessions_seems_owned(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
+bool txn_sessions_is_owner_unlocked(const struct txn_sessions *sessions, uint32_t session, uint64_t owner)
 {
-    return txn_sessions_has_session(sessions, session) && atomic_load_explicit(&sessions->contact[session].owner, memory_order_relaxed) == owner;
+    return txn_sessions_has_session(sessions, session) && atomic_load_explicit(&sessions->clients[session].owner, memory_order_relaxed) == owner;
 }
 
 uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t session)
@@ -155,10 +155,10 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
                            " is prepared and not decided: decide it first", view.sequence, lane, session);
     }
     segment_session_close(sessions->segment, session);
-    struct session_client *contact = &sessions->contact[session];
-    atomic_store_explicit(&contact->active_ns, 0, memory_order_relaxed);
-    atomic_store_explicit(&contact->conn, 0, memory_order_relaxed);
-    atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+    struct session_client *tracked = &sessions->clients[session];
+    atomic_store_explicit(&tracked->active_ns, 0, memory_order_relaxed);
+    atomic_store_explicit(&tracked->conn, 0, memory_order_relaxed);
+    atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
     return MCOMP_OK;
 }
 
@@ -166,8 +166,8 @@ enum mcomp_status txn_sessions_close_session(struct txn_sessions *sessions, uint
 
 static uint64_t tenant_of(const struct txn_sessions *sessions, uint32_t session)
 {
-    const struct session_client *contact = &sessions->contact[session];
-    return atomic_load_explicit(&contact->active_ns, memory_order_relaxed) ? atomic_load_explicit(&contact->tenant, memory_order_relaxed) : 0;
+    const struct session_client *tracked = &sessions->clients[session];
+    return atomic_load_explicit(&tracked->active_ns, memory_order_relaxed) ? atomic_load_explicit(&tracked->tenant, memory_order_relaxed) : 0;
 }
 
 /** Returns the tenant with the most sessions, in one pass. Tenants whose numbers collide modulo the table size are counted together, which
@@ -193,7 +193,7 @@ static bool can_evict(const struct txn_sessions *sessions, uint32_t session, uin
 {
     struct lane_view view;
     uint32_t participants;
-    if (txn_sessions_is_lost(sessions, session))
+    if (txn_sessions_is_disconnected(sessions, session))
         return false;
     for (uint32_t lane = 0; lane < LANES; lane++) {
         segment_lane_view(sessions->segment, session, lane, &view);
@@ -218,12 +218,12 @@ static bool evict_session(struct txn_sessions *sessions, uint32_t session)
 
 static bool is_revoked(const struct txn_sessions *sessions, uint32_t session)
 {
-    return atomic_load_explicit(&sessions->contact[session].revoked, memory_order_relaxed);
+    return atomic_load_explicit(&sessions->clients[session].revoked, memory_order_relaxed);
 }
 
 /** Closes a session of the tenant with the most, if `newcomer` has fewer. Returns false if none could be closed; some may then have been
  *  revoked, to be freed shortly. */
-static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
+static bool evict_session_for(struct txn_sessions *sessions, uint64_t newcomer)
 {
     uint64_t largest = find_largest_tenant(sessions), before_ns = 0;
     uint32_t most = 0, own = 0, revoked = 0;
@@ -235,7 +235,7 @@ static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
     }
     if (!largest || !tenant_must_yield(most, own))
         return false;
-    for (uint32_t tries = 0; tries < EVICT_TRIES; tries++) { /* least active first */
+    for (uint32_t tries = 0; tries < EVICT_TRIES; tries++) { /* try the least active sessions first */
         uint32_t idlest = UINT32_MAX;
         uint64_t idlest_ns = UINT64_MAX;
         for (uint32_t i = 0; i < sessions->sessions; i++) {
@@ -248,7 +248,7 @@ static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
         if (idlest == UINT32_MAX || evict_session(sessions, idlest))
             return idlest != UINT32_MAX;
         if (revoked < EVICT_TRIES) {
-            atomic_store_explicit(&sessions->contact[idlest].revoked, true, memory_order_relaxed);
+            atomic_store_explicit(&sessions->clients[idlest].revoked, true, memory_order_relaxed);
             revoked++;
         }
         before_ns = idlest_ns;
@@ -260,15 +260,15 @@ static bool evict_for(struct txn_sessions *sessions, uint64_t newcomer)
 static enum mcomp_status open_session(struct txn_sessions *sessions, const struct txn_client *client, const uint8_t name[SEGMENT_CLIENT_BYTES],
                                       uint32_t *session, uint64_t *generation, struct err *err)
 {
-    for (int i = 0; i < 2; i++) { /* twice, since it may be collected before the first touch but not after */
+    for (int i = 0; i < 2; i++) { /* try twice: the session may be collected before it is first marked as active, but not after */
         enum mcomp_status code = segment_session_open(sessions->segment, name, session, generation, err);
         if (code != MCOMP_OK)
             return code;
         txn_sessions_touch(sessions, *session, client->conn, true);
     }
-    atomic_store_explicit(&sessions->contact[*session].owner, le64_get(name), memory_order_relaxed);
-    atomic_store_explicit(&sessions->contact[*session].tenant, client->tenant, memory_order_relaxed);
-    atomic_store_explicit(&sessions->contact[*session].revoked, false, memory_order_relaxed);
+    atomic_store_explicit(&sessions->clients[*session].owner, le64_get(name), memory_order_relaxed);
+    atomic_store_explicit(&sessions->clients[*session].tenant, client->tenant, memory_order_relaxed);
+    atomic_store_explicit(&sessions->clients[*session].revoked, false, memory_order_relaxed);
     return MCOMP_OK;
 }
 
@@ -278,7 +278,7 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
     uint8_t name[SEGMENT_CLIENT_BYTES];
     encode_client_id(name, client->name, client->owner);
     enum mcomp_status code = open_session(sessions, client, name, session, generation, err);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && evict_for(sessions, client->tenant))
+    if (code == MCOMP_RESOURCE_EXHAUSTED && evict_session_for(sessions, client->tenant))
         code = open_session(sessions, client, name, session, generation, err);
     if (code != MCOMP_OK)
         atomic_store_explicit(&sessions->refused_ns, clock_coarse_ns(), memory_order_relaxed);
@@ -288,31 +288,31 @@ enum mcomp_status txn_sessions_open_session(struct txn_sessions *sessions, const
 void txn_sessions_disconnect(struct txn_sessions *sessions, uint64_t conn, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < sessions->sessions; i++) {
-        struct session_client *contact = &sessions->contact[i];
-        uint64_t found = atomic_load_explicit(&contact->conn, memory_order_relaxed);
+        struct session_client *tracked = &sessions->clients[i];
+        uint64_t found = atomic_load_explicit(&tracked->conn, memory_order_relaxed);
         if (found != conn)
             continue;
-        atomic_store_explicit(&contact->lost_ns, now_ns, memory_order_relaxed);
+        atomic_store_explicit(&tracked->lost_ns, now_ns, memory_order_relaxed);
         /* Another connection has taken over, and may have cleared lost_ns before we set it. */
-        if (!atomic_compare_exchange_strong(&contact->conn, &found, 0))
-            atomic_store_explicit(&contact->lost_ns, 0, memory_order_relaxed);
+        if (!atomic_compare_exchange_strong(&tracked->conn, &found, 0))
+            atomic_store_explicit(&tracked->lost_ns, 0, memory_order_relaxed);
     }
 }
 
-bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session)
+bool txn_sessions_is_disconnected(const struct txn_sessions *sessions, uint32_t session)
 {
-    return atomic_load_explicit(&sessions->contact[session].conn, memory_order_relaxed) == 0;
+    return atomic_load_explicit(&sessions->clients[session].conn, memory_order_relaxed) == 0;
 }
 
 uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32_t session)
 {
-    return atomic_load_explicit(&sessions->contact[session].active_ns, memory_order_relaxed);
+    return atomic_load_explicit(&sessions->clients[session].active_ns, memory_order_relaxed);
 }
 
 bool txn_sessions_is_abandoned(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns)
 {
     uint64_t active_ns = txn_sessions_last_active_ns(sessions, session);
-    uint64_t lost_ns = atomic_load_explicit(&sessions->contact[session].lost_ns, memory_order_relaxed);
+    uint64_t lost_ns = atomic_load_explicit(&sessions->clients[session].lost_ns, memory_order_relaxed);
     uint64_t refused_ns = atomic_load_explicit(&sessions->refused_ns, memory_order_relaxed);
     if (active_ns && !lost_ns && is_revoked(sessions, session) && now_ns > active_ns + REVOKED_NS)
         return true;
@@ -325,16 +325,16 @@ bool txn_sessions_is_abandoned(const struct txn_sessions *sessions, uint32_t ses
 
 /* ---- announced Prepares ---- */
 
-static struct expected_prepare *expected_of(const struct txn_sessions *sessions, const struct lane_id *id)
+static struct expected_prepare *expected_prepare_of(const struct txn_sessions *sessions, const struct lane_id *id)
 {
     return &sessions->expected[(uint64_t)id->session * LANES + id->lane];
 }
 
-void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id, bool expected)
+void txn_sessions_announce_prepare(struct txn_sessions *sessions, const struct lane_id *id, bool expected)
 {
     if (!txn_sessions_has_session(sessions, id->session) || id->lane >= LANES)
         return;
-    struct expected_prepare *lane = expected_of(sessions, id);
+    struct expected_prepare *lane = expected_prepare_of(sessions, id);
     if (expected) {
         atomic_store(&lane->sequence, id->sequence);
         atomic_fetch_add(&lane->count, 1);
@@ -345,25 +345,26 @@ void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id
 
 /** Returns true if a Resolve should not abort the transaction yet, because its Prepare may be in transit. The client's own Resolve always
  *  arrives after its Prepare. */
-static bool is_prepare_expected(struct txn_sessions *sessions, const struct txn_work *work)
+static bool is_prepare_expected(struct txn_sessions *sessions, const struct txn_request *work)
 {
-    struct expected_prepare *lane = expected_of(sessions, &work->id);
+    struct expected_prepare *lane = expected_prepare_of(sessions, &work->id);
     if (work->conn == 0 || segment_is_frozen(sessions->segment))
         return false;
     if (atomic_load(&lane->count) > 0 && atomic_load(&lane->sequence) == work->id.sequence)
         return true;
-    uint64_t conn = atomic_load_explicit(&sessions->contact[work->id.session].conn, memory_order_relaxed);
+    uint64_t conn = atomic_load_explicit(&sessions->clients[work->id.session].conn, memory_order_relaxed);
     return conn != 0 && conn != work->conn && participant_may_wait(&lane->wait, work->id.sequence, clock_mono_ns());
 }
 
 /* ---- messages ---- */
 
 /** Reports and counts an outcome that was just recorded. */
-static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view, struct txn_sessions_result *said)
+static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t writer, const struct lane_view *view,
+                                         struct txn_sessions_result *outcome_record)
 {
     struct txn_counters *counts = &sessions->counts[writer];
-    MC_ASSERT(writer < sessions->actors);
-    *said = (struct txn_sessions_result){.answer = participant_answer(view), .fresh = true};
+    MC_ASSERT(writer < sessions->threads);
+    *outcome_record = (struct txn_sessions_result){.answer = participant_answer(view), .fresh = true};
     if (view->state == LANE_COMMITTED)
         stat_add(&counts->committed, 1);
     if (view->state != LANE_ABORTED)
@@ -377,7 +378,7 @@ static ALWAYS_INLINE void report_outcome(struct txn_sessions *sessions, uint32_t
              1);
 }
 
-static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
+static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_request *work,
                                            const struct participant_decision *decision, struct lane_view *view)
 {
     struct segment *segment = sessions->segment;
@@ -403,7 +404,7 @@ static enum segment_outcome apply_decision(struct txn_sessions *sessions, uint32
 }
 
 /** Returns true if the message would start a new transaction, of which there is no record yet. */
-static bool starts_new_txn(const struct lane_view *view, const struct txn_work *work)
+static bool starts_new_txn(const struct lane_view *view, const struct txn_request *work)
 {
     return (work->message == TXN_PREPARE || work->message == TXN_EXECUTE) && (view->state == LANE_NONE || work->id.sequence > view->sequence);
 }
@@ -419,45 +420,45 @@ bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct l
 
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count)
 {
-    MC_ASSERT(writer < sessions->actors);
+    MC_ASSERT(writer < sessions->threads);
     stat_add(&sessions->counts[writer].committed, count);
 }
 
-enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
-                                        struct txn_sessions_result *said)
+enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_request *work,
+                                        struct txn_sessions_result *outcome_record)
 {
     struct lane_view view;
     segment_lane_view(sessions->segment, work->id.session, work->id.lane, &view);
     bool is_own = !work->owner || txn_sessions_owner(sessions, work->id.session) == work->owner;
     if (!is_own || (is_revoked(sessions, work->id.session) && starts_new_txn(&view, work))) {
-        *said = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
+        *outcome_record = (struct txn_sessions_result){.answer.says = TXN_NO_SESSION};
         return SEGMENT_DONE;
     }
     struct participant_decision decision = participant_decide(&view, &work->id, work->message);
     if (decision.action == PARTICIPANT_ANSWER) {
-        *said = (struct txn_sessions_result){.answer = decision.answer};
-        if (said->answer.says == TXN_NO_SESSION && segment_session_ended_before(sessions->segment, &work->id))
-            said->answer.reason = LANE_TOLD;
+        *outcome_record = (struct txn_sessions_result){.answer = decision.answer};
+        if (outcome_record->answer.says == TXN_NO_SESSION && segment_session_ended_before(sessions->segment, &work->id))
+            outcome_record->answer.reason = LANE_TOLD;
         return SEGMENT_DONE;
     }
     if (decision.action == PARTICIPANT_FORCE && work->message == TXN_RESOLVE && is_prepare_expected(sessions, work)) {
-        *said = (struct txn_sessions_result){.later = true};
+        *outcome_record = (struct txn_sessions_result){.later = true};
         return SEGMENT_DONE;
     }
     MC_ASSERT(decision.action != PARTICIPANT_WAIT); /* a commit holds the session's lock throughout */
     enum segment_outcome outcome = apply_decision(sessions, writer, may_wait, work, &decision, &view);
     if (outcome == SEGMENT_DONE)
-        report_outcome(sessions, writer, &view, said);
+        report_outcome(sessions, writer, &view, outcome_record);
     return outcome;
 }
 
 enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
-                                               struct txn_sessions_result *said)
+                                               struct txn_sessions_result *outcome_record)
 {
     struct lane_view view = {0};
     enum segment_outcome outcome = segment_execute(sessions->segment, writer, NULL, items, &view, may_wait);
     if (outcome == SEGMENT_DONE)
-        report_outcome(sessions, writer, &view, said);
+        report_outcome(sessions, writer, &view, outcome_record);
     return outcome;
 }
 
@@ -474,7 +475,7 @@ bool txn_sessions_unwatch(struct txn_sessions *sessions)
     return false;
 }
 
-void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool collected)
+void txn_sessions_count_cleanup(struct txn_sessions *sessions, uint32_t writer, bool collected)
 {
     struct txn_counters *counts = &sessions->counts[writer];
     stat_add(collected ? &counts->collected : &counts->resolved, 1);
@@ -483,13 +484,13 @@ void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool col
 /* ---- monitoring ---- */
 
 struct listed_txn {
-    Mcomp__V1__PreparedTransaction one; /* must be first */
+    Mcomp__V1__PreparedTransaction message; /* must be first */
     Mcomp__V1__TransactionId id;
     uint32_t node[GRID_NODES_MAX];
     uint64_t prepared_ns;
 };
 
-static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed_txn *listed)
+static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t session, uint32_t lane, uint64_t owner, struct listed_txn *listed)
 {
     struct lane_view view;
     uint32_t count = 0;
@@ -509,11 +510,11 @@ static bool list_one(struct txn_sessions *sessions, uint32_t session, uint32_t l
     listed->id.lane = lane;
     listed->id.generation = view.generation;
     listed->id.sequence = view.sequence;
-    listed->one = (Mcomp__V1__PreparedTransaction)MCOMP__V1__PREPARED_TRANSACTION__INIT;
-    listed->one.id = &listed->id;
-    listed->one.age_ms = prepared && now_ns > listed->prepared_ns ? (now_ns - listed->prepared_ns) / 1000000u : 0;
-    listed->one.n_nodes = count;
-    listed->one.nodes = listed->node;
+    listed->message = (Mcomp__V1__PreparedTransaction)MCOMP__V1__PREPARED_TRANSACTION__INIT;
+    listed->message.id = &listed->id;
+    listed->message.age_ms = prepared && now_ns > listed->prepared_ns ? (now_ns - listed->prepared_ns) / 1000000u : 0;
+    listed->message.n_nodes = count;
+    listed->message.nodes = listed->node;
     return prepared;
 }
 
@@ -525,16 +526,16 @@ void *txn_sessions_list(struct txn_sessions *sessions, uint64_t owner, Mcomp__V1
     Mcomp__V1__PreparedTransaction **list = result->transactions = (Mcomp__V1__PreparedTransaction **)(row + TXNS_LIST_MAX + 1);
     for (uint32_t session = 0, lane = 0; segment_next_prepared(sessions->segment, &session, &lane); lane++) {
         size_t at = result->n_transactions;
-        if (!list_one(sessions, session, lane, owner, spare))
+        if (!describe_prepared_txn(sessions, session, lane, owner, spare))
             continue;
         result->total++;
         for (; at > 0 && ((struct listed_txn *)list[at - 1])->prepared_ns > spare->prepared_ns; at--)
             list[at] = list[at - 1];
-        list[at] = &spare->one;
+        list[at] = &spare->message;
         if (result->n_transactions < TXNS_LIST_MAX)
             spare = &row[++result->n_transactions];
         else
-            spare = (struct listed_txn *)list[TXNS_LIST_MAX]; /* reuse the newest */
+            spare = (struct listed_txn *)list[TXNS_LIST_MAX]; /* the list is full, so reuse the entry of the newest transaction */
     }
     return row;
 }
@@ -546,7 +547,7 @@ void txn_sessions_fill_status(struct txn_sessions *sessions, Mcomp__V1__StatusRe
     result->sessions = now.sessions;
     result->sessions_max = sessions->sessions;
     result->prepared = now.prepared;
-    for (uint32_t i = 0; i < sessions->actors; i++) {
+    for (uint32_t i = 0; i < sessions->threads; i++) {
         const struct txn_counters *counts = &sessions->counts[i];
         result->transactions_committed += stat_get(&counts->committed);
         result->transactions_aborted_busy += stat_get(&counts->busy);

@@ -14,9 +14,9 @@
 
 struct txn_sessions; /* opaque; thread-safe */
 
-/** Creates the session table. Existing sessions start as just active but disconnected. `actors` is the number of threads that call
+/** Creates the session table. Existing sessions start as just active but disconnected. `threads` is the number of threads that call
  *  functions with a `writer` parameter; that is the thread's index, and also its redo record if it has one. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status txn_sessions_open(struct txn_sessions **sessions, struct segment *segment, uint32_t actors, struct err *err);
+MUST_CHECK enum mcomp_status txn_sessions_open(struct txn_sessions **sessions, struct segment *segment, uint32_t threads, struct err *err);
 /** Frees the table. No other call may be running. Accepts NULL. */
 void txn_sessions_close(struct txn_sessions *sessions);
 /** Sets the callback for when a transaction is prepared while no thread is watching. It runs with a session locked, so it must not lock
@@ -47,7 +47,7 @@ uint64_t txn_sessions_owner(const struct txn_sessions *sessions, uint32_t sessio
 bool txn_sessions_has_session(const struct txn_sessions *sessions, uint32_t session);
 
 /** Checks the session's owner without locking, so the result may be stale. Use it only where that is harmless. Accepts any session number. */
-bool txn_sessions_seems_owned(const struct txn_sessions *sessions, uint32_t session, uint64_t owner);
+bool txn_sessions_is_owner_unlocked(const struct txn_sessions *sessions, uint32_t session, uint64_t owner);
 
 /** Records activity for a valid session on connection `conn` (not 0). Set `client` for messages that only the session's client sends.
  *  Others count only if they arrive on the client's known connection. */
@@ -55,7 +55,7 @@ void txn_sessions_touch(struct txn_sessions *sessions, uint32_t session, uint64_
 
 /** Announces (`expected` true) or withdraws a Prepare that is being received or is waiting for a worker. While it is announced, a Resolve
  *  does not abort the transaction, unless a snapshot is waiting. Calls must be paired. Accepts any ID. */
-void txn_sessions_expect(struct txn_sessions *sessions, const struct lane_id *id, bool expected);
+void txn_sessions_announce_prepare(struct txn_sessions *sessions, const struct lane_id *id, bool expected);
 
 /** Closes a locked session if it has this generation and owner (0 matches any owner). Errors: FAILED_PRECONDITION if it has a prepared
  *  transaction. */
@@ -68,7 +68,7 @@ void txn_sessions_disconnect(struct txn_sessions *sessions, uint64_t conn, uint6
  *  sessions are scarce. */
 bool txn_sessions_is_abandoned(const struct txn_sessions *sessions, uint32_t session, uint64_t now_ns);
 /** Returns true if the session has no open connection, because that closed or the server restarted, and the client has not returned. */
-bool txn_sessions_is_lost(const struct txn_sessions *sessions, uint32_t session);
+bool txn_sessions_is_disconnected(const struct txn_sessions *sessions, uint32_t session);
 /** Returns the monotonic time of the session's last activity. */
 uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32_t session);
 
@@ -79,7 +79,7 @@ uint64_t txn_sessions_last_active_ns(const struct txn_sessions *sessions, uint32
 MUST_CHECK bool txn_sessions_starts_new(const struct txn_sessions *sessions, const struct lane_id *id, uint64_t owner);
 void txn_sessions_count_committed(struct txn_sessions *sessions, uint32_t writer, uint32_t count);
 
-struct txn_work {
+struct txn_request {
     enum txn_message message;
     struct lane_id id;           /* Its session must be valid and locked. */
     struct segment_items *items; /* PREPARE, EXECUTE */
@@ -95,14 +95,14 @@ struct txn_sessions_result {
     bool fresh; /* This call created the record, so `items` holds the results and failed compares. */
 };
 
-/** Applies a transaction message. The caller holds the session's lock. Returns SEGMENT_DONE and sets *said to the recorded outcome, or else
+/** Applies a transaction message. The caller holds the session's lock. Returns SEGMENT_DONE and sets *outcome_record to the recorded outcome, or else
  *  returns what blocked it, with no effect. Never returns SEGMENT_BUSY if `may_wait` is set. `writer` is the calling thread's index. */
-MUST_CHECK enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_work *work,
-                                                 struct txn_sessions_result *said);
+MUST_CHECK enum segment_outcome txn_sessions_apply(struct txn_sessions *sessions, uint32_t writer, bool may_wait, const struct txn_request *work,
+                                                 struct txn_sessions_result *outcome_record);
 
 /** Executes a transaction without recording its outcome. Needs no session. */
 MUST_CHECK enum segment_outcome txn_sessions_execute_once(struct txn_sessions *sessions, uint32_t writer, bool may_wait, struct segment_items *items,
-                                                          struct txn_sessions_result *said);
+                                                          struct txn_sessions_result *outcome_record);
 
 /* ---- for the cleanup thread ---- */
 
@@ -110,7 +110,7 @@ MUST_CHECK enum segment_outcome txn_sessions_execute_once(struct txn_sessions *s
 bool txn_sessions_unwatch(struct txn_sessions *sessions);
 
 /** Counts a resolved transaction or, if `collected` is set, a collected session, for thread `writer`. */
-void txn_sessions_count(struct txn_sessions *sessions, uint32_t writer, bool collected);
+void txn_sessions_count_cleanup(struct txn_sessions *sessions, uint32_t writer, bool collected);
 
 /* ---- monitoring ---- */
 

@@ -234,7 +234,7 @@ static enum mcomp_status open_tls(const struct config *config, uint32_t node, st
 static bool run(const struct config *config, uint32_t node, char **arguments, struct err *err)
 {
     const struct consensus_options options = {
-        .config = config, .self = node, .folder = arguments[0], .entry = on_entry, .save = save_state, .load = load_state, .leader = on_leader};
+        .config = config, .self = node, .directory = arguments[0], .entry = on_entry, .save = save_state, .load = load_state, .leader = on_leader};
     pthread_t thread;
     char *line = NULL;
     size_t capacity = 0;

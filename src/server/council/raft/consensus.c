@@ -30,7 +30,7 @@ struct work_item {
 
 struct consensus {
     struct consensus_options options;
-    char folder[CONFIG_PATH_BYTES]; /* Copy of options.folder, needed to reopen the store after disk errors. */
+    char directory[CONFIG_PATH_BYTES]; /* Copy of options.folder, needed to reopen the store after disk errors. */
     struct engine engine;
     struct transport transport;
     struct ev_loop *loop; /* owned */
@@ -41,7 +41,7 @@ struct consensus {
     bool logged_error;      /* A disk error has been logged. */
     uint32_t leader;      /* Last value passed to the `leader` callback. */
     pthread_t thread;
-    _Atomic bool stopping, leads;
+    _Atomic bool stopping, is_leader;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct work_item *first, *last;
     bool formed;
@@ -63,7 +63,7 @@ static void append_text(char text[ERR_TEXT_BYTES], const char *more)
 
 enum voter_condition { MISSING, WIPED }; /* Not connected; or connected with an empty directory and an unknown ID. */
 
-static bool voter_is(const struct consensus *consensus, uint32_t node, enum voter_condition condition)
+static bool voter_has_condition(const struct consensus *consensus, uint32_t node, enum voter_condition condition)
 {
     const struct transport_peer *peer = &consensus->transport.peer[node];
     if (condition == MISSING || !peer->inbound)
@@ -77,7 +77,7 @@ static uint32_t list_voters(const struct consensus *consensus, enum voter_condit
     uint32_t count = 0;
     for (uint32_t node = 0; node < consensus->transport.voters; node++) {
         char one[32];
-        if (node == consensus->options.self || !voter_is(consensus, node, condition))
+        if (node == consensus->options.self || !voter_has_condition(consensus, node, condition))
             continue;
         snprintf(one, sizeof one, "%s%" PRIu32, count++ ? ", " : "", node);
         append_text(text, one);
@@ -107,7 +107,7 @@ static void explain_empty_log(const struct consensus *consensus, char text[ERR_T
     else if (list_voters(consensus, WIPED, nodes) + 1 == consensus->transport.voters)
         snprintf(text, ERR_TEXT_BYTES, "a council is about to begin");
     else
-        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in", consensus->options.folder);
+        snprintf(text, ERR_TEXT_BYTES, "%.300s was empty, and a majority of the others must let this voter in", consensus->options.directory);
 }
 
 static void explain_no_leader(const struct consensus *consensus, char text[ERR_TEXT_BYTES])
@@ -144,7 +144,7 @@ static void publish_leader(struct consensus *consensus)
     if (!consensus->formed)
         memcpy(consensus->reason, text, sizeof text);
     pthread_mutex_unlock(&consensus->lock);
-    atomic_store_explicit(&consensus->leads, leader == consensus->options.self, memory_order_relaxed);
+    atomic_store_explicit(&consensus->is_leader, leader == consensus->options.self, memory_order_relaxed);
     if (leader == consensus->leader)
         return;
     consensus->leader = leader;
@@ -153,8 +153,8 @@ static void publish_leader(struct consensus *consensus)
 
 /* ---- bootstrapping and replacing voters ---- */
 
-/** Bootstraps a council on node 0 once all other voters are blank. This ensures that no voter has, or will receive, a first entry from an
- *  earlier node 0 that lost its directory. */
+/** Bootstraps a council on node 0 once all other voters have confirmed that their logs are empty. This ensures that no voter has, or will receive, a first
+ *  entry from an earlier node 0 that lost its directory. */
 static void bootstrap(struct consensus *consensus)
 {
     if (consensus->options.self != 0 || !engine_is_new(&consensus->engine))
@@ -234,7 +234,7 @@ static void restart_engine(struct consensus *consensus)
         return;
     consensus->retry_ns = 0;
     if (consensus->logged_error)
-        log_line(LOG_INFO, "council", "write", "", "the council's folder %s can be used again", consensus->options.folder);
+        log_line(LOG_INFO, "council", "write", "", "the council's folder %s can be used again", consensus->options.directory);
     consensus->logged_error = false;
     transport_reconnect(&consensus->transport);
 }
@@ -349,7 +349,8 @@ static bool queue_item(struct consensus *consensus, const struct channel *channe
 bool consensus_propose(struct consensus *consensus, const void *bytes, size_t count)
 {
     const struct channel none = channel_plain(-1);
-    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->leads, memory_order_relaxed) && queue_item(consensus, &none, bytes, count);
+    return count <= CONSENSUS_ENTRY_BYTES_MAX && atomic_load_explicit(&consensus->is_leader, memory_order_relaxed) && queue_item(consensus, &none, bytes,
+                                                                                                                                 count);
 }
 
 void consensus_accept(struct consensus *consensus, struct channel *channel, const uint8_t *join, size_t count)
@@ -395,7 +396,7 @@ static enum mcomp_status start_consensus(struct consensus *consensus, struct err
 {
     struct transport *transport = &consensus->transport;
     struct engine *engine = &consensus->engine;
-    *engine = (struct engine){.options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.folder_fd = -1, .fd = -1}};
+    *engine = (struct engine){.options = &consensus->options, .send = send_frame, .arg = consensus, .store = {.directory_fd = -1, .fd = -1}};
     *transport = (struct transport){.config = consensus->options.config, .self = consensus->options.self,
                                     .get_identity = get_identity, .receive = receive, .arg = consensus};
     transport->loop = consensus->loop = ev_loop_new(EVFLAG_AUTO);
@@ -425,8 +426,8 @@ enum mcomp_status consensus_open(struct consensus **out, const struct consensus_
     if (!consensus)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council");
     consensus->options = *options;
-    snprintf(consensus->folder, sizeof consensus->folder, "%s", options->folder);
-    consensus->options.folder = consensus->folder;
+    snprintf(consensus->directory, sizeof consensus->directory, "%s", options->directory);
+    consensus->options.directory = consensus->directory;
     consensus->leader = UINT32_MAX;
     pthread_mutex_init(&consensus->lock, NULL);
     enum mcomp_status code = start_consensus(consensus, err);
@@ -450,6 +451,6 @@ void consensus_close(struct consensus *consensus)
         free_consensus(consensus);
         return;
     }
-    log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it", consensus->options.folder);
+    log_line(LOG_ERROR, "council", "close", "", "the disk with %s does not answer: closing without it", consensus->options.directory);
     atomic_store(&consensus->engine.abandoned, true);
 }

@@ -20,7 +20,7 @@ struct consensus;
 struct consensus_options {
     const struct config *config; /* borrowed; the voters are the home processes of the first consensus_voters() nodes */
     uint32_t self;               /* This voter's node. */
-    const char *folder;          /* Directory for the log. Created if missing. */
+    const char *directory;       /* Directory for the log. Created if missing. */
     /* The callbacks run on the consensus thread. */
     /** Applies the next committed entry. */
     void (*entry)(void *arg, const void *bytes, size_t count);

@@ -39,7 +39,7 @@ static void fail_engine(struct engine *engine, const struct err *err)
     engine_stop(engine);
 }
 
-static void fail_library(struct engine *engine, int error)
+static void fail_with_raft_error(struct engine *engine, int error)
 {
     struct err err;
     err_set(&err, error == RAFT_NOMEM ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_INTERNAL, "the council's library: %s", raft_strerror(error));
@@ -64,7 +64,7 @@ static enum mcomp_status sync_store(struct engine *engine, struct err *err)
 enum mcomp_status engine_open(struct engine *engine, struct err *err)
 {
     const struct consensus_options *options = engine->options;
-    enum mcomp_status code = store_open(&engine->store, options->folder, options->config->grid, options->self, err);
+    enum mcomp_status code = store_open(&engine->store, options->directory, options->config->grid, options->self, err);
     exit_if_abandoned(engine);
     if (code != MCOMP_OK)
         engine->err = *err;
@@ -123,11 +123,11 @@ static void send_messages(struct engine *engine, const struct raft_update *updat
 /** Applies a committed configuration change. */
 static void apply_configuration(struct engine *engine, uint64_t index, const struct store_bytes *voters)
 {
-    const struct raft_buffer encoded = {.base = voters->at, .len = voters->count};
+    const struct raft_buffer encoded = {.base = voters->data, .len = voters->count};
     struct raft_event event = {.type = RAFT_CONFIGURATION, .configuration.index = index};
     int rc = raft_configuration_decode(&encoded, &event.configuration.conf);
     if (rc != 0)
-        fail_library(engine, rc);
+        fail_with_raft_error(engine, rc);
     else
         handle_event(engine, &event);
 }
@@ -138,7 +138,7 @@ static void load_snapshot(struct engine *engine)
     const struct store_snapshot *snapshot = &engine->store.snapshot;
     struct err err;
     engine->applied = snapshot->index;
-    if (options->load(options->arg, snapshot->bytes.at, snapshot->bytes.count))
+    if (options->load(options->arg, snapshot->bytes.data, snapshot->bytes.count))
         return;
     err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table makes no sense to this version of mcomp: use the same one on all nodes");
     fail_engine(engine, &err);
@@ -156,7 +156,7 @@ static void apply_committed(struct engine *engine)
             break;
         engine->applied++;
         if (entry->type == RAFT_COMMAND)
-            options->entry(options->arg, entry->bytes.at, entry->bytes.count);
+            options->entry(options->arg, entry->bytes.data, entry->bytes.count);
         else if (entry->type == RAFT_CHANGE)
             apply_configuration(engine, engine->applied, &entry->bytes);
     }
@@ -191,7 +191,7 @@ static void handle_event(struct engine *engine, struct raft_event *event)
         return;
     int rc = run_step(engine, event);
     if (rc != 0)
-        fail_library(engine, rc);
+        fail_with_raft_error(engine, rc);
 }
 
 /* ---- leadership ---- */
@@ -216,7 +216,7 @@ static bool submit_entry(struct engine *engine, enum raft_entry_type type, const
 static void submit_barrier(struct engine *engine)
 {
     if (engine_is_leader(engine) &&
-        store_term_of(&engine->store, store_last(&engine->store)) != raft_current_term(&engine->raft))
+        store_term_of(&engine->store, store_last_index(&engine->store)) != raft_current_term(&engine->raft))
         (void)submit_entry(engine, RAFT_BARRIER, NULL, 0); /* if out of memory, the next tick retries */
 }
 
@@ -268,7 +268,7 @@ bool engine_transfer_leadership(struct engine *engine, uint32_t node)
 {
     uint64_t id = engine_voter_id(engine, node);
     raft_index match_index = 0;
-    if (!engine_is_ready_leader(engine) || id == 0 || raft_match_index(&engine->raft, id, &match_index) != 0 || match_index != store_last(&engine->store))
+    if (!engine_is_ready_leader(engine) || id == 0 || raft_match_index(&engine->raft, id, &match_index) != 0 || match_index != store_last_index(&engine->store))
         return false;
     struct raft_event event = {.type = RAFT_TRANSFER, .transfer.server_id = id};
     return run_step(engine, &event) == 0;
@@ -322,7 +322,7 @@ static void compact_log(struct engine *engine)
     struct raft_buffer voters;
     if (!engine->running || engine->applied < engine->store.snapshot.index + SNAPSHOT_ENTRIES || !options->save(options->arg, &bytes, &snapshot.bytes.count))
         return;
-    snapshot.bytes.at = bytes;
+    snapshot.bytes.data = bytes;
     snapshot.voters_index = raft->configuration_committed_index;
     struct raft_event event = {.type = RAFT_SNAPSHOT, .snapshot.trailing = STORE_TRAILING};
     struct raft_snapshot_metadata *meta = &event.snapshot.metadata;
@@ -332,9 +332,9 @@ static void compact_log(struct engine *engine)
         int rc = raft_configuration_decode(&voters, &meta->configuration);
         struct err err;
         if (rc != 0)
-            fail_library(engine, rc);
+            fail_with_raft_error(engine, rc);
         else if (!store_put_snapshot(&engine->store, &snapshot))
-            fail_library(engine, RAFT_NOMEM);
+            fail_with_raft_error(engine, RAFT_NOMEM);
         else if (sync_store(engine, &err) != MCOMP_OK)
             fail_engine(engine, &err);
         else
@@ -354,7 +354,7 @@ static void run_maintenance(struct engine *engine)
 
 /** Returns how many entries libraft can accept at once. Version 0.22.1 mistakes the first entry of a batch for a configuration change that
  *  comes later in it. */
-static unsigned count_batch(const struct raft_append_entries *append)
+static unsigned max_batch_entries(const struct raft_append_entries *append)
 {
     unsigned count = append->n_entries ? 1 : 0;
     while (count < append->n_entries && append->entries[count].type != RAFT_CHANGE)
@@ -371,10 +371,10 @@ static void receive_entries(struct engine *engine, const struct raft_message *me
     for (unsigned left = all->n_entries; engine->running; left -= append->n_entries) {
         append->entries = all->entries ? all->entries + (all->n_entries - left) : NULL;
         append->n_entries = left;
-        append->n_entries = count_batch(append);
+        append->n_entries = max_batch_entries(append);
         void *batch = raft_malloc(1); /* a dummy that libraft frees or has us free; the entries are not stored in it */
         if (!batch) {
-            fail_library(engine, RAFT_NOMEM);
+            fail_with_raft_error(engine, RAFT_NOMEM);
             return;
         }
         for (unsigned i = 0; i < append->n_entries; i++)
@@ -452,7 +452,7 @@ static int send_start_event(struct engine *engine)
     const struct store *store = &engine->store;
     struct raft_snapshot_metadata meta = {
         .index = store->snapshot.index, .term = store->snapshot.term, .configuration_index = store->snapshot.voters_index};
-    const struct raft_buffer voters = {.base = store->snapshot.voters.at, .len = store->snapshot.voters.count};
+    const struct raft_buffer voters = {.base = store->snapshot.voters.data, .len = store->snapshot.voters.count};
     struct raft_event event = {.type = RAFT_START};
     event.start.term = store->term;
     event.start.voted_for = store->vote;
@@ -470,11 +470,11 @@ static int send_start_event(struct engine *engine)
         for (size_t i = 0; i < store->count; i++) {
             const struct store_entry *entry = &store->entry[i];
             entries[i] = (struct raft_entry){
-                .term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.at, .len = entry->bytes.count}, .batch = batch};
+                .term = entry->term, .type = entry->type, .buf = {.base = entry->bytes.data, .len = entry->bytes.count}, .batch = batch};
         }
         event.start.entries = entries;
         event.start.n_entries = (unsigned)store->count;
-        rc = run_step(engine, &event); /* frees both if it fails */
+        rc = run_step(engine, &event); /* on failure, libraft frees the entries and the snapshot metadata */
         if (rc == 0) {
             raft_free(batch);
             raft_free(entries);
@@ -502,18 +502,18 @@ void engine_start(struct engine *engine)
         rc = send_start_event(engine);
     }
     if (rc != 0)
-        fail_library(engine, rc);
+        fail_with_raft_error(engine, rc);
     else
         run_maintenance(engine);
 }
 
 bool engine_is_new(const struct engine *engine)
 {
-    return engine->running && store_last(&engine->store) == 0;
+    return engine->running && store_last_index(&engine->store) == 0;
 }
 
-/** Writes the initial configuration. It gets the lowest term, whatever our current one, so that a voter with only this entry never wins
- *  against one with more. */
+/** Writes the initial configuration as the first log entry. It gets the lowest term, so that a voter with only this entry cannot win an election against one
+ *  with a longer log. */
 static bool write_first_entry(struct engine *engine, const uint64_t *ids, uint32_t voters)
 {
     struct store *store = &engine->store;
@@ -537,7 +537,7 @@ void engine_bootstrap(struct engine *engine, const uint64_t *ids, uint32_t voter
     struct err err;
     MC_ASSERT(engine_is_new(engine));
     if (!write_first_entry(engine, ids, voters)) {
-        fail_library(engine, RAFT_NOMEM);
+        fail_with_raft_error(engine, RAFT_NOMEM);
     } else if (sync_store(engine, &err) != MCOMP_OK) {
         fail_engine(engine, &err);
     } else {

@@ -29,7 +29,7 @@ static struct outgoing *encode_append(Message *message, const struct raft_append
         mcomp__council__v1__entry__init(&entries[i]);
         entries[i].term = entry->term;
         entries[i].type = entry->type;
-        entries[i].bytes = (ProtobufCBinaryData){entry->bytes.count, entry->bytes.at};
+        entries[i].bytes = (ProtobufCBinaryData){entry->bytes.count, entry->bytes.data};
         list[i] = &entries[i];
     }
     if (ok) {
@@ -57,8 +57,8 @@ static struct outgoing *encode_install(Message *message, const struct raft_insta
     install.index = snapshot->index;
     install.term = snapshot->term;
     install.voters_index = snapshot->voters_index;
-    install.voters = (ProtobufCBinaryData){snapshot->voters.count, snapshot->voters.at};
-    install.bytes = (ProtobufCBinaryData){snapshot->bytes.count, snapshot->bytes.at};
+    install.voters = (ProtobufCBinaryData){snapshot->voters.count, snapshot->voters.data};
+    install.bytes = (ProtobufCBinaryData){snapshot->bytes.count, snapshot->bytes.data};
     message->kind_case = MCOMP__COUNCIL__V1__MESSAGE__KIND_INSTALL;
     message->install = &install;
     message->term = from->term;
@@ -144,7 +144,7 @@ bool message_is_configuration(const void *bytes, size_t count)
     at += 9;
     count -= 9;
     for (uint64_t i = 0; i < voters; i++) {
-        const uint8_t *end = count > 9 ? memchr(at + 8, 0, count - 9) : NULL; /* id, name, role */
+        const uint8_t *end = count > 9 ? memchr(at + 8, 0, count - 9) : NULL; /* each server is encoded as id, name and role */
         if (!end || i == VOTERS_MAX)
             return false;
         count -= (size_t)(end + 2 - at);

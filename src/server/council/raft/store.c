@@ -21,7 +21,7 @@ static const struct store_bytes no_bytes;
 
 /* ---- queries ---- */
 
-uint64_t store_last(const struct store *store)
+uint64_t store_last_index(const struct store *store)
 {
     return store->count ? store->first + store->count - 1 : store->snapshot.index;
 }
@@ -41,10 +41,10 @@ uint64_t store_term_of(const struct store *store, uint64_t index)
 
 static bool copy_bytes(struct store_bytes *to, const void *bytes, size_t count)
 {
-    *to = (struct store_bytes){.at = malloc(count + 1), .count = count};
-    if (to->at && count)
-        memcpy(to->at, bytes, count);
-    return to->at != NULL;
+    *to = (struct store_bytes){.data = malloc(count + 1), .count = count};
+    if (to->data && count)
+        memcpy(to->data, bytes, count);
+    return to->data != NULL;
 }
 
 bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
@@ -58,7 +58,7 @@ bool store_set_vote(struct store *store, uint64_t term, uint64_t vote)
 static void truncate_entries(struct store *store, size_t position)
 {
     while (store->count > position)
-        free(store->entry[--store->count].bytes.at);
+        free(store->entry[--store->count].bytes.data);
 }
 
 bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type, const void *bytes, size_t count)
@@ -86,18 +86,18 @@ bool store_put(struct store *store, uint64_t index, uint64_t term, uint32_t type
 
 static void drop_snapshot(struct store *store)
 {
-    free(store->snapshot.voters.at);
-    free(store->snapshot.bytes.at);
+    free(store->snapshot.voters.data);
+    free(store->snapshot.bytes.data);
     store->snapshot = (struct store_snapshot){0};
 }
 
 bool store_put_snapshot(struct store *store, const struct store_snapshot *snapshot)
 {
     struct store_snapshot copied = *snapshot;
-    if (!copy_bytes(&copied.voters, snapshot->voters.at, snapshot->voters.count))
+    if (!copy_bytes(&copied.voters, snapshot->voters.data, snapshot->voters.count))
         return false;
-    if (!copy_bytes(&copied.bytes, snapshot->bytes.at, snapshot->bytes.count)) {
-        free(copied.voters.at);
+    if (!copy_bytes(&copied.bytes, snapshot->bytes.data, snapshot->bytes.count)) {
+        free(copied.voters.data);
         return false;
     }
     if (store_term_of(store, copied.index) != copied.term)
@@ -106,7 +106,7 @@ bool store_put_snapshot(struct store *store, const struct store_snapshot *snapsh
     store->snapshot = copied;
     size_t old = 0;
     while (old < store->count && store->first + old + STORE_TRAILING <= copied.index)
-        free(store->entry[old++].bytes.at);
+        free(store->entry[old++].bytes.data);
     store->count -= old;
     store->first = store->count ? store->first + old : copied.index + 1;
     if (store->count)
@@ -129,7 +129,7 @@ static enum mcomp_status rewrite_file(struct store *store, struct err *err)
         const struct store_entry *entry = &store->entry[i];
         ok = store_file_put(store, STORE_ENTRY, (uint64_t[3]){store->first + i, entry->term, entry->type}, entry->bytes, no_bytes);
     }
-    return ok ? store_file_replace(store, err) : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->folder);
+    return ok ? store_file_replace(store, err) : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", store->directory);
 }
 
 enum mcomp_status store_sync(struct store *store, struct err *err)
@@ -141,21 +141,21 @@ enum mcomp_status store_sync(struct store *store, struct err *err)
 
 static enum mcomp_status open_directory(struct store *store, struct err *err)
 {
-    if (!durable_file_create_directory(store->folder))
-        return err_path(err, errno, store->folder, "cannot make the folder %s", store->folder);
-    store->folder_fd = open(store->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (store->folder_fd < 0)
-        return err_path(err, errno, store->folder, "cannot open the folder %s", store->folder);
-    if (flock(store->folder_fd, LOCK_EX | LOCK_NB) == 0)
+    if (!durable_file_create_directory(store->directory))
+        return err_path(err, errno, store->directory, "cannot make the folder %s", store->directory);
+    store->directory_fd = open(store->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (store->directory_fd < 0)
+        return err_path(err, errno, store->directory, "cannot open the folder %s", store->directory);
+    if (flock(store->directory_fd, LOCK_EX | LOCK_NB) == 0)
         return MCOMP_OK;
-    return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in use by another server: stop that one first", store->folder)
-                                : err_sys(err, errno, "cannot lock the folder %s", store->folder);
+    return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in use by another server: stop that one first", store->directory)
+                                : err_sys(err, errno, "cannot lock the folder %s", store->directory);
 }
 
-enum mcomp_status store_open(struct store *store, const char *folder, const char *grid, uint32_t node, struct err *err)
+enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node, struct err *err)
 {
-    *store = (struct store){.node = node, .folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
-    snprintf(store->folder, sizeof store->folder, "%s", folder);
+    *store = (struct store){.node = node, .directory_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
+    snprintf(store->directory, sizeof store->directory, "%s", directory);
     snprintf(store->grid, sizeof store->grid, "%s", grid);
     enum mcomp_status code = open_directory(store, err);
     if (code == MCOMP_OK)
@@ -178,12 +178,12 @@ void store_close(struct store *store)
     truncate_entries(store, 0);
     free(store->entry);
     drop_snapshot(store);
-    free(store->out.at);
+    free(store->out.data);
     if (store->fd >= 0)
         close(store->fd);
     if (store->watermark_fd >= 0)
         close(store->watermark_fd);
-    if (store->folder_fd >= 0)
-        close(store->folder_fd);
-    *store = (struct store){.folder_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
+    if (store->directory_fd >= 0)
+        close(store->directory_fd);
+    *store = (struct store){.directory_fd = -1, .fd = -1, .watermark_fd = -1, .first = 1};
 }

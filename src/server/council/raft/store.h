@@ -18,7 +18,7 @@
 #define STORE_TRAILING 64u /* Entries retained before the end of a snapshot, for voters that lag slightly. */
 
 struct store_bytes {
-    uint8_t *at; /* Owned by the enclosing struct. */
+    uint8_t *data; /* Owned by the enclosing struct. */
     size_t count;
 };
 
@@ -36,10 +36,10 @@ struct store_snapshot {
 
 /** An open store. Not thread-safe. */
 struct store {
-    char folder[CONFIG_PATH_BYTES];
+    char directory[CONFIG_PATH_BYTES];
     char grid[GRID_NAME_BYTES_MAX + 1];
     uint32_t node;
-    int folder_fd, fd;         /* owned; the directory is locked */
+    int directory_fd, fd;      /* owned; the directory is locked */
     int watermark_fd;          /* owned; -1 until the first write (store_watermark.h) */
     uint64_t first_frame;      /* length and checksum of the log's first frame */
     uint64_t id;               /* Random nonzero voter ID, tied to this directory. */
@@ -56,7 +56,7 @@ struct store {
 /** Opens and reads the store, creating the directory if needed. Rewrites the file, so that anything left in doubt by a crash or failed
  *  write becomes durable.
  *  Errors: I/O errors, with the path and a remedy; FAILED_PRECONDITION if the directory is in use or belongs to another node. */
-MUST_CHECK enum mcomp_status store_open(struct store *store, const char *folder, const char *grid, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node, struct err *err);
 /** Closes the store. Safe if it is already closed. */
 void store_close(struct store *store);
 
@@ -75,6 +75,6 @@ MUST_CHECK enum mcomp_status store_sync(struct store *store, struct err *err);
 const struct store_entry *store_get(const struct store *store, uint64_t index);
 /** Returns the term of the entry at `index`, or 0 if unknown. */
 uint64_t store_term_of(const struct store *store, uint64_t index);
-uint64_t store_last(const struct store *store);
+uint64_t store_last_index(const struct store *store);
 
 #endif

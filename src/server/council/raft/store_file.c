@@ -20,7 +20,7 @@
 #define FILE_NAME_NEW "log.new"
 #define FORMAT 1u
 #define FRAME_HEADER 8u                  /* Length and checksum of the frame. */
-#define ITEM_HEADER (1u + 3 * 8u + 2 * 4u) /* kind, numbers, lengths */
+#define ITEM_HEADER (1u + 3 * 8u + 2 * 4u) /* item kind, three numbers and two lengths */
 #define FILE_BYTES_MAX (1u << 30)        /* A larger file cannot be a valid log. */
 
 /* ---- writing ---- */
@@ -31,22 +31,22 @@ bool store_file_put(struct store *store, enum store_item item, const uint64_t nu
     size_t at = out->count ? out->count : FRAME_HEADER, need = at + ITEM_HEADER + first.count + second.count;
     if (need > store->out_capacity) {
         size_t capacity = 2 * need;
-        uint8_t *larger = need > FILE_BYTES_MAX ? NULL : realloc(out->at, capacity);
+        uint8_t *larger = need > FILE_BYTES_MAX ? NULL : realloc(out->data, capacity);
         if (!larger)
             return false;
-        out->at = larger;
+        out->data = larger;
         store->out_capacity = capacity;
     }
-    uint8_t *to = out->at + at;
+    uint8_t *to = out->data + at;
     const uint32_t bytes[2] = {(uint32_t)first.count, (uint32_t)second.count};
     *to++ = (uint8_t)item;
     memcpy(to, numbers, 3 * sizeof *numbers);
     memcpy(to + 3 * sizeof *numbers, bytes, sizeof bytes);
     to += 3 * sizeof *numbers + sizeof bytes;
     if (first.count)
-        memcpy(to, first.at, first.count);
+        memcpy(to, first.data, first.count);
     if (second.count)
-        memcpy(to + first.count, second.at, second.count);
+        memcpy(to + first.count, second.data, second.count);
     out->count = need;
     return true;
 }
@@ -56,10 +56,10 @@ static int write_frame(struct store *store, int fd)
 {
     struct store_bytes out = store->out;
     store->out.count = 0;
-    const uint32_t header[2] = {(uint32_t)(out.count - FRAME_HEADER), crc32c(0, out.at + FRAME_HEADER, out.count - FRAME_HEADER)};
-    memcpy(out.at, header, sizeof header);
+    const uint32_t header[2] = {(uint32_t)(out.count - FRAME_HEADER), crc32c(0, out.data + FRAME_HEADER, out.count - FRAME_HEADER)};
+    memcpy(out.data, header, sizeof header);
     for (size_t done = 0; done < out.count;) {
-        ssize_t n = write(fd, out.at + done, out.count - done);
+        ssize_t n = write(fd, out.data + done, out.count - done);
         if (n < 0 && errno != EINTR)
             return errno;
         done += n > 0 ? (size_t)n : 0;
@@ -74,7 +74,7 @@ enum mcomp_status store_file_append(struct store *store, struct err *err)
     if (!error)
         error = store_watermark_write(store, store->file_bytes + bytes);
     if (error)
-        return err_sys(err, error, "cannot write %s/" FILE_NAME, store->folder);
+        return err_sys(err, error, "cannot write %s/" FILE_NAME, store->directory);
     store->file_bytes += bytes;
     return MCOMP_OK;
 }
@@ -82,9 +82,9 @@ enum mcomp_status store_file_append(struct store *store, struct err *err)
 enum mcomp_status store_file_replace(struct store *store, struct err *err)
 {
     size_t bytes = store->out.count;
-    char path[sizeof store->folder + sizeof FILE_NAME], temporary[sizeof store->folder + sizeof FILE_NAME_NEW];
-    snprintf(path, sizeof path, "%s/" FILE_NAME, store->folder);
-    snprintf(temporary, sizeof temporary, "%s/" FILE_NAME_NEW, store->folder);
+    char path[sizeof store->directory + sizeof FILE_NAME], temporary[sizeof store->directory + sizeof FILE_NAME_NEW];
+    snprintf(path, sizeof path, "%s/" FILE_NAME, store->directory);
+    snprintf(temporary, sizeof temporary, "%s/" FILE_NAME_NEW, store->directory);
     int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : write_frame(store, fd);
     if (!error) /* the new file may start with the same frame as the old one, and be shorter */
@@ -92,7 +92,7 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
     if (!error && durable_file_publish(temporary, path, true) != DURABLE_OK)
         error = errno;
     if (!error) {
-        memcpy(&store->first_frame, store->out.at, FRAME_HEADER);
+        memcpy(&store->first_frame, store->out.data, FRAME_HEADER);
         error = store_watermark_write(store, bytes);
     }
     store->out.count = 0;
@@ -100,7 +100,7 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
         if (fd >= 0)
             close(fd);
         (void)unlink(temporary);
-        return err_sys(err, error, "cannot write %s/" FILE_NAME, store->folder);
+        return err_sys(err, error, "cannot write %s/" FILE_NAME, store->directory);
     }
     if (store->fd >= 0)
         close(store->fd);
@@ -114,17 +114,17 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
 static enum mcomp_status report_bad_file(const struct store *store, struct err *err, const char *reason)
 {
     return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " %s. If the other voters work, delete this folder: then this one joins them anew",
-                   store->folder, reason);
+                   store->directory, reason);
 }
 
-static enum mcomp_status check_begin(struct store *store, const uint64_t numbers[3], struct store_bytes grid, struct err *err)
+static enum mcomp_status check_header_item(struct store *store, const uint64_t numbers[3], struct store_bytes grid, struct err *err)
 {
     if (numbers[0] != FORMAT)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " is of another version of mcomp: use that one", store->folder);
-    if (numbers[2] != store->node || grid.count != strlen(store->grid) || memcmp(grid.at, store->grid, grid.count) != 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " is of another version of mcomp: use that one", store->directory);
+    if (numbers[2] != store->node || grid.count != strlen(store->grid) || memcmp(grid.data, store->grid, grid.count) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s belongs to node %" PRIu64 " of the grid \"%.*s\", and not to node %" PRIu32 " of \"%s\": each needs a folder `state` of its own",
-                       store->folder, numbers[2], (int)grid.count, (const char *)grid.at, store->node, store->grid);
+                       store->directory, numbers[2], (int)grid.count, (const char *)grid.data, store->node, store->grid);
     store->id = numbers[1];
     return MCOMP_OK;
 }
@@ -136,17 +136,17 @@ static enum mcomp_status load_item(struct store *store, enum store_item item, co
     const struct store_snapshot snapshot = {.index = numbers[0], .term = numbers[1], .voters_index = numbers[2], .voters = first, .bytes = second};
     bool ok = false;
     if (item == STORE_BEGIN)
-        return check_begin(store, numbers, first, err);
+        return check_header_item(store, numbers, first, err);
     if (item == STORE_VOTE)
         ok = store_set_vote(store, numbers[0], numbers[1]);
     else if (item == STORE_ENTRY)
-        ok = store_put(store, numbers[0], numbers[1], (uint32_t)numbers[2], first.at, first.count);
+        ok = store_put(store, numbers[0], numbers[1], (uint32_t)numbers[2], first.data, first.count);
     else if (item == STORE_SNAPSHOT)
         ok = store_put_snapshot(store, &snapshot);
     else
         return report_bad_file(store, err, "has something that this version of mcomp does not know");
     store->out.count = 0;
-    return ok ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s/" FILE_NAME, store->folder);
+    return ok ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s/" FILE_NAME, store->directory);
 }
 
 static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t left, struct err *err)
@@ -156,7 +156,7 @@ static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t lef
         if (left < ITEM_HEADER)
             return report_bad_file(store, err, "makes no sense");
         memcpy(numbers, at + 1, sizeof numbers);
-        struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)}, second = {first.at + first.count, le32_get(at + 29)};
+        struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)}, second = {first.data + first.count, le32_get(at + 29)};
         size_t bytes = ITEM_HEADER + first.count + second.count;
         if (bytes > left)
             return report_bad_file(store, err, "makes no sense");
@@ -208,7 +208,7 @@ static enum mcomp_status load_file(struct store *store, uint8_t *file, size_t si
 enum mcomp_status store_file_read(struct store *store, struct err *err)
 {
     struct stat st = {0};
-    int fd = openat(store->folder_fd, FILE_NAME, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    int fd = openat(store->directory_fd, FILE_NAME, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0 && errno == ENOENT)
         return MCOMP_NOT_FOUND;
     int error = fd < 0 || fstat(fd, &st) != 0 ? errno : 0;
@@ -222,8 +222,8 @@ enum mcomp_status store_file_read(struct store *store, struct err *err)
     }
     if (fd >= 0)
         close(fd);
-    char path[sizeof store->folder + sizeof FILE_NAME];
-    snprintf(path, sizeof path, "%s/" FILE_NAME, store->folder);
+    char path[sizeof store->directory + sizeof FILE_NAME];
+    snprintf(path, sizeof path, "%s/" FILE_NAME, store->directory);
     enum mcomp_status code = error    ? err_path(err, error, path, "cannot read %s", path)
                              : !bytes ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "%s is too long: %zu bytes", path, size)
                                       : load_file(store, bytes, size, err);

@@ -6,10 +6,10 @@
 #include "server/council/raft/store.h"
 
 enum store_item {
-    STORE_BEGIN = 1,    /* a: 1, the format. b: id. c: node. first: name of the grid */
-    STORE_VOTE = 2,     /* a: term. b: vote */
-    STORE_ENTRY = 3,    /* a: index. b: term. c: type. first: its bytes */
-    STORE_SNAPSHOT = 4  /* a: index. b: term. c: index of `voters`. first: voters. second: its bytes */
+    STORE_BEGIN = 1,    /* File header. numbers: format (1), voter ID, node. first: grid name. */
+    STORE_VOTE = 2,     /* numbers: term, vote. */
+    STORE_ENTRY = 3,    /* Log entry. numbers: index, term, type. first: payload. */
+    STORE_SNAPSHOT = 4  /* numbers: index, term, index of the configuration. first: configuration. second: state machine data. */
 };
 
 /** Appends an item to the pending frame. Returns false if out of memory. */

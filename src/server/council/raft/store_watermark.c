@@ -28,7 +28,7 @@ int store_watermark_write(struct store *store, size_t bytes)
     struct watermark mark = {.id = store->id, .first_frame = store->first_frame, .bytes = bytes, .term = bytes ? store->term : 0};
     mark.checksum = checksum(&mark);
     if (store->watermark_fd < 0)
-        store->watermark_fd = openat(store->folder_fd, FILE_NAME, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+        store->watermark_fd = openat(store->directory_fd, FILE_NAME, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (store->watermark_fd < 0)
         return errno;
     errno = ENOSPC; /* reported for a short write */
@@ -38,7 +38,7 @@ int store_watermark_write(struct store *store, size_t bytes)
 bool store_watermark_shows_loss(const struct store *store, size_t bytes)
 {
     struct watermark mark;
-    int fd = openat(store->folder_fd, FILE_NAME, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    int fd = openat(store->directory_fd, FILE_NAME, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0)
         return false;
     bool is_valid = read(fd, &mark, sizeof mark) == (ssize_t)sizeof mark && mark.checksum == checksum(&mark);

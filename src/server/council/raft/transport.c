@@ -83,7 +83,7 @@ static enum mcomp_status check_join(const struct transport *transport, const str
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the voters are the home processes of the nodes 0 to %" PRIu32 ", and this is the one of node %" PRIu32,
                        transport->voters - 1, transport->self);
     const struct transport_peer *peer = &transport->peer[sender->node];
-    if (peer->inbound && peer->id != join->id) /* if the old one is dead, it times out shortly */
+    if (peer->inbound && peer->id != join->id) /* reject the newcomer; if the old connection is dead, it times out shortly */
         return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
     if (context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
@@ -216,7 +216,7 @@ static void connect_voter(struct transport *transport, uint32_t node, uint64_t n
 /** Drops both connections to voters whose heartbeats have stopped. A dead or partitioned host does not close them itself. */
 static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
 {
-    bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2; /* we may have been stalled ourselves */
+    bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2; /* if this thread was stalled, missing heartbeats prove nothing */
     struct err err;
     err_set(&err, MCOMP_UNAVAILABLE, "it is silent");
     for (struct inbound *inbound = transport->inbounds, *next; inbound; inbound = next) {

@@ -16,13 +16,13 @@ uint64_t long_value_max_bytes(const struct node *node)
     return limit < DICT_LONG_BYTES_MAX ? limit : DICT_LONG_BYTES_MAX;
 }
 
-enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *named, struct err *err)
+enum mcomp_status long_value_check(const struct node *node, const struct dict_long_ref *ref, struct err *err)
 {
-    if (named->bytes == 0 || named->bytes > DICT_LONG_BYTES_MAX)
+    if (ref->bytes == 0 || ref->bytes > DICT_LONG_BYTES_MAX)
         return err_set(err, MCOMP_DATA_LOSS, "the value is damaged: a program wrote over it. Put or remove the key, or restore a snapshot");
-    if (named->bytes > long_value_max_bytes(node))
+    if (ref->bytes > long_value_max_bytes(node))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, for which server.max_message = %" PRIu64
-                       " is too small: use 2MiB or more", named->bytes, node->max_message);
+                       " is too small: use 2MiB or more", ref->bytes, node->max_message);
     return MCOMP_OK;
 }
 
@@ -33,25 +33,25 @@ void long_value_set_missing(struct err *err)
 
 /* ---- storing and removing ---- */
 
-static enum dict_status change_piece(struct long_block *block, const uint8_t *bytes)
+static enum dict_status change_piece(struct long_block_op *block, const uint8_t *bytes)
 {
     struct dict_step_result answer;
     block->step.hash = block->lookup.hash;
     return dict_eval_step(bytes, &block->step, block->lookup.now_us, &block->change, &answer);
 }
 
-static enum segment_outcome execute_piece_step(const struct executor *with, const struct dictionary *at, const struct dict_piece *piece,
+static enum segment_outcome execute_piece_step(const struct executor *executor, const struct structure_ref *structure, const struct dict_piece *piece,
                                                enum dict_step_kind kind, const struct dict_value *value, bool *is_full, struct err *err)
 {
-    struct long_block block;
+    struct long_block_op block;
     struct structure_time time;
     *is_full = false;
-    enum segment_outcome outcome = structure_clock_read(with, at, &time);
+    enum segment_outcome outcome = structure_clock_read(executor, structure, &time);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    long_block_init(&block, with, at, piece, err);
+    long_block_init(&block, executor, structure, piece, err);
     block.lookup.now_us = time.now_us;
-    block.act = change_piece;
+    block.operate = change_piece;
     block.writes = true;
     block.step = (struct dict_step){.kind = kind, .key = (const uint8_t *)piece, .key_bytes = sizeof *piece, .value = *value, .is_piece = true};
     block.lookup.entry_bytes = dict_step_bytes(&block.step);
@@ -60,47 +60,47 @@ static enum segment_outcome execute_piece_step(const struct executor *with, cons
     return outcome;
 }
 
-void long_value_remove(const struct executor *with, const struct dictionary *at, uint64_t owner, const struct dict_long_ref *gone)
+void long_value_remove(const struct executor *executor, const struct structure_ref *structure, uint64_t owner, const struct dict_long_ref *removed)
 {
     static const struct dict_value none = {.type = DICT_DATA};
-    uint32_t bytes = gone->bytes < DICT_LONG_BYTES_MAX ? gone->bytes : DICT_LONG_BYTES_MAX; /* The length may be damaged. */
+    uint32_t bytes = removed->bytes < DICT_LONG_BYTES_MAX ? removed->bytes : DICT_LONG_BYTES_MAX; /* The length may be damaged. */
     enum segment_outcome outcome = SEGMENT_DONE;
     struct err err;
     bool is_full;
     for (uint32_t i = 0; i < dict_piece_count(bytes) && outcome == SEGMENT_DONE; i++) {
-        const struct dict_piece piece = {.id = gone->id, .owner = owner, .number = i};
-        outcome = execute_piece_step(with, at, &piece, DICT_REMOVE, &none, &is_full, &err);
+        const struct dict_piece piece = {.id = removed->id, .owner = owner, .number = i};
+        outcome = execute_piece_step(executor, structure, &piece, DICT_REMOVE, &none, &is_full, &err);
     }
 }
 
-enum segment_outcome long_value_store(const struct executor *with, const struct dictionary *at, uint64_t id, uint64_t owner, const struct dict_value *value,
-                                      struct long_value *stored, bool *is_full, struct err *err)
+enum segment_outcome long_value_store(const struct executor *executor, const struct structure_ref *structure, uint64_t id, uint64_t owner,
+                                      const struct dict_value *value, struct long_value *stored, bool *is_full, struct err *err)
 {
     struct dict dict;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     uint64_t room = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
-    if (dict.cache && value->bytes > at->length / 2) {
+    if (dict.cache && value->bytes > structure->length / 2) {
         (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the value has %" PRIu32 " bytes, and this cache takes values of up to %" PRIu64 ", half of its size: "
-                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, at->length / 2);
+                      "make its region, dict/NAME, longer with mcomp region grow, or use a larger cache", value->bytes, structure->length / 2);
         return SEGMENT_UNDONE;
     }
     if (!dict.has_pieces)
-        outcome = dictionary_add_needs(with, at, DICT_NEEDS_PIECES, err);
+        outcome = dictionary_require_features(executor, structure, DICT_NEEDS_PIECES, err);
     *stored = (struct long_value){{.id = id, .bytes = value->bytes}, owner};
     *is_full = room < value->bytes;
     for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
         const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
         const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i), value->data + (uint64_t)i * DICT_PIECE_BYTES};
-        outcome = execute_piece_step(with, at, &piece, DICT_PUT, &part, is_full, err);
+        outcome = execute_piece_step(executor, structure, &piece, DICT_PUT, &part, is_full, err);
     }
     return outcome;
 }
 
 /* ---- reading ---- */
 
-static enum dict_status read_piece(struct long_block *block, const uint8_t *bytes)
+static enum dict_status read_piece(struct long_block_op *block, const uint8_t *bytes)
 {
     struct dict_value value;
     enum dict_status status = dict_get_piece(bytes, block->lookup.hash, block->lookup.piece, &value);
@@ -113,18 +113,18 @@ static enum dict_status read_piece(struct long_block *block, const uint8_t *byte
     return status;
 }
 
-enum segment_outcome long_value_read(const struct executor *with, const struct dictionary *at, const struct dict *dict, uint64_t owner,
-                                     const struct dict_long_ref *named, uint8_t *bytes, bool *is_complete, struct err *err)
+enum segment_outcome long_value_read(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint64_t owner,
+                                     const struct dict_long_ref *ref, uint8_t *bytes, bool *is_complete, struct err *err)
 {
-    struct long_block block;
+    struct long_block_op block;
     enum segment_outcome outcome = SEGMENT_DONE;
     *is_complete = true;
-    for (uint32_t i = 0; *is_complete && i < dict_piece_count(named->bytes); i++) {
-        const struct dict_piece piece = {.id = named->id, .owner = owner, .number = i};
-        long_block_init(&block, with, at, &piece, err);
-        block.act = read_piece;
+    for (uint32_t i = 0; *is_complete && i < dict_piece_count(ref->bytes); i++) {
+        const struct dict_piece piece = {.id = ref->id, .owner = owner, .number = i};
+        long_block_init(&block, executor, structure, &piece, err);
+        block.operate = read_piece;
         block.to = bytes + (uint64_t)i * DICT_PIECE_BYTES;
-        block.to_bytes = dict_piece_bytes(named->bytes, i);
+        block.to_bytes = dict_piece_bytes(ref->bytes, i);
         outcome = long_block_read(&block, dict);
         *is_complete = outcome == SEGMENT_DONE && block.status == DICT_DONE;
     }
@@ -132,30 +132,31 @@ enum segment_outcome long_value_read(const struct executor *with, const struct d
 }
 
 /** Loads the long value that *value refers to into the arena, and makes *value point to it. */
-static enum segment_outcome load_value(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes, struct dict_value *value,
+static enum segment_outcome load_value(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
+                                       struct dict_value *value,
                                   bool *is_complete, struct err *err)
 {
-    const struct dict_long_ref named = long_value_ref(value);
-    uint32_t before = value->bytes - (uint32_t)sizeof named; /* A job has a header before the reference. */
+    const struct dict_long_ref ref = long_value_ref(value);
+    uint32_t before = value->bytes - (uint32_t)sizeof ref; /* A job has a header before the reference. */
     struct dict dict;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    if (long_value_check(with->node, &named, err) != MCOMP_OK)
+    if (long_value_check(executor->node, &ref, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    uint8_t *bytes = arena_alloc(with->arena, before + named.bytes);
+    uint8_t *bytes = arena_alloc(executor->arena, before + ref.bytes);
     if (!bytes) {
         (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         return SEGMENT_UNDONE;
     }
     memcpy(bytes, value->data, before);
-    outcome = long_value_read(with, at, &dict, dict_hash(&dict, key, key_bytes), &named, bytes + before, is_complete, err);
+    outcome = long_value_read(executor, structure, &dict, dict_hash(&dict, key, key_bytes), &ref, bytes + before, is_complete, err);
     if (outcome == SEGMENT_DONE && *is_complete)
-        *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + named.bytes, bytes};
+        *value = (struct dict_value){(enum dict_type)(value->type & ~DICT_LONG), before + ref.bytes, bytes};
     return outcome;
 }
 
-enum segment_outcome long_value_fetch(const struct executor *with, const struct dictionary *at, const void *key, uint32_t key_bytes,
+enum segment_outcome long_value_fetch(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,
                                       struct dictionary_value *value, bool *found, struct err *err)
 {
     uint64_t missing = 0;
@@ -166,9 +167,9 @@ enum segment_outcome long_value_fetch(const struct executor *with, const struct 
             long_value_set_missing(err);
             return SEGMENT_UNDONE;
         }
-        enum segment_outcome outcome = load_value(with, at, key, key_bytes, &value->entry.value, &is_complete, err);
+        enum segment_outcome outcome = load_value(executor, structure, key, key_bytes, &value->entry.value, &is_complete, err);
         if (outcome == SEGMENT_DONE && !is_complete)
-            outcome = dictionary_get(with, at, key, key_bytes, value, found, err);
+            outcome = dictionary_get(executor, structure, key, key_bytes, value, found, err);
         if (outcome != SEGMENT_DONE)
             return outcome;
         missing = id;

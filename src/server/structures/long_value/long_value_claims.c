@@ -6,10 +6,10 @@
 
 #include "base/err.h"
 
-#define CLAIMS_MAX 256u /* More than the number of threads. */
+#define CLAIMS_MAX 256u /* Exceeds the number of threads, so a slot is always free. */
 
-/* The distance between the ids of a claim: the fraction of the square root of 2. The upper half of an id selects the slots of the value's pieces, and one slot
- * holds only 16 pieces. So the values of a transaction need ids that are far apart. */
+/* Distance between the ids of a claim: the fractional bits of the square root of 2. The upper half of an id selects the hash slots of the value's pieces, and
+ * one slot holds only 16 pieces, so the values of one transaction need ids that are far apart. */
 #define ID_STRIDE UINT64_C(0x6a09e667f3bcc909)
 #define ID_STRIDE_INVERSE UINT64_C(0xef168d52208d9539)
 _Static_assert(ID_STRIDE * ID_STRIDE_INVERSE == 1, "modulo 2^64");
@@ -40,10 +40,10 @@ uint64_t long_claim_id(const struct long_claim *claim, uint32_t index)
 
 void long_claim_release(const struct long_claim *claim)
 {
-    atomic_store(claim->place, 0);
+    atomic_store(claim->slot, 0);
 }
 
-bool long_is_claimed(uint64_t id)
+bool long_id_is_claimed(uint64_t id)
 {
     for (uint32_t i = 0; i < CLAIMS_MAX; i++) {
         uint64_t first = atomic_load(&claims[i]);

@@ -11,7 +11,7 @@
 /** A claim on LONG_CLAIM_IDS new ids. A thread holds at most one at a time. */
 struct long_claim {
     uint64_t first; /* The first id. */
-    _Atomic uint64_t *place;
+    _Atomic uint64_t *slot;
 };
 struct long_claim long_claim_acquire(void);
 void long_claim_release(const struct long_claim *claim);
@@ -20,6 +20,6 @@ void long_claim_release(const struct long_claim *claim);
 uint64_t long_claim_id(const struct long_claim *claim, uint32_t index);
 
 /** Returns true if the id is claimed. A released id is never claimed again. */
-bool long_is_claimed(uint64_t id);
+bool long_id_is_claimed(uint64_t id);
 
 #endif

@@ -18,32 +18,32 @@ static void add_value(void *arg, const struct dict_piece *piece)
     for (uint32_t i = values->count; i > 0; i--)
         if (values->piece[i - 1].id == piece->id)
             return;
-    if (values->count < DICT_BLOCK_PIECES_MAX) /* Only a damaged block has more. */
+    if (values->count < DICT_BLOCK_PIECES_MAX) /* Only a damaged block has more pieces than this. */
         values->piece[values->count++] = *piece;
 }
 
-static enum dict_status find_owner(struct long_block *block, const uint8_t *bytes)
+static enum dict_status find_owner(struct long_block_op *block, const uint8_t *bytes)
 {
     return dict_find_owner(bytes, block->lookup.piece, &block->end_ms);
 }
 
-static enum dict_status drop_owner(struct long_block *block, const uint8_t *bytes)
+static enum dict_status drop_owner(struct long_block_op *block, const uint8_t *bytes)
 {
     return dict_drop_owner(bytes, block->lookup.piece, block->lookup.now_us / 1000, &block->change);
 }
 
-static void init_owner_lookup(struct long_block *block, const struct dict_lookup *lookup, const struct dict_piece *piece)
+static void init_owner_lookup(struct long_block_op *block, const struct dict_lookup *lookup, const struct dict_piece *piece)
 {
-    long_block_init(block, lookup->with, lookup->at, piece, lookup->err);
+    long_block_init(block, lookup->executor, lookup->structure, piece, lookup->err);
     block->lookup.is_owner = true;
     block->lookup.now_us = lookup->now_us;
 }
 
 static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const struct dict_piece *piece)
 {
-    struct long_block block;
+    struct long_block_op block;
     init_owner_lookup(&block, lookup, piece);
-    block.act = drop_owner;
+    block.operate = drop_owner;
     block.writes = true;
     return long_block_execute(&block);
 }
@@ -51,12 +51,12 @@ static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const
 /** Checks whether the piece's value is unreferenced. An expired owner is removed first, because the clock may go back after a reboot. */
 static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece, bool *is_garbage)
 {
-    struct long_block block;
+    struct long_block_op block;
     *is_garbage = false;
-    if (long_is_claimed(piece->id)) /* Check this first: the owning entry may be stored at any moment. */
+    if (long_id_is_claimed(piece->id)) /* Check the claim first: the entry that refers to the value may be stored at any time. */
         return SEGMENT_DONE;
     init_owner_lookup(&block, lookup, piece);
-    block.act = find_owner;
+    block.operate = find_owner;
     enum segment_outcome outcome = long_block_read(&block, &lookup->dict);
     *is_garbage = outcome == SEGMENT_DONE && block.status == DICT_REFUSED;
     if (outcome != SEGMENT_DONE || *is_garbage || block.end_ms == 0 || block.end_ms > block.lookup.now_us / 1000)
@@ -72,29 +72,29 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
-enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone)
+enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
 {
-    const struct executor *with = lookup->with;
-    uint64_t offset = lookup->at->offset + dict_block_offset(&lookup->dict, block);
-    enum segment_outcome outcome = segment_read(with->node->segment, offset, DICT_BLOCK_BYTES, copy, with->may_sleep);
+    const struct executor *executor = lookup->executor;
+    uint64_t offset = lookup->structure->offset + dict_block_offset(&lookup->dict, block);
+    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
     if (outcome != SEGMENT_DONE)
         return outcome;
     struct piece_set values = {.count = 0};
     if (dict_for_each_piece(copy, add_value, &values) != DICT_DONE) {
-        dict_lookup_set_damaged(with, offset, lookup->err);
+        dict_lookup_set_damaged(executor, offset, lookup->err);
         return SEGMENT_UNDONE;
     }
     for (uint32_t i = 0; i < values.count && outcome == SEGMENT_DONE; i++) {
         bool is_garbage;
         outcome = check_garbage(lookup, &values.piece[i], &is_garbage);
         if (is_garbage)
-            gone->id[gone->count++] = values.piece[i].id;
+            garbage->id[garbage->count++] = values.piece[i].id;
     }
-    qsort(gone->id, gone->count, sizeof *gone->id, compare_ids);
+    qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
     return outcome;
 }
 
-enum segment_outcome long_garbage_drop(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count)
+enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
     for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++)

@@ -12,9 +12,10 @@ struct long_garbage {
 };
 
 /** Adds the unreferenced values that have pieces in this block to the list. `copy` is scratch space. */
-MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *gone);
+MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
+                                                  struct long_garbage *garbage);
 
 /** Evicts the entries of a cache that refer to these pieces. */
-MUST_CHECK enum segment_outcome long_garbage_drop(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count);
+MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count);
 
 #endif

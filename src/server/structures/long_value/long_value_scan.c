@@ -6,8 +6,8 @@
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_refs.h"
 
-#define SCAN_BYTES (48u << 10) /* A scan stops after this many bytes of entries, */
-#define SCAN_RUNS 4096u        /* or after this many runs of slots. */
+#define SCAN_BYTES (48u << 10) /* A scan stops after this many bytes of entries. */
+#define SCAN_RUNS 4096u        /* Maximum runs of hash table slots that one scan visits. */
 
 /** An entry with its sort key. */
 struct sorted_entry {
@@ -16,8 +16,8 @@ struct sorted_entry {
 };
 
 struct scan_state {
-    const struct executor *with;
-    const struct dictionary *at;
+    const struct executor *executor;
+    const struct structure_ref *structure;
     uint64_t now_ms;
     bool only_keys;
     dict_visit_entry *visit;
@@ -56,11 +56,11 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
     struct dictionary_value value = {.entry = *entry};
     bool found = true;
     if (dict_is_long(&entry->value) && !scan->only_keys) {
-        enum segment_outcome outcome = long_value_fetch(scan->with, scan->at, entry->key, entry->key_bytes, &value, &found, scan->err);
+        enum segment_outcome outcome = long_value_fetch(scan->executor, scan->structure, entry->key, entry->key_bytes, &value, &found, scan->err);
         if (outcome != SEGMENT_DONE || !found)
             return outcome;
         if (value.entry.value.data == value.bytes) { /* The entry now has a short value, which must be copied into the arena. */
-            uint8_t *copy = arena_alloc(scan->with->arena, value.entry.value.bytes + 1);
+            uint8_t *copy = arena_alloc(scan->executor->arena, value.entry.value.bytes + 1);
             if (!copy)
                 return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
             value.entry.value.data = memcpy(copy, value.bytes, value.entry.value.bytes);
@@ -81,7 +81,7 @@ static uint64_t reply_bytes(const struct scan_state *scan, const struct dict_ent
 /** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error occurred. */
 static bool visit_run(struct scan_state *scan, enum segment_outcome *outcome)
 {
-    uint64_t most = long_value_max_bytes(scan->with->node);
+    uint64_t most = long_value_max_bytes(scan->executor->node);
     if (scan->count > 1)
         qsort(scan->listed, scan->count, sizeof *scan->listed, compare_order);
     for (uint32_t i = 0; i < scan->count; i++) {
@@ -101,11 +101,11 @@ static bool visit_run(struct scan_state *scan, enum segment_outcome *outcome)
 
 static enum segment_outcome read_run(struct scan_state *scan)
 {
-    enum segment_outcome outcome = dictionary_read_run(scan->with, scan->at, &scan->run, scan->err);
+    enum segment_outcome outcome = dictionary_read_run(scan->executor, scan->structure, &scan->run, scan->err);
     scan->count = 0;
     if (outcome != SEGMENT_DONE || !scan->run.block)
         return outcome;
-    scan->listed = arena_alloc(scan->with->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scan->listed);
+    scan->listed = arena_alloc(scan->executor->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scan->listed);
     if (!scan->listed)
         return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     if (dict_for_each(&scan->run.dict, scan->run.block, scan->now_ms, collect_entry, scan) != DICT_DONE)
@@ -113,12 +113,12 @@ static enum segment_outcome read_run(struct scan_state *scan)
     return outcome;
 }
 
-enum segment_outcome long_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
-                               dict_visit_entry *visit, void *arg, struct err *err)
+enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from, bool only_keys,
+                                     dict_visit_entry *visit, void *arg, struct err *err)
 {
-    struct scan_state scan = {.with = with, .at = at, .now_ms = now_ms, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err,
+    struct scan_state scan = {.executor = executor, .structure = structure, .now_ms = now_ms, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err,
                                 .from = *from << 32 | *from >> 32};
-    enum segment_outcome outcome = dictionary_read_header(with, at, &scan.run.dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &scan.run.dict, err);
     uint32_t slots = scan.run.dict.slots;
     bool has_room = true;
     for (unsigned runs = 0; outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from >> 32 < slots; runs++) {

@@ -7,7 +7,7 @@
 
 /** Like dict_scan(). Visits entries ordered by slot, and then by the low half of their hash, with long values loaded. The cursor *from has the slot in its
  *  low 32 bits and the hash half in its high bits. The caller has validated the slot. */
-MUST_CHECK enum segment_outcome long_scan(const struct executor *with, const struct dictionary *at, uint64_t now_ms, uint64_t *from, bool only_keys,
-                                          dict_visit_entry *visit, void *arg, struct err *err);
+MUST_CHECK enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
+                                                bool only_keys, dict_visit_entry *visit, void *arg, struct err *err);
 
 #endif

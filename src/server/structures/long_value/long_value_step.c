@@ -29,58 +29,58 @@ static enum segment_outcome fail_memory(struct err *err)
 }
 
 /** Loads the long value that a step returns, and enlarges the answer and the reply for it. */
-static enum segment_outcome prepare_answer(const struct executor *with, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
+static enum segment_outcome prepare_answer(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct step *step, struct err *err)
 {
     struct long_refs *refs = &step->refs;
-    const struct dict_long_ref wanted = refs->wanted;
+    const struct dict_long_ref needed = refs->needed;
     struct dict dict;
     bool is_complete;
-    if (long_value_check(with->node, &wanted, err) != MCOMP_OK)
+    if (long_value_check(executor->node, &needed, err) != MCOMP_OK)
         return SEGMENT_UNDONE;
-    uint32_t more = wanted.bytes - (refs->known.id ? refs->known.bytes : 0); /* Wraps around if the new value is shorter. */
+    uint32_t more = needed.bytes - (refs->loaded.id ? refs->loaded.bytes : 0); /* Wraps around if the new value is shorter. */
     step->answer_bytes += more;
     txn->answer_bytes += more;
-    if (txn->answer_bytes > with->node->max_message) {
+    if (txn->answer_bytes > executor->node->max_message) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "the transaction would return more than max_message = %" PRIu64 " bytes: make it smaller",
-                      with->node->max_message);
+                      executor->node->max_message);
         return SEGMENT_UNDONE;
     }
-    uint8_t *bytes = arena_alloc(with->arena, wanted.bytes);
-    txn->answer = arena_alloc(with->arena, txn->answer_bytes);
-    refs->known = wanted;
+    uint8_t *bytes = arena_alloc(executor->arena, needed.bytes);
+    txn->answer = arena_alloc(executor->arena, txn->answer_bytes);
+    refs->loaded = needed;
     refs->bytes = bytes;
     if (!bytes || !txn->answer)
         return fail_memory(err);
     enum segment_outcome outcome = long_reply_reserve(reply, REPLY_SMALL_BYTES + (uint64_t)txn->answer_bytes, err);
     if (outcome == SEGMENT_DONE)
-        outcome = dictionary_read_header(with, &step->at, &dict, err);
+        outcome = dictionary_read_header(executor, &step->structure, &dict, err);
     if (outcome == SEGMENT_DONE)
-        outcome = long_value_read(with, &step->at, &dict, refs->owner, &wanted, bytes, &is_complete, err);
+        outcome = long_value_read(executor, &step->structure, &dict, refs->owner, &needed, bytes, &is_complete, err);
     if (outcome != SEGMENT_DONE || is_complete)
         return outcome;
-    if (refs->missing == wanted.id) {
+    if (refs->missing == needed.id) {
         long_value_set_missing(err);
         return SEGMENT_UNDONE;
     }
-    refs->missing = wanted.id; /* The entry has probably changed. A second miss for this id is damage. */
-    refs->known.id = 0;
-    step->answer_bytes -= wanted.bytes;
-    txn->answer_bytes -= wanted.bytes;
+    refs->missing = needed.id; /* The entry has probably changed. A second miss for this id is damage. */
+    refs->loaded.id = 0;
+    step->answer_bytes -= needed.bytes;
+    txn->answer_bytes -= needed.bytes;
     return outcome;
 }
 
-static enum segment_outcome execute_once(const struct executor *with, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_once(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
     if (!step_txn_is_single(txn))
-        return multi_step_execute(with, txn, err);
-    return (txn->steps->job.kind ? job_queue_execute : txn->steps->dict.kind == DICT_APPEND ? event_log_append : dictionary_execute)(with, txn, err);
+        return multi_step_execute(executor, txn, err);
+    return (txn->steps->job.kind ? job_queue_execute : txn->steps->dict.kind == DICT_APPEND ? event_log_append : dictionary_execute)(executor, txn, err);
 }
 
 /** Executes the transaction, repeating it until all long values that it returns are loaded. */
-static enum segment_outcome execute_and_load(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_and_load(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     for (;;) {
-        enum segment_outcome outcome = execute_once(with, txn, err);
+        enum segment_outcome outcome = execute_once(executor, txn, err);
         struct step *pending = NULL;
         if (outcome != SEGMENT_UNDONE || err->code != MCOMP_OK)
             return outcome;
@@ -88,12 +88,12 @@ static enum segment_outcome execute_and_load(const struct executor *with, struct
             struct long_refs *refs = &txn->steps[i].refs;
             if (refs->needs_worker)
                 return SEGMENT_BUSY;
-            pending = refs->wanted.id ? &txn->steps[i] : NULL;
+            pending = refs->needed.id ? &txn->steps[i] : NULL;
         }
         if (!pending)
             return outcome;
-        outcome = prepare_answer(with, reply, txn, pending, err);
-        pending->refs.wanted.id = 0;
+        outcome = prepare_answer(executor, reply, txn, pending, err);
+        pending->refs.needed.id = 0;
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
@@ -112,18 +112,19 @@ static bool is_long(struct step *step)
 }
 
 /** Computes the hash of the key that will own the value. A job reserves its number here, because each piece records its owner. */
-static enum segment_outcome choose_owner(const struct executor *with, struct step *step, uint64_t *owner, struct err *err)
+static enum segment_outcome choose_owner(const struct executor *executor, struct step *step, uint64_t *owner, struct err *err)
 {
-    const struct dictionary *at = &step->at;
+    const struct structure_ref *structure = &step->structure;
     uint8_t key[JOBS_KEY_BYTES];
     struct dict dict;
     uint64_t last;
-    enum segment_outcome outcome = dictionary_read_header(with, at, &dict, err);
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
     if (outcome != SEGMENT_DONE || !step->job.kind) {
         *owner = outcome == SEGMENT_DONE ? dict_hash(&dict, step->dict.key, step->dict.key_bytes) : 0;
         return outcome;
     }
-    outcome = segment_add(with->node->segment, with->writer, job_queue_header_offset(at) + offsetof(struct jobs_header, last), 1, &last, with->may_sleep);
+    outcome = segment_add(executor->node->segment, executor->writer, job_queue_header_offset(structure) + offsetof(struct jobs_header, last), 1, &last,
+                          executor->may_sleep);
     step->job.number = last + 1;
     jobs_key(step->job.number, key);
     *owner = dict_hash(&dict, key, sizeof key);
@@ -131,26 +132,26 @@ static enum segment_outcome choose_owner(const struct executor *with, struct ste
 }
 
 /** Stores the pieces of the step's value, and replaces the value with a reference to them. */
-static enum segment_outcome store_pieces(const struct executor *with, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
+static enum segment_outcome store_pieces(const struct executor *executor, struct step *step, uint64_t id, struct long_value *stored, struct err *err)
 {
     struct dict_value *value = value_of(step);
     uint64_t owner;
-    enum segment_outcome outcome = choose_owner(with, step, &owner, err);
+    enum segment_outcome outcome = choose_owner(executor, step, &owner, err);
     if (outcome == SEGMENT_DONE)
-        outcome = long_value_store(with, &step->at, id, owner, value, stored, &step->is_full, err);
+        outcome = long_value_store(executor, &step->structure, id, owner, value, stored, &step->is_full, err);
     if (outcome != SEGMENT_DONE)
         return outcome;
     if (step->is_full)
         value->bytes = DICT_BLOCK_BYTES; /* Too large for any block, so the step is refused as full unless a condition fails first. */
     else
-        *value = (struct dict_value){(enum dict_type)(value->type | DICT_LONG), sizeof stored->named, (const uint8_t *)&stored->named};
+        *value = (struct dict_value){(enum dict_type)(value->type | DICT_LONG), sizeof stored->ref, (const uint8_t *)&stored->ref};
     return outcome;
 }
 
-/** Returns true if this very call gave the transaction the expected outcome. */
-static bool has_new_outcome(enum txn_says says, const struct step_txn *txn, enum segment_outcome outcome)
+/** Returns true if the transaction reached the expected outcome in this call, as opposed to an earlier, recorded one. */
+static bool has_new_outcome(enum txn_says outcome_code, const struct step_txn *txn, enum segment_outcome outcome)
 {
-    return outcome == SEGMENT_DONE && txn->said.fresh && txn->said.answer.says == says;
+    return outcome == SEGMENT_DONE && txn->result.fresh && txn->result.answer.says == outcome_code;
 }
 
 /** Returns true if entries refer to the new values, or will once the prepared transaction commits. If it aborts, the pieces remain until space is freed in
@@ -162,44 +163,44 @@ static bool is_stored(const struct step_txn *txn, enum segment_outcome outcome)
 
 _Static_assert(MULTI_STEP_MAX <= LONG_CLAIM_IDS, "each step may have a long value");
 
-static enum segment_outcome execute_with_pieces(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+static enum segment_outcome execute_with_pieces(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
-    struct long_value *stored = arena_alloc(with->arena, txn->step_count * sizeof *stored);
+    struct long_value *stored = arena_alloc(executor->arena, txn->step_count * sizeof *stored);
     if (!stored)
         return fail_memory(err);
     struct long_claim claim = long_claim_acquire();
     uint32_t begun = 0;
     for (; begun < txn->step_count && outcome == SEGMENT_DONE; begun++) {
-        stored[begun].named.id = 0;
+        stored[begun].ref.id = 0;
         if (is_long(&txn->steps[begun]))
-            outcome = store_pieces(with, &txn->steps[begun], long_claim_id(&claim, begun), &stored[begun], err);
+            outcome = store_pieces(executor, &txn->steps[begun], long_claim_id(&claim, begun), &stored[begun], err);
     }
     if (outcome == SEGMENT_DONE)
-        outcome = execute_and_load(with, reply, txn, err);
+        outcome = execute_and_load(executor, reply, txn, err);
     for (uint32_t i = 0; i < begun && !is_stored(txn, outcome); i++)
-        if (stored[i].named.id)
-            long_value_remove(with, &txn->steps[i].at, stored[i].owner, &stored[i].named);
+        if (stored[i].ref.id)
+            long_value_remove(executor, &txn->steps[i].structure, stored[i].owner, &stored[i].ref);
     long_claim_release(&claim);
     return outcome;
 }
 
-enum segment_outcome long_steps_execute(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err)
+enum segment_outcome execute_with_long_values(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err)
 {
     bool has_long = false;
     for (uint32_t i = 0; i < txn->step_count; i++) {
         struct long_refs *refs = &txn->steps[i].refs;
         refs->needs_worker = false;
-        refs->known.id = refs->wanted.id = refs->gone.id = refs->missing = 0;
+        refs->loaded.id = refs->needed.id = refs->removed.id = refs->missing = 0;
         has_long |= is_long(&txn->steps[i]);
     }
-    if (has_long && !with->may_sleep)
+    if (has_long && !executor->may_sleep)
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = has_long ? execute_with_pieces(with, reply, txn, err) : execute_and_load(with, reply, txn, err);
+    enum segment_outcome outcome = has_long ? execute_with_pieces(executor, reply, txn, err) : execute_and_load(executor, reply, txn, err);
     for (uint32_t i = 0; i < txn->step_count; i++) {
         const struct long_refs *refs = &txn->steps[i].refs;
-        if (refs->gone.id && has_new_outcome(TXN_COMMITTED, txn, outcome))
-            long_value_remove(with, &txn->steps[i].at, refs->owner, &refs->gone);
+        if (refs->removed.id && has_new_outcome(TXN_COMMITTED, txn, outcome))
+            long_value_remove(executor, &txn->steps[i].structure, refs->owner, &refs->removed);
     }
     return outcome;
 }

@@ -7,7 +7,7 @@
 
 /** Executes or prepares a transaction with the executor that suits it, and handles long values. If a step returns one, the answer is replaced by a larger one
  *  from the arena, and the reply buffer is enlarged. */
-MUST_CHECK enum segment_outcome long_steps_execute(const struct executor *with, struct reply *reply, struct step_txn *txn, struct err *err);
+MUST_CHECK enum segment_outcome execute_with_long_values(const struct executor *executor, struct reply *reply, struct step_txn *txn, struct err *err);
 
 /** Ensures that the reply buffer has `bytes` of free space. Returns BUSY if only a worker can enlarge it. */
 MUST_CHECK enum segment_outcome long_reply_reserve(struct reply *reply, uint64_t bytes, struct err *err);

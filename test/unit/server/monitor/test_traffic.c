@@ -53,15 +53,15 @@ static void rate_covers_the_last_seconds(void **state)
     struct traffic traffic = {0};
     struct traffic_meter meter = {0};
     uint64_t now = 1000 * SECOND;
-    traffic_measure(&meter, &traffic, now);
+    traffic_update_rates(&meter, &traffic, now);
     assert_traffic(&meter.rate, 0, 0, 0, 0, 0);
     for (int i = 0; i < 30; i++) {
         traffic_count(&traffic, TRAFFIC_WRITES, 10, 4096);
-        traffic_measure(&meter, &traffic, now += SECOND);
+        traffic_update_rates(&meter, &traffic, now += SECOND);
         assert_traffic(&meter.rate, 0, 0, 10, 4096, 0);
     }
     for (int i = 0; i < 11; i++) /* idle for ten seconds */
-        traffic_measure(&meter, &traffic, now += SECOND);
+        traffic_update_rates(&meter, &traffic, now += SECOND);
     assert_traffic(&meter.rate, 0, 0, 0, 0, 0);
 }
 
@@ -112,7 +112,7 @@ static void client_strings_are_sanitized(void **state)
     assert_string_equal(user.library + CLIENT_TEXT_BYTES - 4, "...");
 }
 
-static const struct user_sum *find(const struct user_sum *sums, size_t count, const char *name)
+static const struct user_totals *find(const struct user_totals *sums, size_t count, const char *name)
 {
     for (size_t i = 0; i < count; i++)
         if (strcmp(sums[i].name, name) == 0)
@@ -123,27 +123,27 @@ static const struct user_sum *find(const struct user_sum *sums, size_t count, co
 static void user_totals_persist_and_are_bounded(void **state)
 {
     (void)state;
-    static struct user_sum sums[USERS_COUNTED_MAX + 2];
-    assert_int_equal(connected_users_sum(sums), 0); /* connections without TLS have no user */
+    static struct user_totals sums[USERS_COUNTED_MAX + 2];
+    assert_int_equal(connected_users_get_totals(sums), 0); /* connections without TLS have no user */
     for (uint32_t i = 0; i < 2 * USERS_COUNTED_MAX; i++) {
         struct identity who = {.role = i % 2 ? IDENTITY_NODE : IDENTITY_USER, .node = i};
         struct connected_user user = {0};
         snprintf(who.name, sizeof who.name, "u%u", i);
-        connected_users_add(&user, &(struct oplog_client){.who = connected_users_number(&who)});
+        connected_users_add(&user, &(struct oplog_client){.who = connected_users_assign_number(&who)});
         traffic_count(&user.traffic, TRAFFIC_READS, 1, 10);
         connected_users_remove(&user);
-        connected_users_count(&user, &(struct traffic){{1, 10}}); /* a worker finishes after the connection has closed */
+        connected_users_add_traffic(&user, &(struct traffic){{1, 10}}); /* a worker finishes after the connection has closed */
     }
-    size_t count = connected_users_sum(sums);
+    size_t count = connected_users_get_totals(sums);
     assert_int_equal(count, USERS_COUNTED_MAX + 2);
     assert_int_equal(find(sums, count, "nodes")->count[TRAFFIC_READ_BYTES], 20 * USERS_COUNTED_MAX);
     assert_int_equal(find(sums, count, "user u0")->count[TRAFFIC_READS], 2);
     assert_int_equal(find(sums, count, "others")->count[TRAFFIC_READS], 0);
     struct connected_user late = {0};
     const struct identity who = {.role = IDENTITY_USER, .name = "late"};
-    connected_users_add(&late, &(struct oplog_client){.who = connected_users_number(&who)});
+    connected_users_add(&late, &(struct oplog_client){.who = connected_users_assign_number(&who)});
     traffic_count(&late.traffic, TRAFFIC_READS, 1, 10);
-    assert_int_equal(connected_users_sum(sums), count);
+    assert_int_equal(connected_users_get_totals(sums), count);
     assert_int_equal(find(sums, count, "others")->count[TRAFFIC_READS], 1);
     assert_int_equal(find(sums, count, "others")->connections, 1);
     connected_users_remove(&late);

@@ -103,7 +103,7 @@ static bool store(struct node *node, uint64_t id, uint32_t version)
     if (!node->up || node->session != id)
         return false;
     assert_int_not_equal(node->bytes, DECIDE_SERVED);
-    node->bytes = DECIDE_PART;
+    node->bytes = DECIDE_PARTIAL;
     node->restore_id = id;
     node->version = version;
     node->unchanged_since = 0;
@@ -120,7 +120,7 @@ static bool complete(struct node *node, uint64_t id)
 
 static bool serve(struct node *node, uint64_t id)
 {
-    if (!node->up || node->restore_id != id || node->bytes == DECIDE_PART || (node->session && node->session != id))
+    if (!node->up || node->restore_id != id || node->bytes == DECIDE_PARTIAL || (node->session && node->session != id))
         return false;
     if (node->bytes != DECIDE_SERVED) {
         node->unchanged_since = node->version >= FIRST_ROUND ? node->version : 0;
@@ -159,12 +159,12 @@ static void request_partial_restore(struct grid *grid, const struct decide_node 
 {
     uint32_t holder;
     bool problem;
-    if (!decide_unchanged(seen, grid->count, &holder))
+    if (!decide_all_unchanged(seen, grid->count, &holder))
         return;
     struct node *node = &grid->nodes[holder];
-    if (!node->up || node->driver.phase != POLLING || newest_snapshot(node, &problem) != seen[holder].saved_round)
+    if (!node->up || node->driver.phase != POLLING || newest_snapshot(node, &problem) != seen[holder].snapshot_round)
         return;
-    node->driver = (struct driver){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].saved_round};
+    node->driver = (struct driver){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].snapshot_round};
     TRACE(grid, "node %u: to bring %u, as restore %u\n", holder, node->driver.version, (unsigned)node->driver.id);
 }
 
@@ -176,24 +176,24 @@ static void poll_next_node(struct grid *grid, uint32_t self)
     driver->seen[driver->at] = (struct decide_node){.answered = node->up,
                                                     .lost = node->lost,
                                                     .restoring = node->session && node->client != NODES,
-                                                    .bytes = node->bytes,
+                                                    .data_state = node->bytes,
                                                     .restore_id = node->restore_id,
                                                     .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0,
-                                                    .saved_round = newest_snapshot(node, &problem)};
-    driver->seen[driver->at].saved_problem = problem;
+                                                    .snapshot_round = newest_snapshot(node, &problem)};
+    driver->seen[driver->at].has_snapshot_problem = problem;
     if (++driver->at < grid->count)
         return;
     struct decision decision = decide(driver->seen, grid->count, self);
     uint64_t id = driver->seen[self].restore_id;
     struct driver before = *driver;
     *driver = (struct driver){0};
-    if (decision.step == DECIDE_ASK)
+    if (decision.step == DECIDE_ASK_OPERATOR)
         request_partial_restore(grid, before.seen);
     if (decision.step == DECIDE_FINISH)
         *driver = (struct driver){.phase = SERVING, .id = id};
-    if (decision.step == DECIDE_RESTORE || decision.step == DECIDE_ZEROS)
+    if (decision.step == DECIDE_RESTORE || decision.step == DECIDE_START_EMPTY)
         *driver = (struct driver){
-            .phase = BEGINNING, .id = ++grid->ids, .version = decision.step == DECIDE_ZEROS ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
+            .phase = BEGINNING, .id = ++grid->ids, .version = decision.step == DECIDE_START_EMPTY ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
     if (driver->phase != POLLING)
         TRACE(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id, driver->version);
 }
@@ -213,9 +213,9 @@ static bool is_unchanged(const struct node *node, uint32_t version)
 {
     const struct decide_node reported = {.answered = node->up,
                                      .restoring = node->session && node->client != NODES,
-                                     .bytes = node->bytes,
+                                     .data_state = node->bytes,
                                      .unchanged_since = node->bytes == DECIDE_SERVED ? node->unchanged_since : 0};
-    return decide_is_unchanged(&reported, version);
+    return decide_node_is_unchanged(&reported, version);
 }
 
 /** Performs the current restore phase on the current node. Returns false if it fails. */
@@ -280,7 +280,7 @@ static void inject_fault(struct grid *grid)
     node->up = random_below(grid, 2);
     if (lose) {
         node->lost = true;
-        node->bytes = DECIDE_PART;
+        node->bytes = DECIDE_PARTIAL;
         node->restore_id = 0;
         node->unchanged_since = 0;
         node->lost_step = grid->step;
@@ -321,7 +321,7 @@ static void check_end(const struct grid *grid)
     bool problem;
     for (uint32_t i = 0; i < grid->count; i++) {
         serving += grid->nodes[i].bytes == DECIDE_SERVED;
-        part += grid->nodes[i].bytes == DECIDE_PART;
+        part += grid->nodes[i].bytes == DECIDE_PARTIAL;
         usable += newest_snapshot(&grid->nodes[i], &problem) != 0;
         snapshots += problem;
     }
@@ -350,7 +350,7 @@ static void simulate(uint64_t number, bool verbose)
     bool all_at_once = random_below(&grid, 2), saved = random_below(&grid, 4);
     for (uint32_t i = 0; i < grid.count; i++) {
         struct node *node = &grid.nodes[i];
-        *node = (struct node){.up = true, .version = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PART : DECIDE_SERVED};
+        *node = (struct node){.up = true, .version = LIVE, .lost = all_at_once, .bytes = all_at_once ? DECIDE_PARTIAL : DECIDE_SERVED};
         for (uint32_t f = 0; f < FILES && saved; f++) {
             node->rounds[f] = random_below(&grid, 2) ? FIRST_ROUND + 2 * f + random_below(&grid, 2) : 0;
             node->damaged[f] = random_below(&grid, 4) == 0;

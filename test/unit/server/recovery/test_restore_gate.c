@@ -214,7 +214,7 @@ static void partial_restore_is_not_served_after_restart(void **state)
     close_all(fixture);
     open_all(fixture);
     assert_false(is_open(fixture));
-    assert_non_null(strstr(restore_gate_reason(fixture->gate, text), "was not completed"));
+    assert_non_null(strstr(restore_gate_format_reason(fixture->gate, text), "was not completed"));
     assert_int_equal(store(fixture, 5, 0, PAGES), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(restore_gate_complete(fixture->gate, 5, &err), MCOMP_FAILED_PRECONDITION);
     restore_gate_claim(fixture->gate, &fixture->claim, 6);
@@ -228,7 +228,7 @@ static void partial_restore_is_not_served_after_restart(void **state)
     close_all(fixture);
     open_all(fixture);
     assert_false(is_open(fixture));
-    assert_non_null(strstr(restore_gate_reason(fixture->gate, text), "with the same file again"));
+    assert_non_null(strstr(restore_gate_format_reason(fixture->gate, text), "with the same file again"));
     assert_int_equal(serve(fixture, 6), MCOMP_OK);
     assert_true(is_open(fixture));
 }
@@ -243,7 +243,7 @@ static void only_one_restore_runs_at_a_time(void **state)
     assert_true(is_open(fixture));
     assert_int_equal(begin(fixture, 5), MCOMP_OK);
     assert_int_equal(begin(fixture, 6), MCOMP_UNAVAILABLE);
-    assert_non_null(strstr(restore_gate_reason(fixture->gate, text), "is being restored"));
+    assert_non_null(strstr(restore_gate_format_reason(fixture->gate, text), "is being restored"));
     assert_int_equal(store(fixture, 5, 0, 1), MCOMP_OK);
     restore_gate_unclaim(fixture->gate, &fixture->claim);
     assert_int_equal(begin(fixture, 6), MCOMP_OK);

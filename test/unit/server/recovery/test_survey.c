@@ -28,9 +28,9 @@ static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **sta
     assert_true(survey_open(&survey, grid));
 
     survey_query_all(&survey, false, &stop);
-    assert_true(survey.nodes[0].answered && !survey.nodes[0].saved_problem);
+    assert_true(survey.nodes[0].answered && !survey.nodes[0].has_snapshot_problem);
     survey_query_all(&survey, true, &stop);
-    assert_true(survey.nodes[0].answered && survey.nodes[0].saved_problem); /* an old server may have snapshots that it cannot report */
+    assert_true(survey.nodes[0].answered && survey.nodes[0].has_snapshot_problem); /* an old server may have snapshots that it cannot report */
     struct fake_seen quick = fake_server_seen(fake.servers[0], 0), scan = fake_server_seen(fake.servers[0], 2);
     assert_int_equal(quick.op, WIRE_OP_RECOVER);
     assert_int_equal(scan.op, WIRE_OP_RECOVER);

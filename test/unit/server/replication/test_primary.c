@@ -116,7 +116,7 @@ static void open_primary(struct env *env, const struct council_row *row)
     const struct feed_options feed = {.config = &env->config, .segment = segment, .confirmed = confirmed_cb, .arg = env};
     assert_int_equal(feed_open(&env->feed, &feed, &err), MCOMP_OK);
     const struct primary_options options = {
-        .config = &env->config, .node = 1, .side = COUNCIL_HOME, .row = *row, .segment = segment, .feed = env->feed, .wish = proposal_cb, .arg = env};
+        .config = &env->config, .node = 1, .side = COUNCIL_HOME, .row = *row, .segment = segment, .feed = env->feed, .propose = proposal_cb, .arg = env};
     assert_int_equal(primary_open(&env->primary, &options, &err), MCOMP_OK);
     assert_int_equal(primary_start(env->primary, &err), MCOMP_OK);
 }
@@ -413,7 +413,7 @@ static void epoch_can_start_with_backup_in_sync(void **state)
         write_word(env, i * 3);
     assert_true(feed_wait(env->feed));
     stop_primary(env);
-    assert_true(primary_is_equal(env->primary));
+    assert_true(primary_partner_is_identical(env->primary));
     close_primary(env);
     peer_stop(&env->peer);
     fixture_close(env->follower.fixture);
@@ -437,9 +437,9 @@ static void unconfirmed_change_is_detected(void **state)
     write_word(env, 1);
     assert_true(feed_wait(env->feed));
     stop_primary(env);
-    assert_true(primary_is_equal(env->primary));
+    assert_true(primary_partner_is_identical(env->primary));
     write_word(env, 2);
-    assert_false(primary_is_equal(env->primary));
+    assert_false(primary_partner_is_identical(env->primary));
 }
 
 struct writer {

@@ -111,13 +111,13 @@ static int setup(void **state)
         return -1;
     env->config.segment_size = FIXTURE_BYTES;
     env->config.server.max_message = FIXTURE_REDO_BYTES;
-    env->partner.hurry = wake_partner;
-    env->journal = (struct receiver){.hurry = wake_journal, .needs_all = true, .answered = UINT64_MAX};
+    env->partner.wake = wake_partner;
+    env->journal = (struct receiver){.wake = wake_journal, .needs_all = true, .answered = UINT64_MAX};
     const struct feed_options options = {.config = &env->config, .segment = env->fixture->segment, .confirmed = confirmed_cb, .arg = env};
     if (feed_open(&env->feed, &options, &err) != MCOMP_OK)
         return -1;
-    feed_add(env->feed, &env->partner);
-    feed_add(env->feed, &env->journal);
+    feed_add_receiver(env->feed, &env->partner);
+    feed_add_receiver(env->feed, &env->journal);
     *state = env;
     return 0;
 }
@@ -140,20 +140,20 @@ static void write_to(struct env *env, uint64_t offset)
 /** Makes the receiver consume all records and acknowledge all confirmation requests. */
 static void consume_all(struct env *env, struct receiver *receiver)
 {
-    atomic_store(&receiver->taken, feed_position(env->feed));
-    atomic_store(&receiver->has, atomic_load(&receiver->taken));
+    atomic_store(&receiver->consumed, feed_position(env->feed));
+    atomic_store(&receiver->stored, atomic_load(&receiver->consumed));
     if (atomic_load(&receiver->answered) != UINT64_MAX)
         atomic_store(&receiver->answered, feed_request_count(env->feed));
     feed_advance(env->feed, receiver);
 }
 
-/* ---- races between feed_await() and a confirmation request ---- */
+/* ---- races between feed_start_awaiting() and a confirmation request ---- */
 
 static uint64_t in_sync_at; /* the receiver is in sync once it has the records before this position */
 
 static void await_partner(struct env *env)
 {
-    in_sync_at = feed_await(env->feed, &env->partner);
+    in_sync_at = feed_start_awaiting(env->feed, &env->partner);
 }
 
 static void stop_awaiting_partner(struct env *env)
@@ -175,7 +175,7 @@ static void race_request_with_await(struct env *env, uint32_t first, uint32_t se
     inject_actions(env, first, await_partner, second, acknowledge_all);
     struct feed_ticket ticket = feed_request(env->feed, position, false);
     other.passed = POINTS_MAX;
-    bool sent_without_waiting = ticket.question == 0;
+    bool sent_without_waiting = ticket.confirmation == 0;
     run_remaining_actions(env);
     if (sent_without_waiting)
         assert_true(in_sync_at >= position);
@@ -192,11 +192,11 @@ static void newly_awaited_receiver_misses_no_request(void **state)
     (void)feed_subscribe(env->feed, &env->partner, true);
     for (uint32_t with_journal = 0; with_journal < 2; with_journal++) {
         if (with_journal)
-            (void)feed_await(env->feed, &env->journal);
+            (void)feed_start_awaiting(env->feed, &env->journal);
         for (uint32_t first = 0; first < POINTS_MAX; first++)
             for (uint32_t second = first; second < POINTS_MAX; second++) {
                 consume_all(env, &env->journal);
-                atomic_store(&env->journal.has, UINT64_MAX); /* covers future records too, so that only the partner matters */
+                atomic_store(&env->journal.stored, UINT64_MAX); /* covers future records too, so that only the partner matters */
                 race_request_with_await(env, first, second);
             }
     }
@@ -220,7 +220,7 @@ static void await_position_covers_replies_already_sent(void **state)
     for (uint32_t at = 0; at < POINTS_MAX; at++) {
         sent_up_to = 0;
         inject_actions(env, at, write_and_reply, UINT32_MAX, NULL);
-        uint64_t position = feed_await(env->feed, &env->partner);
+        uint64_t position = feed_start_awaiting(env->feed, &env->partner);
         assert_true(position >= sent_up_to);
         assert_true(at > 0 || sent_up_to > 0);
         inject_actions(env, 0, NULL, 0, NULL);
@@ -254,12 +254,12 @@ static void reply_waits_for_each_awaited_receiver(void **state)
     write_to(env, 0);
     struct feed_ticket none = feed_request(env->feed, feed_position(env->feed), false);
     assert_true(feed_has_confirmed(env->feed, &none));
-    (void)feed_await(env->feed, &env->journal);
-    (void)feed_await(env->feed, &env->partner);
+    (void)feed_start_awaiting(env->feed, &env->journal);
+    (void)feed_start_awaiting(env->feed, &env->partner);
     struct feed_ticket ticket = feed_request(env->feed, feed_position(env->feed), false);
     assert_int_equal(env->wakeups, 1);
     assert_false(feed_has_confirmed(env->feed, &ticket));
-    atomic_store(&env->partner.has, ticket.position); /* has the records, but has not acknowledged the request */
+    atomic_store(&env->partner.stored, ticket.position); /* has the records, but has not acknowledged the request */
     consume_all(env, &env->journal);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     consume_all(env, &env->partner);
@@ -278,7 +278,7 @@ static void replies_may_run_ahead_of_async_receiver(void **state)
 {
     struct env *env = *state;
     (void)feed_subscribe(env->feed, &env->journal, true);
-    (void)feed_await(env->feed, &env->journal);
+    (void)feed_start_awaiting(env->feed, &env->journal);
     atomic_store(&env->journal.async_until_ns, UINT64_MAX);
     write_to(env, 64);
     struct feed_ticket ticket = feed_request(env->feed, feed_position(env->feed), false);
@@ -332,7 +332,7 @@ static void shutdown_releases_waiters(void **state)
 static uint64_t pending_bytes(struct env *env, const struct receiver *receiver)
 {
     const uint8_t *at;
-    return segment_changes_get(env->fixture->segment, atomic_load(&receiver->taken), SIZE_MAX, &at);
+    return segment_changes_get(env->fixture->segment, atomic_load(&receiver->consumed), SIZE_MAX, &at);
 }
 
 static void ring_retains_records_for_slowest_receiver(void **state)
@@ -373,7 +373,7 @@ static void abandoned_receiver_does_not_block_writers(void **state)
     feed_abandon(env->feed, &env->journal);
     for (uint32_t i = 0; i < 600; i++)
         DONE(segment_write(env->fixture->segment, 0, 0, sizeof bytes, bytes, true));
-    assert_true(feed_position(env->feed) > atomic_load(&env->journal.taken)); /* the position still advances */
+    assert_true(feed_position(env->feed) > atomic_load(&env->journal.consumed)); /* the position still advances */
 }
 
 static uint64_t recorded_by_write(struct env *env)

@@ -94,8 +94,8 @@ static void each_operation_has_a_row(void **state)
             fail_msg("the server has no row for the operation %s (src/server/request/operations.c), or src/net/wire/fields.h none for its field", field->name);
         assert_string_equal(operation->name, expected->name);
         assert_int_equal(operation->counter, protobuf_c_message_descriptor_get_field_by_name(status, expected->counter)->offset);
-        assert_int_equal((operation->is & OP_LOGGED) != 0, expected->logged);
-        assert_int_equal((operation->is & OP_REPEATABLE) != 0, expected->repeatable);
+        assert_int_equal((operation->flags & OP_LOGGED) != 0, expected->logged);
+        assert_int_equal((operation->flags & OP_IDEMPOTENT) != 0, expected->repeatable);
         assert_true(operation->check && operation->payload && operation->reply && operation->run);
         arena_reset(&arena);
         found++;

@@ -90,12 +90,12 @@ static int teardown(void **state)
     return fixture_teardown(state);
 }
 
-static void enqueue(struct test_request *request, struct wait_for wait, struct waiting_share *share)
+static void enqueue(struct test_request *request, struct wait_condition wait, struct waiting_share *share)
 {
     request->kept.task.run = run;
     request->kept.waiter.wait = wait;
     request->kept.waiter.share = share;
-    waiting_put(&env->waiting, &request->kept);
+    waiting_add(&env->waiting, &request->kept);
 }
 
 /** Returns the number of requests that wait for a line lock or a thaw. count_pages() counts those that wait for a page. */
@@ -109,21 +109,21 @@ static uint32_t count_pages(void)
     return atomic_load(&env->waiting.count[WAIT_PAGE]);
 }
 
-static struct wait_for for_line(uint64_t line, bool writes)
+static struct wait_condition for_line(uint64_t line, bool writes)
 {
-    return (struct wait_for){.kind = WAIT_LINE, .place = line, .writes = writes};
+    return (struct wait_condition){.kind = WAIT_LINE, .location = line, .writes = writes};
 }
 
 /** Returns a wait condition for any change to the page after this call. */
-static struct wait_for for_page(uint64_t place)
+static struct wait_condition for_page(uint64_t place)
 {
-    return (struct wait_for){.kind = WAIT_PAGE, .place = place, .seen = segment_page_writes(env->fixture->segment, place)};
+    return (struct wait_condition){.kind = WAIT_PAGE, .location = place, .page_writes = segment_page_writes(env->fixture->segment, place)};
 }
 
 static void write_word(uint64_t offset, uint64_t value)
 {
     DONE(segment_write(env->fixture->segment, 0, offset, sizeof value, &value, true));
-    waiting_changed(&env->waiting);
+    waiting_notify_change(&env->waiting);
 }
 
 /* ---- wakeups ---- */
@@ -135,7 +135,7 @@ static void unlocking_a_line_wakes_its_waiters(void **state)
     struct lane_id first = txn_open(segment, 1), second = txn_open(segment, 2);
     uint8_t data[LINE_BYTES] = {1};
     (void)state;
-    segment_set_unlocked(segment, waiting_unlocked, &env->waiting);
+    segment_set_unlocked(segment, waiting_notify_unlock, &env->waiting);
     txn_prepare_write(segment, &first, LINE_BYTES, LINE_BYTES, data, LANE_REASON_NONE);
     txn_prepare_read(segment, &second, 7 * LINE_BYTES, LINE_BYTES, LANE_REASON_NONE);
     enqueue(&writer, for_line(1, true), &env->share);
@@ -166,10 +166,10 @@ static void page_change_wakes_its_waiters(void **state)
 static void value_waiter_wakes_only_on_match(void **state)
 {
     static struct test_request any, wanting;
-    struct wait_for wait = for_page(PAGE);
+    struct wait_condition wait = for_page(PAGE);
     (void)state;
     wait.bytes = 2;
-    wait.wanted[0] = 5;
+    wait.expected[0] = 5;
     enqueue(&any, for_page(PAGE), &env->share); /* checked last, so its wakeup proves that the other was checked */
     enqueue(&wanting, wait, &env->share);
     write_word(PAGE, 4);
@@ -182,7 +182,7 @@ static void value_waiter_wakes_only_on_match(void **state)
 static void new_region_epoch_wakes_waiters(void **state)
 {
     static struct test_request of_region, of_any;
-    struct wait_for wait = for_page(PAGE);
+    struct wait_condition wait = for_page(PAGE);
     (void)state;
     enqueue(&of_any, wait, &env->share);
     wait.region_epoch = segment_region_epoch(env->fixture->segment);
@@ -200,7 +200,7 @@ static void new_region_epoch_wakes_waiters(void **state)
 static void deadline_or_timeout_wakes_waiter(void **state)
 {
     static struct test_request late, impatient, patient;
-    struct wait_for wait = for_page(PAGE);
+    struct wait_condition wait = for_page(PAGE);
     (void)state;
     late.kept.deadline_ns = clock_mono_ns() + 2000000;
     enqueue(&patient, wait, &env->share);
@@ -219,15 +219,15 @@ static void change_before_queuing_is_not_missed(void **state)
 {
     struct segment *segment = env->fixture->segment;
     static struct test_request thaw, line, page, bytes;
-    struct wait_for wait = for_page(PAGE), wanted = for_page(PAGE);
+    struct wait_condition wait = for_page(PAGE), wanted = for_page(PAGE);
     (void)state;
     wanted.bytes = 1;
-    wanted.wanted[0] = 1;
+    wanted.expected[0] = 1;
     DONE(segment_write(segment, 0, PAGE, 1, "\1", true)); /* without a notification */
     enqueue(&page, wait, &env->share);
     enqueue(&bytes, wanted, &env->share);
     enqueue(&line, for_line(3, true), &env->share);
-    enqueue(&thaw, (struct wait_for){.kind = WAIT_THAW}, &env->share);
+    enqueue(&thaw, (struct wait_condition){.kind = WAIT_THAW}, &env->share);
     assert_int_equal(count_lines() + count_pages(), 0);
     expect_woken(&thaw);
     expect_woken(&line);
@@ -244,14 +244,14 @@ static void thaw_wakes_its_waiters(void **state)
     txn_prepare_write(segment, &id, 0, 1, "", LANE_REASON_NONE);
     enqueue(&line, for_line(0, true), &env->share);
     segment_freeze(segment);
-    enqueue(&thaw, (struct wait_for){.kind = WAIT_THAW}, &env->share);
+    enqueue(&thaw, (struct wait_condition){.kind = WAIT_THAW}, &env->share);
     assert_int_equal(count_lines(), 2);
     segment_thaw(segment);
-    waiting_thawed(&env->waiting);
+    waiting_notify_thaw(&env->waiting);
     expect_woken(&thaw);
     assert_false(is_woken(&line));
     txn_decide(segment, 0, &id, false);
-    waiting_unlocked_all(&env->waiting);
+    waiting_notify_unlock_all(&env->waiting);
     expect_woken(&line);
 }
 
@@ -317,7 +317,7 @@ static void lock_requests_are_never_evicted(void **state)
     for (uint32_t i = 0; i < 7; i++) {
         locks[i].kept.bytes = 100;
         locks[i].kept.waiter.share = &env->share;
-        assert_int_equal(waiting_hold(&env->waiting, &locks[i].kept), i < 6);
+        assert_int_equal(waiting_add_lock_waiter(&env->waiting, &locks[i].kept), i < 6);
     }
     page.kept.bytes = 100;
     enqueue(&page, for_page(PAGE), &other);
@@ -327,7 +327,7 @@ static void lock_requests_are_never_evicted(void **state)
     waiting_refuse_all(&env->waiting);
     for (uint32_t i = 0; i < 6; i++) {
         assert_false(is_woken(&locks[i]));
-        waiting_release(&env->waiting, &locks[i].kept);
+        waiting_remove_lock_waiter(&env->waiting, &locks[i].kept);
     }
     assert_int_equal(env->share.bytes, 0);
 }
@@ -369,10 +369,10 @@ static void alarm_fires_once_until_its_task_has_run(void **state)
     enqueue(&late, for_page(PAGE), &env->share); /* would run after the alarm, if that fired again */
     expect_woken(&late);
     expect_rings(1);
-    atomic_store(&ringing.rang, false);
+    atomic_store(&ringing.fired, false);
     waiting_set_alarm(&env->waiting, &ringing, 1);
     expect_rings(2);
-    atomic_store(&ringing.rang, false);
+    atomic_store(&ringing.fired, false);
     waiting_set_alarm(&env->waiting, &ringing, clock_mono_ns() + TIMEOUT_NS);
     waiting_set_alarm(&env->waiting, &ringing, UINT64_MAX);
 }
@@ -413,10 +413,10 @@ static void thousands_can_wait_on_one_page(void **state)
     (void)state;
     assert_non_null(request);
     for (uint32_t i = 0; i < COUNT; i++) {
-        struct wait_for wait = for_page(PAGE);
+        struct wait_condition wait = for_page(PAGE);
         wait.bytes = 2;
-        wait.wanted[0] = (uint8_t)(i % 256);
-        wait.wanted[1] = (uint8_t)(i / 256 + 1);
+        wait.expected[0] = (uint8_t)(i % 256);
+        wait.expected[1] = (uint8_t)(i / 256 + 1);
         enqueue(&request[i], wait, &env->share);
     }
     for (uint32_t i = 0; i < COUNT; i += 499) {
@@ -433,9 +433,9 @@ static void thousands_can_wait_on_one_page(void **state)
 /* ---- jobs ---- */
 
 /** Returns a wait condition for a job of the queue whose header is at `place`. */
-static struct wait_for for_job(uint64_t place, uint64_t due_ns)
+static struct wait_condition for_job(uint64_t place, uint64_t due_ns)
 {
-    struct wait_for wait = for_page(place);
+    struct wait_condition wait = for_page(place);
     wait.kind = WAIT_JOB;
     wait.due_ns = due_ns;
     return wait;
@@ -444,7 +444,7 @@ static struct wait_for for_job(uint64_t place, uint64_t due_ns)
 /** Completes a woken request. If `is_current` is false, the queue has changed since the request read it. */
 static void complete_request(struct test_request *request, bool is_current)
 {
-    request->kept.waiter.wait.seen = segment_page_writes(env->fixture->segment, request->kept.waiter.wait.place) - !is_current;
+    request->kept.waiter.wait.page_writes = segment_page_writes(env->fixture->segment, request->kept.waiter.wait.location) - !is_current;
     request->kept.waiter.wait.due_ns = 0;
     waiting_job_done(&env->waiting, &request->kept);
 }
@@ -482,7 +482,7 @@ static void one_job_wakes_one_waiter(void **state)
 static void job_added_before_queuing_is_not_missed(void **state)
 {
     static struct test_request request;
-    const struct wait_for looked = for_job(PAGE, 0);
+    const struct wait_condition looked = for_job(PAGE, 0);
     (void)state;
     DONE(segment_write(env->fixture->segment, 0, PAGE, 1, "x", true)); /* nothing else triggers a check */
     enqueue(&request, looked, &env->share);
@@ -508,13 +508,13 @@ static void due_job_wakes_one_waiter(void **state)
 static void timed_out_waiter_leaves_the_queue(void **state)
 {
     static struct test_request first, second;
-    struct wait_for wait = for_job(PAGE, 0);
+    struct wait_condition wait = for_job(PAGE, 0);
     (void)state;
     wait.until_ns = clock_mono_ns() + 1000000;
     enqueue(&first, wait, &env->share);
     enqueue(&second, for_job(PAGE, 0), &env->share);
     expect_woken(&first);
-    assert_null(first.kept.waiter.row);
+    assert_null(first.kept.waiter.fifo);
     write_word(PAGE, 1);
     expect_woken(&second);
     complete_request(&second, true);

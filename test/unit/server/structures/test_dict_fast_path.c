@@ -22,7 +22,7 @@
 #define REPLIES_BYTES (BATCH * 2 * VALUE_BYTES)
 #define MOVING_KEYS 2000u /* More than the initial blocks hold. */
 
-static const struct dictionary at = {.length = REGION_BYTES};
+static const struct structure_ref at = {.length = REGION_BYTES};
 static uint8_t value[VALUE_BYTES];
 
 static struct lane_id other; /* Lane of the writer that moves entries. */
@@ -86,14 +86,14 @@ static void encode_nothing(const struct step *step UNUSED, const struct dict_ste
 static void put_by_general_path(const struct executor *with, const struct wire_key_request *key)
 {
     uint8_t answer[8] = {0};
-    struct step step = {.at = at, .encode = encode_nothing};
+    struct step step = {.structure = at, .encode = encode_nothing};
     struct step_txn txn = {.steps = &step, .step_count = 1, .id = &key->lane, .answer = answer, .answer_bytes = sizeof answer};
     struct err err;
     step.dict = (struct dict_step){.kind = DICT_PUT, .key = key->key, .key_bytes = key->key_bytes, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
     segment_session_lock(with->node->segment, key->lane.session);
     DONE(dictionary_execute(with, &txn, &err));
     segment_session_unlock(with->node->segment, key->lane.session);
-    MC_ASSERT(txn.said.fresh && txn.said.answer.says == TXN_COMMITTED);
+    MC_ASSERT(txn.result.fresh && txn.result.answer.says == TXN_COMMITTED);
 }
 
 static void *fill(void *arg)

@@ -18,7 +18,7 @@
 struct filler {
     struct node *node;
     uint32_t number;
-    struct dictionary at;
+    struct structure_ref at;
 };
 
 static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
@@ -34,12 +34,12 @@ static void *fill(void *arg)
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < KEYS; i++) {
-        struct step step = {.at = filler->at, .encode = encode_nothing};
+        struct step step = {.structure = filler->at, .encode = encode_nothing};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         step.dict = (struct dict_step){.kind = DICT_PUT, .key = (const uint8_t *)key, .value = {DICT_DATA, VALUE_BYTES, value}, .if_absent = true};
         step.dict.key_bytes = (uint32_t)snprintf(key, sizeof key, "%u %u", filler->number, i);
         DONE(dictionary_execute(&with, &txn, &err));
-        MC_ASSERT(txn.said.answer.says == TXN_COMMITTED);
+        MC_ASSERT(txn.result.answer.says == TXN_COMMITTED);
     }
     return NULL;
 }
@@ -57,7 +57,7 @@ static void no_entry_is_lost(void **state)
     node.segment = fixture->segment;
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    const struct dictionary at = {.length = REGION_BYTES};
+    const struct structure_ref at = {.length = REGION_BYTES};
     for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
@@ -110,7 +110,7 @@ static void *put_repeatedly(void *arg)
     struct err err;
     for (uint32_t i = 0; i < PUTS; i++) {
         uint8_t key = (uint8_t)(i % FEW_KEYS), byte = (uint8_t)(i * 7 + writer->filler.number);
-        struct step step = {.at = writer->filler.at, .encode = encode_nothing};
+        struct step step = {.structure = writer->filler.at, .encode = encode_nothing};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         memset(value, byte, length_for(byte));
         step.dict = (struct dict_step){.kind = DICT_PUT, .key = &key, .key_bytes = 1, .value = {DICT_DATA, length_for(byte), value}};
@@ -134,7 +134,7 @@ static void gets_never_see_torn_values(void **state)
     node.segment = fixture->segment;
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    const struct dictionary at = {.length = REGION_BYTES};
+    const struct structure_ref at = {.length = REGION_BYTES};
     DONE(dictionary_create(&with, &at, &(struct dict_options){false, 1}, &err));
     for (uint32_t i = 1; i < FIXTURE_WRITERS; i++) {
         writer[i] = (struct writer){{&node, i, at}, &running};

@@ -17,7 +17,7 @@
 
 struct shared {
     struct node node;
-    struct dictionary at;
+    struct structure_ref at;
     _Atomic uint32_t put, done, taken[PUTTERS * JOBS + 1]; /* `taken` is indexed by job number. */
 };
 
@@ -45,11 +45,11 @@ static bool step(const struct worker *worker, struct job_step step, bool waits, 
     const struct executor with = {.node = &worker->shared->node, .writer = worker->number, .may_sleep = true};
     uint8_t answer[8] = {0};
     struct err err;
-    *found = (struct found){.step = {.at = worker->shared->at, .job = step, .encode = encode},
+    *found = (struct found){.step = {.structure = worker->shared->at, .job = step, .encode = encode},
                             .txn = {.steps = &found->step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer, .may_wait = waits}};
     enum segment_outcome outcome = job_queue_execute(&with, &found->txn, &err);
     MC_ASSERT(outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && found->txn.must_wait));
-    return outcome == SEGMENT_DONE && found->txn.said.answer.says == TXN_COMMITTED;
+    return outcome == SEGMENT_DONE && found->txn.result.answer.says == TXN_COMMITTED;
 }
 
 static void *put_jobs(void *arg)
@@ -97,7 +97,7 @@ static void each_job_is_taken_once(void **state)
     fixture->options.size = SEGMENT_BYTES;
     fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
     fixture_open(fixture);
-    shared.at = (struct dictionary){.length = REGION_BYTES, .kind = DICTIONARY_QUEUE};
+    shared.at = (struct structure_ref){.length = REGION_BYTES, .kind = DICTIONARY_QUEUE};
     shared.node.segment = fixture->segment;
     assert_int_equal(txn_sessions_open(&shared.node.sessions, shared.node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &shared.node, .may_sleep = true};

@@ -21,7 +21,7 @@
 struct mover {
     struct node *node;
     uint32_t number;
-    const struct dictionary *at; /* The two dictionaries. */
+    const struct structure_ref *at; /* The two dictionaries. */
 };
 
 static void encode_nothing(const struct step *step, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
@@ -42,7 +42,7 @@ static void *move(void *arg)
         uint8_t account[2] = {(uint8_t)(i * 7 % ACCOUNTS), (uint8_t)(i % ACCOUNTS)}, delta[2][8], answer[STEPS];
         char key[NOTES][32];
         for (uint32_t k = 0; k < STEPS; k++)
-            step[k] = (struct step){.at = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing};
+            step[k] = (struct step){.structure = mover->at[k % 2], .answer_bytes = 1, .encode = encode_nothing};
         for (uint32_t k = 0; k < 2; k++) {
             le64_put(delta[k], k ? i : UINT64_C(0) - i);
             step[k].dict = (struct dict_step){.kind = DICT_ADD, .key = &account[k], .key_bytes = 1, .value = {DICT_INTEGER, 8, delta[k]}};
@@ -54,7 +54,7 @@ static void *move(void *arg)
         }
         struct step_txn txn = {.steps = step, .step_count = STEPS, .answer = answer, .answer_bytes = STEPS};
         DONE(multi_step_execute(&with, &txn, &err));
-        MC_ASSERT(txn.said.answer.says == TXN_COMMITTED);
+        MC_ASSERT(txn.result.answer.says == TXN_COMMITTED);
         arena_reset(&arena);
     }
     arena_close(&arena);
@@ -62,7 +62,7 @@ static void *move(void *arg)
 }
 
 /** Returns the sum of all accounts in a dictionary. */
-static uint64_t sum_of(const struct executor *with, const struct dictionary *at)
+static uint64_t sum_of(const struct executor *with, const struct structure_ref *at)
 {
     uint64_t sum = 0;
     for (uint8_t account = 0; account < ACCOUNTS; account++) {
@@ -88,7 +88,7 @@ static void nothing_is_lost_between_dictionaries(void **state)
     node.segment = fixture->segment;
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    const struct dictionary at[2] = {{.length = REGION_BYTES}, {.offset = 2 * REGION_BYTES, .length = REGION_BYTES}};
+    const struct structure_ref at[2] = {{.length = REGION_BYTES}, {.offset = 2 * REGION_BYTES, .length = REGION_BYTES}};
     for (uint32_t round = 0; round < fixture_rounds(ROUNDS); round++) {
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < SEGMENT_BYTES; offset += sizeof zeros)

@@ -14,28 +14,28 @@ static void encode_nothing(const struct step *step UNUSED, const struct dict_ste
 {
 }
 
-static void put_entry(const struct executor *with, const struct dictionary *at)
+static void put_entry(const struct executor *with, const struct structure_ref *at)
 {
     static const uint8_t value[100];
     uint8_t answer[8] = {0};
     struct err err;
-    struct step step = {.at = *at, .encode = encode_nothing, .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
+    struct step step = {.structure = *at, .encode = encode_nothing, .dict = {.kind = DICT_PUT, .key = value, .key_bytes = 1, .value = {DICT_DATA, 100, value}}};
     struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
     assert_int_equal(dictionary_execute(with, &txn, &err), SEGMENT_DONE);
-    assert_int_equal(txn.said.answer.says, TXN_COMMITTED);
+    assert_int_equal(txn.result.answer.says, TXN_COMMITTED);
 }
 
-static void put_jobs(const struct executor *with, const struct dictionary *at)
+static void put_jobs(const struct executor *with, const struct structure_ref *at)
 {
     static const uint8_t value[100];
     uint8_t answer[8] = {0};
     struct err err;
     for (uint32_t i = 0; i < JOBS; i++) {
-        struct step step = {.at = *at, .encode = encode_nothing,
+        struct step step = {.structure = *at, .encode = encode_nothing,
                             .job = {.kind = JOB_PUT, .value = {DICT_DATA, sizeof value, value}, .after_ms = i % 3 == 0 ? 3600000 : 0}};
         struct step_txn txn = {.steps = &step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer};
         assert_int_equal(job_queue_execute(with, &txn, &err), SEGMENT_DONE);
-        assert_int_equal(txn.said.answer.says, TXN_COMMITTED);
+        assert_int_equal(txn.result.answer.says, TXN_COMMITTED);
     }
 }
 
@@ -60,7 +60,7 @@ static void counts_incrementally(void **state)
     struct node node = {.base = SEGMENT_BYTES};
     struct dict dict;
     struct err err;
-    const struct dictionary queue = {.length = REGION_BYTES, .kind = DICTIONARY_QUEUE}, cache = {.offset = REGION_BYTES, .length = REGION_BYTES};
+    const struct structure_ref queue = {.length = REGION_BYTES, .kind = DICTIONARY_QUEUE}, cache = {.offset = REGION_BYTES, .length = REGION_BYTES};
     fixture->options.size = SEGMENT_BYTES;
     fixture->options.redo_bytes = DICTIONARY_MESSAGE_BYTES_MIN;
     fixture_open(fixture);

@@ -94,7 +94,7 @@ static void disconnected_client_keeps_session_for_5_seconds(void **state)
     uint32_t session = open_session(fixture, 1);
     uint64_t lost_ns = txn_sessions_last_active_ns(fixture->sessions, session) + 3 * SECOND_NS;
     txn_sessions_disconnect(fixture->sessions, CONN, lost_ns);
-    assert_true(txn_sessions_is_lost(fixture->sessions, session));
+    assert_true(txn_sessions_is_disconnected(fixture->sessions, session));
     assert_false(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 4 * SECOND_NS));
     assert_true(txn_sessions_is_abandoned(fixture->sessions, session, lost_ns + 6 * SECOND_NS));
     txn_sessions_touch(fixture->sessions, session, CONN + 1, false); /* a request from another node, not from the client */
@@ -109,7 +109,7 @@ static void restart_counts_as_disconnect(void **state)
     uint32_t gone = open_session(fixture, 1), back = open_session(fixture, 2);
     txn_sessions_close(fixture->sessions);
     open_txns(fixture);
-    assert_true(txn_sessions_is_lost(fixture->sessions, gone));
+    assert_true(txn_sessions_is_disconnected(fixture->sessions, gone));
     assert_false(abandoned_after(fixture, gone, 4 * SECOND_NS));
     assert_true(abandoned_after(fixture, gone, 6 * SECOND_NS));
     assert_int_equal(open_session(fixture, 2), back);
@@ -162,7 +162,7 @@ static enum txn_says execute_message(struct fixture *fixture, uint32_t session, 
     segment_lane_view(fixture->segment, session, 0, &view);
     const struct lane_id id = {.session = session, .generation = view.generation, .sequence = sequence};
     const struct lane_participant participants[] = {{.node = 0, .id = id}, {.node = 1, .id = id}};
-    const struct txn_work work = {.message = message, .id = id, .items = &items, .participants = participants, .participant_count = 2, .conn = CONN};
+    const struct txn_request work = {.message = message, .id = id, .items = &items, .participants = participants, .participant_count = 2, .conn = CONN};
     assert_int_equal(txn_sessions_apply(fixture->sessions, 0, true, &work, &said), SEGMENT_DONE);
     segment_session_unlock(fixture->segment, session);
     return said.answer.says;

@@ -101,9 +101,9 @@ static bool try_open(const struct fixture *fixture, const struct file *log, cons
         return false;
     }
     assert_int_equal(store.term, LAST_TERM);
-    assert_int_equal(store_last(&store), ENTRIES);
+    assert_int_equal(store_last_index(&store), ENTRIES);
     for (uint64_t index = 1; index <= ENTRIES; index++)
-        assert_memory_equal(store_get(&store, index)->bytes.at, &index, sizeof index);
+        assert_memory_equal(store_get(&store, index)->bytes.data, &index, sizeof index);
     store_close(&store);
     return true;
 }
