@@ -30,7 +30,7 @@ func (c *Config) discover(ctx context.Context) *Error {
 		return failf(InvalidArgument, "%s", problem)
 	}
 	if known.SegmentSize, known.Grid = 0, c.Grid; c.files.isURL && c.CA == "" {
-		known.Grid = "" // on a mismatch, a node would reject us without reporting its grid's name
+		known.Grid = "" // omit the name: on a mismatch, a node would reject us without reporting its grid's name
 	}
 	id, fail := known.identity()
 	if fail != nil {

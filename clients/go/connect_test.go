@@ -21,21 +21,21 @@ import (
 // Connect works with one address, with several of which one is dead, and with all.
 func TestConnect(t *testing.T) {
 	want := open(t, "").Config()
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
+	unreachable, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nobody.Close()
+	defer unreachable.Close()
 	go func() {
 		for {
-			socket, err := nobody.Accept()
+			socket, err := unreachable.Accept()
 			if err != nil {
 				return
 			}
 			socket.Close()
 		}
 	}()
-	for _, addresses := range [][]string{want.Nodes[1:2], {nobody.Addr().String(), want.Nodes[2]}, want.Nodes} {
+	for _, addresses := range [][]string{want.Nodes[1:2], {unreachable.Addr().String(), want.Nodes[2]}, want.Nodes} {
 		g, err := Connect(patient(t), addresses...)
 		if err != nil {
 			t.Error(addresses, err)
@@ -185,11 +185,11 @@ func TestProgramInHello(t *testing.T) {
 		if _, err := config.Open(patient(t)); err == nil {
 			t.Error("a node that refuses was taken")
 		}
-		hello, wanted := <-heard, name
-		if wanted == "" {
-			wanted = filepath.Base(os.Args[0])
+		hello, expected := <-heard, name
+		if expected == "" {
+			expected = filepath.Base(os.Args[0])
 		}
-		if hello.GetProgram() != wanted || hello.GetLibrary() != library || hello.GetProcessId() != uint64(os.Getpid()) {
+		if hello.GetProgram() != expected || hello.GetLibrary() != library || hello.GetProcessId() != uint64(os.Getpid()) {
 			t.Error(hello)
 		}
 		listener.Close()

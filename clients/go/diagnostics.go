@@ -15,7 +15,7 @@ const cellsMax = 65536 // maximum number of cells in a MapQuery
 // A MapCell holds the write statistics of a range of the grid. Like the data, they survive server restarts.
 type MapCell struct {
 	Writes       uint64    // number of writes, counted once for each 4096-byte page touched
-	LastWrite    time.Time // by the node's clock, in whole seconds; zero if never written
+	LastWrite    time.Time // time of the last write by the node's clock, in whole seconds; zero if never written
 	PagesWritten uint32    // pages ever written
 	PagesChanged uint32    // pages written since the snapshot of sinceRound
 }

@@ -14,18 +14,18 @@ func TestDiagnostics(t *testing.T) {
 	g := open(t, "")
 	ctx, k := patient(t), g.config.SegmentSize
 	const page = 100
-	look := func() (first, second MapCell, now time.Time) {
+	inspect := func() (first, second MapCell, now time.Time) {
 		cells, now, err := g.Map(ctx, k+(page-1)*pageBytes, 3*pageBytes, 2*pageBytes, 0)
 		if err != nil || len(cells) != 2 {
 			t.Fatal(cells, err)
 		}
 		return cells[0], cells[1], now
 	}
-	before, untouched, _ := look()
+	before, untouched, _ := inspect()
 	if err := g.Write(ctx, k+page*pageBytes-1, []byte("on two pages")); err != nil {
 		t.Fatal(err)
 	}
-	first, second, now := look()
+	first, second, now := inspect()
 	if first.Writes != before.Writes+2 || first.PagesWritten != 2 || first.PagesChanged != 2 || first.LastWrite.After(now) || now.Sub(first.LastWrite) > patience {
 		t.Errorf("%+v at %v", first, now)
 	}

@@ -249,22 +249,22 @@ func TestDictIsOpenedWhileItGrows(t *testing.T) {
 	ctx, length := patient(t), uint64(2<<20)
 	check(t, g.Dict("one", DictNodes(2), DictSize(2<<20)).Put(ctx, "x", 1))
 	for _, name := range []string{"dict/one", "dict-1/one"} {
-		other, asked := open(t, s.Config), 0
+		other, requested := open(t, s.Config), 0
 		region, err := g.Region(ctx, name)
 		check(t, err)
 		other.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
-			if call.Op != "open_part" || call.Node != int(region.Address/g.config.SegmentSize) || asked == 4 {
+			if call.Op != "open_part" || call.Node != int(region.Address/g.config.SegmentSize) || requested == 4 {
 				return next(ctx)
 			}
-			if asked++; asked%2 == 1 { // every second request is the one that creates the part
+			if requested++; requested%2 == 1 { // every second request creates the part
 				length += 64 << 10
 				_, err := g.GrowRegion(ctx, name, length)
 				check(t, err)
 			}
 			return failf(NotFound, "the region is longer").of(call.Op, nil, nil)
 		}})
-		if entries, err := other.Dict("one").Len(ctx); entries != 1 || asked != 4 || err != nil {
-			t.Error(name, entries, asked, err)
+		if entries, err := other.Dict("one").Len(ctx); entries != 1 || requested != 4 || err != nil {
+			t.Error(name, entries, requested, err)
 		}
 	}
 }
@@ -272,19 +272,19 @@ func TestDictIsOpenedWhileItGrows(t *testing.T) {
 // A dictionary is not created inside another region that has replaced its own.
 func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
-	ctx, made := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
-	first, err := g.CreateRegion(ctx, made)
+	ctx, created := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
+	first, err := g.CreateRegion(ctx, created)
 	check(t, err)
 	var instead *Region
-	other, asked := open(t, s.Config), 0
+	other, requested := open(t, s.Config), 0
 	other.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if call.Op == "open_part" {
-			asked++
+			requested++
 		}
-		if call.Op == "open_part" && asked == 2 { // the first request only checked for existence
-			made.Name = "data"
+		if call.Op == "open_part" && requested == 2 { // the first request only checked for existence
+			created.Name = "data"
 			check(t, g.DropRegion(ctx, "dict/one"))
-			instead, err = g.CreateRegion(ctx, made)
+			instead, err = g.CreateRegion(ctx, created)
 			check(t, err)
 		}
 		return next(ctx)
@@ -301,16 +301,16 @@ func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 // A dictionary is not confused with another one whose region has replaced its own.
 func TestDictIsNotMistakenForAnother(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
-	ctx, made := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
-	first, err := g.CreateRegion(ctx, made)
+	ctx, created := patient(t), NewRegion{Name: "dict/one", Length: 1 << 20, OnNode: true}
+	first, err := g.CreateRegion(ctx, created)
 	check(t, err)
 	var instead *Region
 	other := open(t, s.Config)
 	other.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if call.Op == "open_part" && instead == nil {
-			made.Name = "dict/two"
+			created.Name = "dict/two"
 			check(t, g.DropRegion(ctx, "dict/one"))
-			instead, err = g.CreateRegion(ctx, made)
+			instead, err = g.CreateRegion(ctx, created)
 			check(t, err)
 			check(t, g.Dict("two").Put(ctx, "y", 2))
 		}

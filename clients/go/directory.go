@@ -82,7 +82,7 @@ type RegionInfo struct {
 	Length    uint64 // length in bytes
 	Type      string // array element type in numpy notation, such as "<f8", or "" if the region is not an array
 	Shape     []uint64
-	ID        uint64 // never reused within a grid
+	ID        uint64 // region id, never reused within a grid
 	Alignment uint64
 	Created   time.Time // creation time, by the creating client's clock
 	InPlace   bool      // created with InPlace: dropping the region preserves its bytes

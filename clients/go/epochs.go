@@ -177,7 +177,7 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 		}
 		var again []Item // ranges to retry because their node's epoch has changed
 		for _, span := range old.Spans {
-			if span.Outcome == Maybe { // a write that also lost its connection
+			if span.Outcome == Maybe { // the write also lost its connection, so it must not be retried
 				old.Status = Unavailable
 				return old
 			}
@@ -195,7 +195,7 @@ func (r *Region) Fence() []Item {
 	d := &directory{size: r.grid.Size(), segment: r.grid.config.SegmentSize}
 	e := regionEntry{RegionInfo: r.RegionInfo, state: regionInUse, slot: r.slot}
 	data, at := e.encode(), d.entryAddress(r.slot)
-	const placeBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
-	return []Item{{kind: compare, address: at, data: data[:placeBytes], fixed: true},
+	const identityBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
+	return []Item{{kind: compare, address: at, data: data[:identityBytes], fixed: true},
 		{kind: compare, address: at + createdAt, data: data[createdAt : createdAt+8], fixed: true}}
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-type opaqueCause struct{ Unmarshalled func() } // cannot be encoded as JSON
+type opaqueCause struct{ Unmarshalled func() } // An opaqueCause is an error that cannot be encoded as JSON.
 
 func (opaqueCause) Error() string { return "the service is stopping" }
 
@@ -52,9 +52,9 @@ var calls = map[string]func(context.Context, *Grid) error{
 func checkCancelled(t *testing.T, err error) {
 	t.Helper()
 	var failure *Error
-	var why opaqueCause
+	var reason opaqueCause
 	var status Status
-	if !errors.Is(err, context.Canceled) || !errors.Is(err, Cancelled) || !errors.As(err, &failure) || !errors.As(err, &why) || !errors.As(err, &status) {
+	if !errors.Is(err, context.Canceled) || !errors.Is(err, Cancelled) || !errors.As(err, &failure) || !errors.As(err, &reason) || !errors.As(err, &status) {
 		t.Fatalf("%#v", err)
 	}
 	if errors.Is(err, context.DeadlineExceeded) || status != Cancelled || !strings.Contains(err.Error(), "cancelled (the service is stopping)") {
@@ -84,11 +84,11 @@ func TestCancelled(t *testing.T) {
 			go func() { ended <- do(ctx, g) }()
 			receive()
 			cancel(opaqueCause{})
-			checkCancelled(t, <-ended) // while waiting for a response
+			checkCancelled(t, <-ended) // cancelled while waiting for a response
 			checkCancelled(t, do(ctx, g))
 			node.Close()
 			until(func() bool { return g.nodes[0].isLost() })
-			checkCancelled(t, do(ctx, g)) // without a connection
+			checkCancelled(t, do(ctx, g)) // cancelled while there is no connection
 			ctx, cancel = context.WithCancelCause(patient(t))
 			go func() { ended <- do(ctx, g) }()
 			until(func() bool { return g.nodes[0].failed() > 1 })
@@ -124,7 +124,7 @@ func TestOpenCancelled(t *testing.T) {
 			defer node.Close()
 		}
 		cancel(opaqueCause{})
-		silent.Accept() // until it is closed
+		silent.Accept() // blocks until the listener is closed
 	}()
 	_, err = config.Open(ctx)
 	checkCancelled(t, err)

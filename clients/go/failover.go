@@ -124,7 +124,7 @@ func (n *node) connectServing(ctx context.Context) (*conn, *Error) {
 	defer cancel()
 	p, first := n.pair, int(n.pair.serving.Load())
 	p.first.Do(func() {
-		n.grid.work.Add(1) // safe: the connection attempt already holds a count
+		n.grid.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
 		go func() {
 			defer n.grid.work.Done()
 			p.resolve(n.grid.life, 1-first)
@@ -239,17 +239,17 @@ func (g *watchdog) check() {
 	c := g.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	heard := time.Unix(0, g.lastInput.Load())
-	spoke := heard.After(g.since)
-	if !spoke {
-		heard = g.since
+	lastSeen := time.Unix(0, g.lastInput.Load())
+	hadInput := lastSeen.After(g.since)
+	if !hadInput {
+		lastSeen = g.since
 	}
-	left := idleTimeout - time.Since(heard)
+	left := idleTimeout - time.Since(lastSeen)
 	switch {
 	case g.probing:
 	case c.closing || len(c.underWay)+len(c.queue) == 0:
 		g.armed = false
-	case left > 0 || g.pinged && spoke:
+	case left > 0 || g.pinged && hadInput:
 		g.pinged = false
 		g.timer.Reset(left)
 	case !g.pinged:
@@ -273,7 +273,7 @@ func (g *watchdog) recordRefusal() {
 // startProbe starts probing the other process in the background. The caller must hold conn.mu.
 func (g *watchdog) startProbe() {
 	g.armed, g.probing = true, true
-	g.conn.node.grid.work.Add(1) // safe: the connection already holds a count
+	g.conn.node.grid.work.Add(1) // Add cannot race with Wait: the connection already holds a count
 	go g.probe()
 }
 

@@ -62,10 +62,10 @@ func TestStepOfUnknownOutcomeIsNotRepeated(t *testing.T) {
 }
 
 // refuse returns a Hook that fails all calls of one operation.
-func refuse(op string, why error) Hook {
+func refuse(op string, reason error) Hook {
 	return Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
 		if call.Op == op {
-			return why
+			return reason
 		}
 		return next(ctx)
 	}}

@@ -155,16 +155,16 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 		var header *SnapshotHeader
 		same := true
 		for i := range g.nodes {
-			made, fail := g.preparePast(ctx, i, name)
+			created, fail := g.preparePast(ctx, i, name)
 			if fail != nil {
 				return fail
 			}
-			same = same && (i == 0 || int64(made.CutUtcNs) == earliest)
-			if int64(made.CutUtcNs) < earliest {
-				earliest = int64(made.CutUtcNs)
+			same = same && (i == 0 || int64(created.CutUtcNs) == earliest)
+			if int64(created.CutUtcNs) < earliest {
+				earliest = int64(created.CutUtcNs)
 			}
-			pages += made.PagesStored
-			header = made
+			pages += created.PagesStored
+			header = created
 		}
 		if !same { // all nodes must use the same point in time
 			moment = earliest

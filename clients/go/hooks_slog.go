@@ -23,8 +23,8 @@ func LogHook(logger *slog.Logger) Hook {
 			if !logger.Enabled(ctx, level) {
 				return err
 			}
-			took := time.Since(begin)
-			attributes := []slog.Attr{slog.String("grid", call.Grid), slog.String("op", call.Op), slog.Duration("duration", took)}
+			elapsed := time.Since(begin)
+			attributes := []slog.Attr{slog.String("grid", call.Grid), slog.String("op", call.Op), slog.Duration("duration", elapsed)}
 			if call.Node >= 0 {
 				attributes = append(attributes, slog.Int("node", call.Node))
 			}

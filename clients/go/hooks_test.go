@@ -30,8 +30,8 @@ func TestHooks(t *testing.T) {
 				connected.Add(1)
 			}
 		},
-		Disconnected: func(node int, _ string, why error) {
-			if node == 1 && why != nil {
+		Disconnected: func(node int, _ string, reason error) {
+			if node == 1 && reason != nil {
 				lost.Add(1)
 			}
 		},
@@ -40,7 +40,7 @@ func TestHooks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Hooks, config.ConnectTimeout = []Hook{outer}, patience // the connections are counted
+	config.Hooks, config.ConnectTimeout = []Hook{outer}, patience // this test counts connections, so none may time out
 	g, err := config.Open(patient(t))
 	if err != nil {
 		t.Fatal(err)

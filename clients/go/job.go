@@ -76,7 +76,7 @@ func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) err
 	go func() {
 		select {
 		case <-j.Lost():
-			if !j.hold.finished.Load() { // a function that finished the job itself may still have work to do
+			if !j.hold.finished.Load() { // do not cancel: a handler that finished the job itself may still have work to do
 				cancel()
 			}
 		case <-ctx.Done():

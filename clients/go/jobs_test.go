@@ -526,7 +526,7 @@ func TestJobFinishedByHandler(t *testing.T) {
 		working, stop := context.WithCancel(ctx)
 		mails.Work(working, func(ctx context.Context, job *Job) error {
 			slow.Store(true)
-			if err := end(ctx, job); err != nil { // on a slow machine, the lease expired and the job will be redelivered
+			if err := end(ctx, job); err != nil { // on a slow machine, the lease may expire and the job is then redelivered
 				return err
 			}
 			defer stop()

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	jsonDepthMax    = 512     // nested arrays and objects; all clients have this limit
-	exactIntegerMax = 1 << 53 // a float64 represents all integers up to here
+	jsonDepthMax    = 512     // maximum nesting of arrays and objects, in all clients
+	exactIntegerMax = 1 << 53 // a float64 represents all integers up to this value exactly
 )
 
 var (
@@ -107,7 +107,7 @@ func escapedUnit(text []byte) rune {
 
 // marshalValue is json.Marshal, but fails where that would lose data.
 func marshalValue(value any) ([]byte, error) {
-	text, err := json.Marshal(value) // first, because it detects cycles
+	text, err := json.Marshal(value) // marshal first, because json.Marshal detects cycles
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func isEncoded(field reflect.StructField) bool {
 	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
 }
 
-// checkDynamic refuses the content of an interface if no reader could get it back: no declared type says what it was.
+// checkDynamic rejects a value in an interface if it cannot be decoded again without a declared type.
 func checkDynamic(v reflect.Value) error {
 	if v = reflect.Indirect(v); !v.IsValid() || marshalsItself(v) {
 		return nil
@@ -244,7 +244,7 @@ func unmarshalValue(text []byte, into any) error {
 	err := scanJSON(text, func(start, end int) {
 		hasLongNumber = hasLongNumber || end-start >= len("9007199254740993") && !bytes.ContainsAny(text[start:end], ".eE")
 	})
-	if err != nil && !errors.Is(err, errTooDeep) { // Go reads deeper values than it writes
+	if err != nil && !errors.Is(err, errTooDeep) { // the depth limit applies only to encoding
 		return err
 	}
 	if err == nil && !hasLongNumber || !json.Valid(text) {

@@ -81,7 +81,7 @@ func newTimedRequest(message *pbRequest, accept func(*pbResponse) bool) *timedRe
 
 // extendLease extends the lease after the node has responded to s. The caller must hold k.mu.
 func (k *lockOwner) extendLease(s *timedRequest) {
-	if end := s.at + k.lease; end > k.expiry { // s may be old if it waited for a lock
+	if end := s.at + k.lease; end > k.expiry { // s may have been sent long ago, if it waited for a lock
 		k.expiry, k.renewal = end, s.at+k.lease/renewals
 	}
 }

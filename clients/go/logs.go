@@ -158,7 +158,7 @@ func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntr
 				return
 			}
 			for _, entry := range entries {
-				if ctx.Err() != nil { // the next read reports it
+				if ctx.Err() != nil { // the next read reports the cancellation
 					break
 				}
 				last = l.advance(entry)

@@ -123,8 +123,8 @@ func TestReadersOfAReplacedLog(t *testing.T) {
 	check(t, err)
 	_, err = polled.Read(ctx, 1, 0)
 	check(t, err)
-	g.Log("orders").Follow(ctx, 0)(func(entry *LogEntry, why error) bool {
-		if err = why; err != nil || entry.Number > 1 {
+	g.Log("orders").Follow(ctx, 0)(func(entry *LogEntry, reason error) bool {
+		if err = reason; err != nil || entry.Number > 1 {
 			return false
 		}
 		until(func() bool { return time.Since(entry.Time) > 2*time.Millisecond })

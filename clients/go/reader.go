@@ -17,7 +17,7 @@ const (
 // A Reader is an io.Reader and io.WriterTo over a range of the grid, with read-ahead. Each piece is read at a different time, so the data is not a consistent
 // snapshot. A Reader is not safe for concurrent use.
 type Reader struct {
-	bytes   mover // the grid or a region
+	bytes   mover // source of the data: the grid or a region
 	ctx     context.Context
 	stop    context.CancelFunc
 	at, end uint64 // range not requested yet

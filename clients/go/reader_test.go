@@ -15,7 +15,7 @@ import (
 
 func TestStreams(t *testing.T) {
 	g := open(t, "")
-	ctx, address, want := patient(t), uint64(5), make([]byte, 3<<20) // on two nodes
+	ctx, address, want := patient(t), uint64(5), make([]byte, 3<<20) // the range spans two nodes
 	rand.Read(want)
 	if err := g.Write(ctx, address, want); err != nil {
 		t.Fatal(err)

@@ -234,7 +234,8 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 		}
 		if border := (e.Address/d.segment + 1) * d.segment; border < limit {
 			stays, head := e.OneNode, make([]byte, 5)
-			if !stays && e.end() <= border && holdsStructure(e.Name) && e.Type == "" { // the name alone could also be application data
+			// check the contents too: an application may use such a name for its own data
+			if !stays && e.end() <= border && holdsStructure(e.Name) && e.Type == "" {
 				if err = g.Read(ctx, e.Address, head); err != nil {
 					return nil, err
 				}

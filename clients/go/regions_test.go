@@ -163,12 +163,12 @@ func TestRegions(t *testing.T) {
 	if !bytes.Equal(left, make([]byte, 100000)) {
 		t.Error("the bytes of a dropped region are not zero")
 	}
-	mine := make([]byte, 4)
-	check(g.Read(ctx, 5000, mine))
+	original := make([]byte, 4)
+	check(g.Read(ctx, 5000, original))
 	all, err := g.Regions(ctx)
 	check(err)
-	if string(mine) != "mine" || len(all) != 1 || all[0].Name != "prices" {
-		t.Errorf("%q, %+v", mine, all)
+	if string(original) != "mine" || len(all) != 1 || all[0].Name != "prices" {
+		t.Errorf("%q, %+v", original, all)
 	}
 
 	var small []Item // unnamed data, which is skipped in one pass
@@ -195,7 +195,7 @@ func TestRegions(t *testing.T) {
 // Every operation on a dropped region fails, and does not touch the new owner of its bytes.
 func TestDroppedRegions(t *testing.T) {
 	s, g := serveWith(t, `{"nodes": 2, "segment_size": "1MiB", "snapd": true}`)
-	other, ctx, length := open(t, s.Config), patient(t), uint64(1<<20+8192) // on both nodes
+	other, ctx, length := open(t, s.Config), patient(t), uint64(1<<20+8192) // the region spans both nodes
 	create := func(g *Grid, name string) *Region {
 		t.Helper()
 		r, err := g.CreateRegion(ctx, NewRegion{Name: name, Length: length})
@@ -207,7 +207,7 @@ func TestDroppedRegions(t *testing.T) {
 		}
 		return r
 	}
-	isGone := func(r *Region, heir string) {
+	isDropped := func(r *Region, heir string) {
 		t.Helper()
 		w := r.Writer(ctx)
 		w.Write([]byte("lost"))
@@ -247,7 +247,7 @@ func TestDroppedRegions(t *testing.T) {
 		t.Fatal(err)
 	}
 	users := create(other, "users")
-	isGone(jobs, "users")
+	isDropped(jobs, "users")
 	for node := range g.nodes { // the region still exists
 		s.do(t, "kill", node)
 		s.do(t, "start", node)
@@ -259,7 +259,7 @@ func TestDroppedRegions(t *testing.T) {
 		t.Error(err)
 	}
 	s.do(t, "mcomp", "snapshot", "restore", "newest", "--yes")
-	isGone(users, "prices")
+	isDropped(users, "prices")
 	back := make([]byte, 6)
 	if err := prices.Read(ctx, 0, back); err != nil || string(back) != "prices" {
 		t.Errorf("%q (%v) in a region that is back", back, err)
@@ -288,7 +288,7 @@ func TestOffsets(t *testing.T) {
 	}
 	first, err := g.CreateRegion(ctx, NewRegion{Name: "first", Length: 4096})
 	check(err)
-	jobs, err := g.CreateRegion(ctx, NewRegion{Name: "jobs", Length: 1<<20 + 8192}) // on both nodes
+	jobs, err := g.CreateRegion(ctx, NewRegion{Name: "jobs", Length: 1<<20 + 8192}) // the region spans both nodes
 	check(err)
 	before, err := jobs.FetchAdd(ctx, 8, 5)
 	check(err)
@@ -399,7 +399,7 @@ func TestRacingCreators(t *testing.T) {
 	_, g := serve(t, 1, "1MiB")
 	var all sync.WaitGroup
 	var mu sync.Mutex
-	made := map[uint64]string{}
+	created := map[uint64]string{}
 	for i := 0; i < 16; i++ {
 		all.Add(1)
 		go func(name string) {
@@ -409,16 +409,16 @@ func TestRacingCreators(t *testing.T) {
 			defer mu.Unlock()
 			if err != nil {
 				t.Error(err)
-			} else if made[r.Address] != "" && made[r.Address] != name {
-				t.Errorf("%s and %s have the same bytes", name, made[r.Address])
+			} else if created[r.Address] != "" && created[r.Address] != name {
+				t.Errorf("%s and %s have the same bytes", name, created[r.Address])
 			} else {
-				made[r.Address] = name
+				created[r.Address] = name
 			}
 		}(fmt.Sprint("r", i/2))
 	}
 	all.Wait()
-	if len(made) != 8 {
-		t.Errorf("%d regions", len(made))
+	if len(created) != 8 {
+		t.Errorf("%d regions", len(created))
 	}
 }
 

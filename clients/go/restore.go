@@ -60,7 +60,7 @@ func (r *restoreRun) wrapError(ctx context.Context, g *Grid, fail *Error) error 
 type restoreRun struct {
 	snapshot *Snapshot
 	id       uint64
-	begun    bool // data may have been modified
+	begun    bool // the nodes' data may have been modified
 	serving  int  // number of nodes that have resumed serving
 	result   Restored
 	previous []uint64 // id of each node's previous restore
@@ -89,7 +89,7 @@ func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 	if fail = r.moveRegions(g); fail != nil {
 		return fail
 	}
-	own := newGrid(g.config, g.identity) // closing its connections reopens nodes whose data was not yet modified
+	own := newGrid(g.config, g.identity) // a separate client: closing its connections reopens the nodes whose data is still unmodified
 	own.hooks.Store(g.hooks.Load())
 	defer own.Close()
 	if r.id != 0 {

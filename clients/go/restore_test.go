@@ -232,8 +232,8 @@ func TestRestoreSurvivesServerRestart(t *testing.T) {
 	}
 }
 
-// playSnapd runs a fake snapshot process. If the callback returns nil, it closes the connection.
-func playSnapd(t *testing.T, answer func(*snapRequest) *snapResponse) (address string) {
+// runFakeSnapd runs a fake snapshot process. If the callback returns nil, it closes the connection.
+func runFakeSnapd(t *testing.T, answer func(*snapRequest) *snapResponse) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -270,28 +270,28 @@ func playSnapd(t *testing.T, answer func(*snapRequest) *snapResponse) (address s
 func TestSnapshotLeaderLost(t *testing.T) {
 	defer func(usual time.Duration) { snapdPollInterval = usual }(snapdPollInterval)
 	snapdPollInterval = time.Millisecond
-	first := playSnapd(t, func(request *snapRequest) *snapResponse {
+	first := runFakeSnapd(t, func(request *snapRequest) *snapResponse {
 		if request.GetRoundQuery() != nil {
 			return &snapResponse{Status: snapStatus_STATUS_OK, Result: &snapResponse_RoundStatus{RoundStatus: &snapRoundStatus{Leader: 0}}}
 		}
 		moved := &snapResponse_TakeSnapshot{TakeSnapshot: &snapTakeSnapshotResult{Leader: 1}}
 		return &snapResponse{Status: snapStatus_STATUS_ABORTED, Result: moved}
 	})
-	asked, over := make(chan bool), make(chan bool)
+	requested, over := make(chan bool), make(chan bool)
 	defer close(over)
-	second := playSnapd(t, func(request *snapRequest) *snapResponse {
+	second := runFakeSnapd(t, func(request *snapRequest) *snapResponse {
 		if request.GetTakeSnapshot() != nil {
-			close(asked)
+			close(requested)
 			<-over
 		}
-		<-asked // the liveness check may arrive first
+		<-requested // the liveness check may arrive first
 		return nil
 	})
 	g := newGrid(Config{Nodes: make([]string, 2), SnapshotAddresses: []string{first, second}}, nil)
 	if _, err := g.TakeSnapshot(patient(t)); !errors.Is(err, Unavailable) {
 		t.Error(err)
 	}
-	<-asked
+	<-requested
 }
 
 // The leading node is served by its second process.
@@ -345,7 +345,7 @@ func TestFetchPast(t *testing.T) {
 		t.Cleanup(func() { snapshot.Close() })
 		return snapshot
 	}
-	known := func() time.Time { // a time, not before now, that both journals cover; each starts with a copy of the memory
+	known := func() time.Time { // returns a time, not before now, that both journals cover; each journal starts with a copy of the memory
 		for begun := time.Now(); ; {
 			if err := g.FetchPast(ctx, time.Now(), path); errors.Is(err, InvalidArgument) {
 				continue
@@ -384,7 +384,7 @@ func TestFetchPast(t *testing.T) {
 // Files are listed through the active process, through one that denies the status query, or through any reachable one if neither is active.
 func TestSnapshotsOfTwoProcesses(t *testing.T) {
 	play := func(round snapStatus, name string) string {
-		return playSnapd(t, func(request *snapRequest) *snapResponse {
+		return runFakeSnapd(t, func(request *snapRequest) *snapResponse {
 			if request.GetRoundQuery() != nil {
 				return &snapResponse{Status: round, Result: &snapResponse_RoundStatus{RoundStatus: &snapRoundStatus{}}}
 			}
@@ -392,7 +392,7 @@ func TestSnapshotsOfTwoProcesses(t *testing.T) {
 			return &snapResponse{Status: snapStatus_STATUS_OK, Result: &snapResponse_List{List: list}}
 		})
 	}
-	gone := playSnapd(t, func(*snapRequest) *snapResponse { return nil })
+	gone := runFakeSnapd(t, func(*snapRequest) *snapResponse { return nil })
 	away, acts, denies := play(snapStatus_STATUS_UNAVAILABLE, "away"), play(snapStatus_STATUS_OK, "acts"), play(snapStatus_STATUS_PERMISSION_DENIED, "denies")
 	for _, c := range [][3]string{{acts, away, "acts"}, {away, acts, "acts"}, {gone, acts, "acts"}, {away, denies, "denies"}, {away, gone, "away"}} {
 		g := newGrid(Config{Nodes: make([]string, 1), SnapshotAddresses: c[:1], SecondSnapshotAddresses: c[1:2]}, nil)

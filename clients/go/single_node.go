@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A singleNodeTxn is the first request of a single-node transaction. Its response usually decides the transaction, so no ballot is allocated.
+// A singleNodeTxn is the first request of a single-node transaction. Its response usually decides the transaction, so no multi-node commit state is allocated.
 type singleNodeTxn struct {
 	request request
 	voter   voter
@@ -32,7 +32,7 @@ func (s *singleNodeTxn) free() {
 	singleNodePool.Put(s)
 }
 
-// executeOnOneNode runs a single-node transaction. It falls back to a ballot unless the first request commits.
+// executeOnOneNode runs a single-node transaction. It falls back to the general commit protocol unless the first request commits.
 func (g *Grid) executeOnOneNode(ctx context.Context, t *transaction) (verdict, *Error) {
 	n := t.shares[0].node
 	c, fail := n.connect(ctx)

@@ -131,9 +131,9 @@ func (g *Grid) monitorSnapd(ctx context.Context, number int) *Error {
 func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 	silent := make([]bool, len(g.nodes))
 	var first *Error
-	answered := false
-	for asked := range g.nodes {
-		for step, number := 0, asked; step < 2 && number < len(g.nodes) && !silent[number]; step++ {
+	responded := false
+	for queried := range g.nodes {
+		for step, number := 0, queried; step < 2 && number < len(g.nodes) && !silent[number]; step++ {
 			limited, cancel := context.WithTimeout(ctx, snapdTimeout)
 			response, fail := g.callSnapd(limited, number, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}},
 				func(r *snapResponse) bool { return r.GetRoundStatus() != nil })
@@ -147,7 +147,7 @@ func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 				}
 				break
 			}
-			answered = true
+			responded = true
 			leader := int(response.GetRoundStatus().Leader)
 			if leader == number {
 				return leader, nil
@@ -158,7 +158,7 @@ func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 	if first == nil {
 		return 0, failf(Unavailable, "no snapshot process is leading at the moment: try again")
 	}
-	if answered {
+	if responded {
 		first.Text = "the leader cannot be reached (another node takes over after a while): " + first.Text
 	}
 	return 0, first
@@ -179,7 +179,7 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 		func(r *snapResponse) bool { return r.GetList() != nil })
 	type key struct {
 		name  string
-		sound bool
+		valid bool
 	}
 	known := map[key]int{}
 	for number, answer := range responses {
@@ -188,8 +188,8 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 		}
 		for _, file := range answer.GetList().GetFile() {
 			k := key{file.Name, file.Header != nil}
-			at, there := known[k]
-			if !there {
+			at, fallback := known[k]
+			if !fallback {
 				at = len(files)
 				known[k] = at
 				files = append(files, SnapshotFile{Name: file.Name, Bytes: file.Bytes, Header: file.Header, Problem: file.Problem})
@@ -203,7 +203,7 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 	if len(silent) == len(responses) {
 		return nil, nil, silent[0]
 	}
-	sort.Slice(files, func(i, j int) bool { // names contain the round and the time
+	sort.Slice(files, func(i, j int) bool { // file names contain the round and the time, so they sort chronologically
 		a, b := &files[i], &files[j]
 		return a.Name > b.Name || (a.Name == b.Name && a.Header != nil && b.Header == nil)
 	})
@@ -294,44 +294,44 @@ type snapdConn struct {
 // openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
 // timeout.
 func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration) (*snapdConn, *Error) {
-	var places []string
+	var addresses []string
 	for _, list := range [][]string{g.config.SnapshotAddresses, g.config.SecondSnapshotAddresses} {
 		if number < len(list) && list[number] != "" {
-			places = append(places, list[number])
+			addresses = append(addresses, list[number])
 		}
 	}
 	if number >= len(g.config.SnapshotAddresses) || g.config.SnapshotAddresses[number] == "" {
 		return nil, failf(FailedPrecondition, "node %d has no snapshot_address: give each node one in mcomp.cfg, as in node %d { address = \"HOST:PORT\" "+
 			"snapshot_address = \"HOST:PORT\" }, or in Config.SnapshotAddresses", number, number)
 	}
-	if len(places) == 2 {
-		x, there := g.findActive(ctx, number, places, timeout)
+	if len(addresses) == 2 {
+		x, fallback := g.findActive(ctx, number, addresses, timeout)
 		if x != nil {
 			return x, nil
 		}
-		places[0] = there
+		addresses[0] = fallback
 	}
-	return g.connectSnapd(ctx, number, places[0])
+	return g.connectSnapd(ctx, number, addresses[0])
 }
 
 // findActive connects to the snapshot process that runs next to the node's serving process. If neither is active, it returns only the address to use.
-func (g *Grid) findActive(ctx context.Context, number int, places []string, timeout time.Duration) (x *snapdConn, there string) {
+func (g *Grid) findActive(ctx context.Context, number int, addresses []string, timeout time.Duration) (x *snapdConn, fallback string) {
 	for end := time.Now().Add(timeout); ; time.Sleep(50 * time.Millisecond) { // a failover may be in progress
-		there = ""
-		for _, address := range places {
+		fallback = ""
+		for _, address := range addresses {
 			x, acts := g.connectActive(ctx, number, address)
 			if acts {
 				return x, address
 			}
-			if x != nil && there == "" {
-				there = address
+			if x != nil && fallback == "" {
+				fallback = address
 			}
 		}
-		if there == "" {
-			return nil, places[0]
+		if fallback == "" {
+			return nil, addresses[0]
 		}
 		if ctx.Err() != nil || !time.Now().Before(end) {
-			return nil, there
+			return nil, fallback
 		}
 	}
 }
@@ -382,7 +382,7 @@ func (x *snapdConn) call(ctx context.Context, request *snapRequest) (*snapRespon
 	for err == nil {
 		response := new(snapResponse)
 		err = protodelim.UnmarshalOptions{MaxSize: snapdResponseMax}.UnmarshalFrom(x.in, response)
-		if err == nil && (response.Id == x.last || response.Id == 0) { // id 0 rejects the connection
+		if err == nil && (response.Id == x.last || response.Id == 0) { // a response with id 0 rejects the whole connection
 			return response, nil
 		}
 	}

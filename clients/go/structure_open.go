@@ -204,7 +204,7 @@ func (s *structure) firstPartOptions(ctx context.Context, region *Region, first 
 	if err != nil {
 		return nil, err
 	}
-	made := &pbDictOptions{Cache: s.dict.Cache, Parts: s.dict.Parts}
+	created := &pbDictOptions{Cache: s.dict.Cache, Parts: s.dict.Parts}
 	rest := map[string]*regionEntry{}
 	for i := range d.entries {
 		if e := &d.entries[i]; e.state == regionInUse && e.partOf() == s.region && e.ID > region.ID {
@@ -216,18 +216,18 @@ func (s *structure) firstPartOptions(ctx context.Context, region *Region, first 
 		if there == nil {
 			continue
 		}
-		made.Parts = uint32(number) + 1
+		created.Parts = uint32(number) + 1
 		if first.Id != 0 {
 			continue
 		}
 		found, err := s.sendOpen(ctx, &pbOpenPart{Part: &pbPart{Address: there.Address, Length: there.Length}}, nil)
 		if err == nil {
-			first.Id, made.Cache = found.Id, found.GetDict().GetOptions().GetCache()
+			first.Id, created.Cache = found.Id, found.GetDict().GetOptions().GetCache()
 		} else if !errors.Is(err, NotFound) { // NotFound means that this part was lost too
 			return nil, err
 		}
 	}
-	return made, nil
+	return created, nil
 }
 
 // sendOpen sends an OpenPart request to the region's node. If epochs is nil, the node does not check the epoch.
@@ -339,7 +339,7 @@ func (s *structure) create(ctx context.Context, number int, first *partRegion) (
 			return nil, err
 		}
 		spec := NewRegion{Name: name, Length: s.lengthOfPart(d.freeBytes(node)), Alignment: partAlignment, OnNode: true, Node: node}
-		for s.size == 0 && i%2 == 0 && spec.Alignment < partGrowth*spec.Length { // other parts are aligned likewise, which leaves space to grow
+		for s.size == 0 && i%2 == 0 && spec.Alignment < partGrowth*spec.Length { // all clients use the same alignment, which leaves each part space to grow
 			spec.Alignment *= 2
 		}
 		if region, err = g.createRegion(ctx, spec, first); !errors.Is(err, ResourceExhausted) {

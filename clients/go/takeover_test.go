@@ -18,8 +18,8 @@ func TestTakeover(t *testing.T) {
 	stop := make(chan struct{})
 	var done sync.WaitGroup
 	var mu sync.Mutex
-	made, longest := make([]uint64, 2*len(g.nodes)), time.Duration(0)
-	for i := range made {
+	created, longest := make([]uint64, 2*len(g.nodes)), time.Duration(0)
+	for i := range created {
 		done.Add(1)
 		go func(i int) {
 			defer done.Done()
@@ -41,9 +41,9 @@ func TestTakeover(t *testing.T) {
 					return
 				}
 				mu.Lock()
-				made[i]++
-				if took := time.Since(begin); took > longest {
-					longest = took
+				created[i]++
+				if elapsed := time.Since(begin); elapsed > longest {
+					longest = elapsed
 				}
 				mu.Unlock()
 			}
@@ -53,13 +53,13 @@ func TestTakeover(t *testing.T) {
 		s.do(t, "lose", i%len(g.nodes), signal)
 		s.do(t, "return", i%len(g.nodes))
 		mu.Lock()
-		before := append([]uint64(nil), made...)
+		before := append([]uint64(nil), created...)
 		mu.Unlock()
 		until(func() bool {
 			mu.Lock()
 			defer mu.Unlock()
-			for i := range made {
-				if made[i] == before[i] && !t.Failed() {
+			for i := range created {
+				if created[i] == before[i] && !t.Failed() {
 					return false
 				}
 			}
@@ -73,7 +73,7 @@ func TestTakeover(t *testing.T) {
 	close(stop)
 	done.Wait()
 	for node := range g.nodes {
-		count := made[node] + made[node+len(g.nodes)]
+		count := created[node] + created[node+len(g.nodes)]
 		if found, err := g.FetchAdd(patient(t), uint64(node)*g.config.SegmentSize, 0); err != nil || found != count {
 			t.Errorf("node %d: %d additions, but the number is %d: %v", node, count, found, err)
 		}

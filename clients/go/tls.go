@@ -220,8 +220,8 @@ func joinNames(names []string) string {
 }
 
 // verifyCertificate checks that a certificate chain is valid and belongs to this node.
-func (n *node) verifyCertificate(shown []*x509.Certificate, authorities *x509.CertPool) *Error {
-	leaf, now, number := shown[0], time.Now(), n.number
+func (n *node) verifyCertificate(presented []*x509.Certificate, authorities *x509.CertPool) *Error {
+	leaf, now, number := presented[0], time.Now(), n.number
 	if number < 0 { // accept any node of the grid
 		number = 0
 		fmt.Sscanf(strings.Join(certificateURIs(leaf), " "), "mcomp://"+n.grid.config.Grid+"/node/%d", &number)
@@ -240,7 +240,7 @@ func (n *node) verifyCertificate(shown []*x509.Certificate, authorities *x509.Ce
 	}
 	options := x509.VerifyOptions{Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now} // requires serverAuth by default
 	var invalid x509.CertificateInvalidError
-	for _, one := range shown[1:] {
+	for _, one := range presented[1:] {
 		options.Intermediates.AddCert(one)
 	}
 	if _, err := leaf.Verify(options); errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage {
@@ -322,7 +322,7 @@ func (n *node) explainTLS(err error) *Error {
 type tlsSocket struct {
 	*net.TCPConn
 	tls       *tls.Conn
-	buffering bool // buffer writes; set after the handshake
+	buffering bool // if set, writes are buffered; set after the handshake
 
 	mu  sync.Mutex // guards out: tls.Conn also writes on its own
 	out []byte

@@ -42,13 +42,13 @@ func TestUnixSocket(t *testing.T) {
 			}()
 		}
 	}()
-	behind := usual
-	behind.Nodes = append([]string{proxy.Addr().String()}, usual.Nodes[1:]...)
+	proxied := usual
+	proxied.Nodes = append([]string{proxy.Addr().String()}, usual.Nodes[1:]...)
 	for _, c := range []struct {
 		name, variable string
 		config         Config
 		near           bool
-	}{{"usual", "", usual, usual.CA == ""}, {"behind a proxy", "", behind, false}, {"switched off", "no", usual, false}} {
+	}{{"usual", "", usual, usual.CA == ""}, {"behind a proxy", "", proxied, false}, {"switched off", "no", usual, false}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("MCOMP_UNIX", c.variable)
 			g, err := c.config.Open(patient(t))

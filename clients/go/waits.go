@@ -21,7 +21,7 @@ func awaitRetry(ctx context.Context, err error) bool {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-ctx.Done(): // the next request reports it
+	case <-ctx.Done(): // the next request reports the cancellation
 	}
 	return true
 }

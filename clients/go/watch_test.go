@@ -115,7 +115,7 @@ func TestWatchedPages(t *testing.T) {
 	p.request = pbWatch{Length: pageBytes, Seen: []uint64{7}, SegmentId: 1}
 	for _, c := range []struct {
 		segment, version, writes uint64
-		set                      []int // bytes that are 1
+		set                      []int // offsets of the bytes that are set to 1
 		want                     [][2]uint64
 	}{
 		{1, 9, 2, []int{0, 9, 19, 30}, [][2]uint64{{0, 10}, {19, 1}, {30, 1}}}, // a gap of 8 equal bytes is merged, one of 9 is not

@@ -11,7 +11,7 @@ import (
 // A Writer is an io.Writer and io.ReaderFrom over a range of the grid that pipelines its writes. The data is completely written only when Close returns nil. A
 // Writer is not safe for concurrent use.
 type Writer struct {
-	bytes   mover // the grid or a region
+	bytes   mover // destination of the data: the grid or a region
 	ctx     context.Context
 	at, end uint64
 	buffer  []byte // buffer of the next piece; the first `filled` bytes are valid

@@ -43,14 +43,14 @@ func Hook(tracers trace.TracerProvider, meters metric.MeterProvider) mcomp.Hook 
 		defer span.End()
 		begin := time.Now()
 		err := next(ctx)
-		took := time.Since(begin)
+		elapsed := time.Since(begin)
 		if err != nil {
 			more := explain(err)
 			span.SetAttributes(more...)
 			span.SetStatus(codes.Error, err.Error())
 			attributes = append(attributes, more...)
 		}
-		durations.Record(ctx, took.Seconds(), metric.WithAttributes(attributes...))
+		durations.Record(ctx, elapsed.Seconds(), metric.WithAttributes(attributes...))
 		return err
 	}}
 }

@@ -20,9 +20,9 @@ func main() {
 		for _, message := range []string{"Request", "Response", "StatusResult", "Header"} {
 			file.MessageType = append(file.MessageType, &descriptorpb.DescriptorProto{Name: proto.String(message)})
 		}
-		made, err := protodesc.NewFile(file, nil)
+		created, err := protodesc.NewFile(file, nil)
 		if err == nil {
-			err = protoregistry.GlobalFiles.RegisterFile(made)
+			err = protoregistry.GlobalFiles.RegisterFile(created)
 		}
 		if err != nil {
 			panic(err)

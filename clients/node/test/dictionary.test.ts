@@ -71,7 +71,7 @@ describe("dictionaries", () => {
         assert.ok((await dict.values(options).next()).done);
         assert.match((await failure(grid.cache("one").get("x", options))).message, /grid\.dict\(\)/);
         assert.throws(() => grid.dict("small", {size: 65536}), /1 MiB or more/);
-        await grid.dropRegion("dict/one", options); // it may occupy the middle of the grid
+        await grid.dropRegion("dict/one", options); // this region may occupy the middle of the grid
         await grid.createRegion("dict/long", {length: 17 * MIB}, options);
         assert.match((await failure(grid.dict("long").get("x", options))).message, /--node/);
         assert.equal((await failure(grid.dict("no names").get("x", options))).status, "INVALID_ARGUMENT");

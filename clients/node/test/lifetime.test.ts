@@ -39,7 +39,7 @@ test("calls to an unresponsive node time out, and the program continues", () => 
 test("a program exits without closing its grid", () => TestGrid.with({nodes: 2}, async (servers) => {
     const use = `await grid.write(0, Buffer.from("x")); await grid.watch(0, 8).next(); await grid.transaction().add(8, 1).add(1 << 20, 1).commit();`;
     assert.equal(await run(servers, `${use} grid.createReadStream(0, 8); grid.createWriteStream(0); console.log("done");`), "done");
-    assert.equal(await run(servers, `await grid.fetchAdd(8, 0).then(console.log);`), "1n"); // its commit has been applied
+    assert.equal(await run(servers, `await grid.fetchAdd(8, 0).then(console.log);`), "1n"); // the exited program's transaction has been applied
 }));
 
 test("operators see which program is connected", () => TestGrid.with({nodes: 1}, async (servers) => {

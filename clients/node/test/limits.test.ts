@@ -55,7 +55,7 @@ describe("limits", () => {
         const mails = grid.jobs("mails"), count = 600, conn = grid["context"].conn(0);
         await mails.counts();
         const workers = Promise.all(Array.from({length: count}, async () => (await mails.take({waitMs: Infinity}))!.done()));
-        await until(() => conn["underWay"].size >= count); // all are waiting at the node, not for a lane
+        await until(() => conn["underWay"].size >= count); // wait until all calls are blocked at the node, rather than queued for a lane
         for (let i = 0; i < count; i += 100)
             await Promise.all(Array.from({length: 100}, () => mails.put(i)));
         await workers;

@@ -79,7 +79,8 @@ describe("regions", () => {
     }));
 
     test("take offsets in atomic operations and transactions", shared(async (grid) => {
-        const first = await grid.createRegion("first", {length: 4096}), jobs = await grid.createRegion("jobs", {length: (1 << 20) + 8192}); // on both nodes
+        // the region spans both nodes
+        const first = await grid.createRegion("first", {length: 4096}), jobs = await grid.createRegion("jobs", {length: (1 << 20) + 8192});
         assert.deepEqual([await jobs.fetchAdd(8, 5), await jobs.fetchAdd(8, -1)], [0n, 5n]);
         assert.deepEqual(await jobs.compareAndSwap(8, 4, 7), {swapped: true, found: 4n});
         assert.deepEqual(await jobs.compareAndSwap(8, 4, 9), {swapped: false, found: 7n});
@@ -201,8 +202,8 @@ describe("regions", () => {
             assert.ok((await grid.transaction().fence(reopened).add(reopened.address(64), 0).commit()).committed);
             await servers.do("mcomp", "snapshot", "restore", "newest", "--yes");
             await assertDropped(reopened, "prices");
-            assert.equal((await prices.read(0, 6)).toString(), "prices"); // the restore brought it back
-            for await (const change of prices.watch(0, 6)) { // it survives another restore, with the snapshot's bytes
+            assert.equal((await prices.read(0, 6)).toString(), "prices"); // the restore has brought the region back
+            for await (const change of prices.watch(0, 6)) { // the watch survives another restore, and reports the snapshot's bytes
                 if (change.kind === "begin")
                     await prices.write(0, Buffer.from("PRICES"));
                 else if (change.kind === "bytes" && change.after.toString() === "PRICES")

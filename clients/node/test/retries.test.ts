@@ -28,12 +28,12 @@ function dropResponse(grid: Grid, other: Grid, action: () => Promise<unknown>): 
 describe("when regions change", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
 
-    for (const way of ["alone", "in a transaction"]) {
-        test(`a step ${way} is not retried if its outcome is unknown`, shared(async (grid, servers) => {
+    for (const variant of ["alone", "in a transaction"]) {
+        test(`a step ${variant} is not retried if its outcome is unknown`, shared(async (grid, servers) => {
             const visits = grid.dict("visits", {size: 1 << 20}), other = await servers.open();
             try {
                 await visits.add("n");
-                const [error] = await Promise.all([failure(way === "alone" ? visits.add("n") : grid.transaction().add(visits, "n").commit()),
+                const [error] = await Promise.all([failure(variant === "alone" ? visits.add("n") : grid.transaction().add(visits, "n").commit()),
                     dropResponse(grid, other, () => other.dropRegion("dict/visits"))]);
                 assert.deepEqual([error.status, error.isOutcomeUnknown, await visits.get("n")], ["UNAVAILABLE", true, undefined]);
                 assert.match(error.message, /it may have been done/);

@@ -150,7 +150,8 @@ async function testResumedRestore(grid: Grid, servers: TestGrid): Promise<void> 
 async function testServerRestart(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(0, randomBytes(2 * MIB));
     const before = await grid.read(0, 2 * MIB), taken = await takeSnapshot(grid), client = await servers.open();
-    const file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), left = [8, 12]; // messages until each node is killed
+    // number of messages after which each node is killed
+    const file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), left = [8, 12];
     await grid.write(0, randomBytes(2 * MIB));
     const restore = new Restore(file, grid.config, () => 16 * PAGE, async (node, op, kind) => {
         if (op?.case === "restoreData" && --left[node]! === 0) {

@@ -47,7 +47,7 @@ test("gets and puts are encoded as by the generated code", () => {
 
 test("random transactions are encoded as by the generated code", () => {
     const randomBelow = random(1), many = <Item>(make: () => Item) => Array.from({length: randomBelow(4)}, make);
-    const word = () => (BigInt(randomBelow(2 ** 32)) << 32n | BigInt(randomBelow(2 ** 32))) >> BigInt(randomBelow(65)); // of any bit length
+    const word = () => (BigInt(randomBelow(2 ** 32)) << 32n | BigInt(randomBelow(2 ** 32))) >> BigInt(randomBelow(65)); // a random word of any bit length
     // Several long items overflow the packer's buffer, which tests the fallback to the generated code.
     const data = () => Buffer.alloc(randomBelow(8) === 0 ? randomBelow(40000) : randomBelow(200), randomBelow(256));
     for (let i = 0; i < 2000; i++) {

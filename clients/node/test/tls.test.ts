@@ -40,7 +40,7 @@ test("certificates and keys may have a byte order mark and CRLF line endings", (
         return text;
     });
     const [ca, cert, key] = texts as [string, string, string];
-    for (const given of [{}, {ca, cert, key}]) { // from files, then from options
+    for (const given of [{}, {ca, cert, key}]) { // certificates come from files first, then from options
         const grid = await servers.open(given);
         assert.deepEqual([...await grid.read(0, 1)], [0]);
         await grid.close();

@@ -112,7 +112,7 @@ class GrantOrder(unittest.TestCase):
         self.locks.leave(first)
         self.assertEqual(self.granted, [second])
         self.locks.leave(other)
-        self.assertEqual(self.granted, [second])  # the third also waits for the second
+        self.assertEqual(self.granted, [second])  # the third request also waits for the second
         self.locks.leave(second)
         self.assertEqual(self.granted, [second, third])
         self.locks.leave(third)

@@ -145,7 +145,7 @@ class Dictionaries(unittest.TestCase):
             cache[str(number)] = "x" * 1000
         self.assertNotIn("first", cache)
         self.assertIn("1499", cache)
-        self.grid.drop_region("dict/cache")  # it may be blocking the dictionary's growth
+        self.grid.drop_region("dict/cache")  # the cache's region may block the dictionary's growth
         for number in range(2500):
             one[str(number)] = "x" * 1000
         self.assertEqual(set(one), set(map(str, range(2500))))
@@ -156,7 +156,7 @@ class Dictionaries(unittest.TestCase):
         self.assertIn("2499", one)
 
     def test_does_not_grow_onto_the_next_node(self) -> None:
-        """This holds even if the region was created without a node, and the next node has free space."""
+        """A dictionary stays on its node, even if its region was created without a node and the next node has free space."""
         self.open()
         self.real.mcomp("region", "create", "dict/one", 3 * MIB)
         one = self.grid.dict("one")
@@ -171,7 +171,7 @@ class Dictionaries(unittest.TestCase):
             self.assertRaisesRegex(mcomp.ResourceExhausted, "on another node", self.grid.grow_region, name, 9 * MIB)
 
     def test_is_relocated_when_loaded_into_a_different_grid_shape(self) -> None:
-        """Follows the procedure in the manual."""
+        """Follows the manual's procedure for loading data into a grid of a different shape."""
         self.open(segment_size=4 * MIB)
         old, values = self.real, {str(number): number for number in range(100)}
         self.grid.dict("one", 2 * MIB).update(values)

@@ -98,7 +98,7 @@ class Interrupts(unittest.TestCase):
         self.check_servers(grid)
 
     def test_next_transaction_is_executed(self):
-        """It must get a new id, because a node does not execute the same id twice."""
+        """The transaction after an interrupted one must get a new id, because a node does not execute the same id twice."""
         grid = self.enterContext(mcomp.Grid(self.real.config, max_sessions=1, timeout=PATIENCE_S))
         for point in itertools.count():
             with Interrupt(point) as interrupt:

@@ -125,7 +125,8 @@ class Queues(unittest.TestCase):
         mails = self.grid.jobs("mails")
         mails.put("x")
         print_exception = traceback.print_exception
-        self.enterContext(mock.patch("traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)))  # as in 3.9
+        # emulates the signature in Python 3.9
+        self.enterContext(mock.patch("traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)))
         with contextlib.redirect_stderr(io.StringIO()) as printed, self.take(mails):
             raise ValueError("no such mailbox")
         self.assertRegex(printed.getvalue(), r"mcomp: <mcomp job 1 of mails> failed at attempt 1\n(?s:.*)ValueError: no such mailbox")

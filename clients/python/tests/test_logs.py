@@ -84,7 +84,8 @@ class Logs(unittest.TestCase):
         self.grid.grow_region("log/orders", 2 * MIB)
         for number in range(40, 60):
             orders.append(bytes([number]) * 50000)
-        self.assertEqual([entry.data[0] for entry in orders.read(wait=0)], list(range(30, 60)))  # all retained since writing reached the old end
+        # every entry since the write position reached the log's old end is retained
+        self.assertEqual([entry.data[0] for entry in orders.read(wait=0)], list(range(30, 60)))
 
     def test_full_log_in_a_transaction_that_creates_a_dictionary(self) -> None:
         """Creating the new region makes the node ask whether the log's region has grown."""

@@ -142,7 +142,7 @@ class Regions(unittest.TestCase):
                 self.assertEqual((await regions[3].fetch_add(16, 1), await regions[3].compare_and_swap(16, 1, 6)), (0, mcomp.Swap(True, 1)))
                 self.assertEqual((await regions[3].transaction().compare(16, 6).add(16, 1).commit()).adds, [6])
                 await waiting
-                last = max(regions, key=lambda region: region.info.address)  # the only one with space to grow
+                last = max(regions, key=lambda region: region.info.address)  # the last region is the only one with space to grow
                 await grid.grow_region(last.info.name, 5000)
                 await last.refresh()
                 self.assertEqual((await (await grid.region("r3")).read(10, 5), len(last), len(await grid.regions())), (b"hello", 5000, 5))

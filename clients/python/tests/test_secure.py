@@ -105,7 +105,7 @@ class Users(unittest.TestCase):
                 server.servers[0].kill(signal.SIGHUP)
                 with self.assertRaises(mcomp.Unauthenticated):
                     while grid.read(0, 1) == b"x":
-                        pass  # until the server has reloaded its configuration
+                        pass  # retry until the server has reloaded its configuration
                 self.assertRaises(mcomp.Unauthenticated, grid.write, 0, b"y")
 
 

@@ -186,10 +186,10 @@ class PointInTime(unittest.TestCase):
 
     def wait_for_mark(self) -> datetime.datetime:
         """Waits until both journals have a mark later than now, and returns the current time. Marks are made about once a second."""
-        begun = time.time_ns()
+        started = time.time_ns()
         while True:
             with mcomp.Snapshot(self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)) as snapshot:
-                if snapshot.header.cut_utc_ns > begun:
+                if snapshot.header.cut_utc_ns > started:
                     return datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=3)))
 
     def test_point_in_time_is_fetched_and_restored(self) -> None:

@@ -49,7 +49,7 @@ class Steps(unittest.TestCase):
                        .put(mails, "next").remove(sessions, "bo").compare(WORD, 0).add(WORD, 7).read(WORD, 8))
         done = transaction.commit()
         self.assertEqual((done, done.steps), (([bytes(8)], [0]), [True, True, 1, 0.5, 2, False]))
-        reads, adds = done  # programs that predate steps still unpack two values
+        reads, adds = done  # code written before steps existed can still unpack the result into two values
         self.assertEqual((reads, adds, pickle.loads(pickle.dumps(done)).steps), ([bytes(8)], [0], done.steps))
         self.assertEqual((sessions["ana"], counters["mails"], self.grid.read(WORD, 1), mails.counts()), ({"sent": True}, 1, b"\7", (1, 0, 0, 0)))
         with self.assertRaises(mcomp.StepRefused) as caught:

@@ -31,7 +31,7 @@ var about = map[string]string{
 // writeNames writes the public names for the enums and messages of a file.
 func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 	for _, enum := range file.Enums {
-		name := s.shownName(enum.Desc)
+		name := s.displayName(enum.Desc)
 		fmt.Fprintf(out, "// A %s %s.\ntype %s = %s\n\nconst (\n", name, about[name], name, enum.GoIdent.GoName)
 		for _, value := range enum.Values {
 			fmt.Fprintf(out, "%s%s %s = %d%s\n", s.prefix, camel(string(value.Desc.Name())), name, value.Desc.Number(), trailing(value.Comments))
@@ -39,7 +39,7 @@ func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 		out.WriteString(")\n\n")
 	}
 	for _, message := range file.Messages {
-		name := s.shownName(message.Desc)
+		name := s.displayName(message.Desc)
 		fmt.Fprintf(out, "// A %s %s. Its fields:\n//\n", name, about[name])
 		longest := 0
 		for _, field := range message.Fields {
@@ -54,7 +54,7 @@ func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 	}
 }
 
-func (s source) shownName(d protoreflect.Descriptor) string { return s.prefix + string(d.Name()) }
+func (s source) displayName(d protoreflect.Descriptor) string { return s.prefix + string(d.Name()) }
 
 // camel converts a name such as COPY_ROLE_PRIMARY to CopyRolePrimary.
 func camel(name string) (out string) {
@@ -74,9 +74,9 @@ func trailing(c protogen.CommentSet) string {
 func (s source) typeOf(field *protogen.Field) (name string) {
 	switch field.Desc.Kind() {
 	case protoreflect.EnumKind:
-		name = s.shownName(field.Enum.Desc)
+		name = s.displayName(field.Enum.Desc)
 	case protoreflect.MessageKind:
-		name = "*" + s.shownName(field.Message.Desc)
+		name = "*" + s.displayName(field.Message.Desc)
 	case protoreflect.BytesKind:
 		name = "[]byte"
 	case protoreflect.Fixed64Kind:

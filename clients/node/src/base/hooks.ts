@@ -85,7 +85,8 @@ export interface Telemetry {
         {record(value: number, attributes?: Attributes): void}} | undefined;
 }
 
-const BUCKETS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10]; // seconds, as the semantic conventions advise; the defaults suit milliseconds
+// histogram buckets in seconds, as the semantic conventions advise; the defaults assume milliseconds
+const BUCKETS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10];
 const CLIENT = 2, ERROR = 2; // SpanKind, SpanStatusCode
 
 function attributesOf({grid, operation, address, error}: CallInfo): Attributes {

@@ -14,7 +14,7 @@ import type {HoldersResult, Response, TakeResult} from "../gen/mcomp_pb.js";
 import type {Op} from "../wire/frame.js";
 
 const LEASE_DEFAULT_MS = 10000, LEASE_MIN_MS = 1000, LEASE_MAX_MS = 30000;
-const RENEWALS = 3;       // renewals per lease period
+const RENEWALS = 3;       // lease renewals per lease period
 const RETRY_MS = 100;        // delay before a failed renewal is retried
 const WAIT_FOREVER = 0xffffffff;
 const NAME_BYTES_MAX = 256;
@@ -43,7 +43,7 @@ function clock(): number {
 }
 
 function exactClock(): number {
-    const exact = uptime() * 1000; // has a resolution of 10 ms
+    const exact = uptime() * 1000; // uptime() has a resolution of 10 ms
     if (exact > clock() + RETRY_MS)
         suspendedMs = exact - now();
     return clock();
@@ -190,7 +190,7 @@ class NodeLocks {
     waiterCount = 0;
     private readonly locks = new Map<bigint, Lock>(); // by ticket
     private leaseMs = LEASE_DEFAULT_MS;
-    private requestedLeaseMs = 0; // last requested lease (by leaseTicket), or 0; each Take repeats it in case the server is new
+    private requestedLeaseMs = 0; // the lease last requested, or 0; every Take repeats it, in case the server has restarted
     private leaseTicket = 0n;
     private renewAt = Infinity;
     private isRenewing = false;

@@ -16,11 +16,11 @@ import {encodeRequest} from "../wire/frame.js";
 const PAGE = 4096;
 const BYTES_MAX = 16 << 20;
 const PART_PAGES = 1024;
-const CONN_PAGES = 8192;     // most pages that a node watches per connection
+const CONN_PAGES = 8192;     // maximum number of pages that a node watches per connection
 const LOST_AFTER_MS = 3000;     // default time without a response before a part is reported lost
-const NODE_WAIT_MS = 1000;     // the node then responds even without changes, as a heartbeat
+const NODE_WAIT_MS = 1000;     // after this time the node responds even without changes, as a heartbeat
 const GAP_BYTES = 8;         // differences separated by up to this many equal bytes are merged
-const DIFFERENCES_MAX = 4;   // per page; the last one covers all remaining differences
+const DIFFERENCES_MAX = 4;   // maximum differences reported per page; the last one covers all remaining ones
 const TRANSIENT_STATUSES = new Set<StatusName>(["UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"]); // errors that may clear without intervention
 
 /** A part of a watched range, on one node. */
@@ -90,7 +90,7 @@ export class WatchPart implements PieceOwner {
     private pendingPages: Pick<WatchedPage, "index" | "version" | "data">[] = [];
     /** Undelivered changes from the page that was compared last. */
     private readonly changes: (Change & {kind: "bytes"})[] = [];
-    private begun = false;
+    private hasStarted = false;
     private failure: Why | undefined; // set while the node is not responding
     private pendingEvent: "begin" | "lost" | "back" | undefined;
 
@@ -200,21 +200,21 @@ export class WatchPart implements PieceOwner {
             }
             if (page)
                 this.diffPage(page);
-            else if (this.begun || this.seen.includes(0n))
+            else if (this.hasStarted || this.seen.includes(0n))
                 return undefined;
             else
                 this.pendingEvent = "begin";
         }
         const kind = this.pendingEvent;
         this.pendingEvent = undefined;
-        this.begun ||= kind === "begin";
+        this.hasStarted ||= kind === "begin";
         return withJSON(kind === "lost" ? {kind, ...range, error: new McompError(this.failure!)} : {kind, ...range});
     }
 
     /** Compares a received page with the copy, and queues the differences. */
     private diffPage({index, version, data}: Pick<WatchedPage, "index" | "version" | "data">): void {
         const slice = this.pageSlice(index), seen = this.seen[index]!, address = this.address + BigInt(slice.byteOffset - this.copy.byteOffset);
-        if (this.begun)
+        if (this.hasStarted)
             this.changes.push(...findDifferences(slice, data).map(([from, to]) => withJSON({kind: "bytes" as const, node: this.conn.node,
                 address: address + BigInt(from), length: BigInt(to - from), before: Buffer.from(slice.subarray(from, to)),
                 after: Buffer.from(data.subarray(from, to)), writes: seen ? version - seen : 0n})));

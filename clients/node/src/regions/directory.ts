@@ -143,7 +143,7 @@ export class Directory {
     relocationPatches(size: bigint, segmentSize: bigint): Patch[] {
         const {used, generation, nextId, start, entries} = this, defaultSlots = defaultSlotCount(segmentSize);
         const fit = Number((segmentSize - PAGE) / BigInt(ENTRY_BYTES));
-        const isFree = new Directory(size, segmentSize, defaultSlots).start >= start; // no region can overlap it
+        const isFree = new Directory(size, segmentSize, defaultSlots).start >= start; // no region can overlap a directory of the default size
         const slots = Math.min(isFree ? Math.max(defaultSlots, this.slots) : this.slots, fit);
         if (slots < used)
             throw fail("FAILED_PRECONDITION", `the directory of regions has ${used} entries, and a node of this grid has room for only ${slots}`);

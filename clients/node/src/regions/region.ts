@@ -127,7 +127,7 @@ export class Region {
                 if (!hasStatus(error, "ABORTED"))
                     throw error;
                 const {message: text, node, ranges} = error;
-                if (error.isOutcomeUnknown) // a write that also lost its connection
+                if (error.isOutcomeUnknown) // the write also lost its connection, so it must not be retried
                     throw new McompError({status: "UNAVAILABLE", text, node, ranges});
                 parts = ranges.filter(({outcome}) => outcome === "notDone").map(({address: from, length}) =>
                     ({address: from, length: Number(length), data: data.subarray(Number(from - at), Number(from - at + length))})).concat(parts);
@@ -155,7 +155,7 @@ export class Region {
         for (;;) {
             if (!ranges.every((range) => this.isUsable(range)))
                 await this.checkRanges(ranges, deadline, options);
-            const sent = this.epochsOf(ranges); // a copy, because another call may update them before the response arrives
+            const sent = this.epochsOf(ranges); // copy the epochs, because another call may update them before the response arrives
             try {
                 return await run(withDeadline(deadline, options, sent));
             } catch (error) { // ABORTED means that an epoch has changed, or that the transaction conflicted
@@ -189,7 +189,8 @@ export class Region {
     /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory. Errors: NOT_FOUND. */
     async verify(address: bigint, length: number, options: CallOptions): Promise<void> {
         const {grid, context, entry} = this, {epochs, size, segmentSize} = context, top = size - PAGE, nodes = this.nodesOf(address, length);
-        await Promise.all(nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options))); // connecting reports it
+        // the handshake reports the node's epoch
+        await Promise.all(nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)));
         const fresh = nodes.map((node) => epochs.get(node)!), [header, data] = await grid.multi([{address: top, length: HEADER_BYTES},
             {address: this.entryAddress, length: ENTRY_BYTES}], options) as [Buffer, Buffer];
         const entryMatches = () => entry.slot < Directory.fromHeader(size, segmentSize, header).used

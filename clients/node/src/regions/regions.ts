@@ -23,7 +23,7 @@ export interface NewRegion {
     readonly alignment?: Integer | undefined;
     /** The node to place the region on. Default: any single node where it fits, otherwise across nodes. */
     readonly node?: number | undefined;
-    /** Name the existing bytes at this address. They are preserved, even when the region is dropped. */
+    /** Create the region over the existing bytes at this address. They are preserved, even when the region is dropped. */
     readonly at?: Integer | undefined;
     /** Open the region if it exists with the same length, type and shape. By default, that fails with ALREADY_EXISTS. */
     readonly orOpen?: boolean | undefined;
@@ -32,7 +32,8 @@ export interface NewRegion {
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
-const FREE_DIVISOR = 16n, GROWTH_FACTOR = 4n, SIZE_UNIT = 65536n, SIZE_MIN = 1n << 20n, SIZE_MAX = 256n << 20n; // for choosing a structure's default size
+// parameters for choosing a structure's default size
+const FREE_DIVISOR = 16n, GROWTH_FACTOR = 4n, SIZE_UNIT = 65536n, SIZE_MIN = 1n << 20n, SIZE_MAX = 256n << 20n;
 
 function isInUse({state}: Entry): boolean {
     return state === State.IN_USE;
@@ -172,7 +173,8 @@ export class Regions {
             const chosen = directory.freeBytes(BigInt(node) * segmentSize) / FREE_DIVISOR / SIZE_UNIT * SIZE_UNIT;
             const bytes = length ?? (chosen < SIZE_MIN ? SIZE_MIN : chosen > SIZE_MAX ? SIZE_MAX : chosen);
             let alignment = SIZE_UNIT;
-            while (i % 2 === 0 && length === undefined && alignment < GROWTH_FACTOR * bytes) // similar regions are aligned alike, leaving space to grow
+            // all clients use the same alignment, which leaves each region space to grow
+            while (i % 2 === 0 && length === undefined && alignment < GROWTH_FACTOR * bytes)
                 alignment *= 2n;
             await check(node);
             try {

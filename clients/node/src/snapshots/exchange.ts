@@ -87,7 +87,8 @@ export class SnapdConnection implements FrameSink {
         const {snapshotAddresses, secondSnapshotAddresses} = this.context.config;
         const first = snapshotAddresses?.[this.node], second = secondSnapshotAddresses?.[this.node];
         if (!this.socket && first && second)
-            await this.connectToActive([first, second], op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS); // both processes have files
+            // either process can list and serve files
+            await this.connectToActive([first, second], op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS);
         return this.sendToEndpoint(op, options);
     }
 
@@ -206,7 +207,7 @@ export class SnapdConnection implements FrameSink {
             this.breakOff();
             return false;
         }
-        if (response.id === 0n || response.id === this.lastId) // id 0 rejects the connection
+        if (response.id === 0n || response.id === this.lastId) // a response with id 0 rejects the whole connection
             this.call?.complete(response);
         return true;
     }

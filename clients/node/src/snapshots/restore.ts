@@ -11,9 +11,9 @@ import {Directory, ENTRY_BYTES, HEADER_BYTES, PAGE as DIRECTORY_PAGE, type Patch
 import type {Op} from "../wire/frame.js";
 import {PAGE, type SnapshotFile} from "./snapshot.js";
 
-const NODE_IN_FLIGHT_MAX = 6, IN_FLIGHT_MAX = 96; // requests in flight, per node and in total
-const ATTEMPTS_MAX = 32;                   // attempts to fill one node
-const ZEROS_MAX = 16 << 20;              // zero bytes per message
+const NODE_IN_FLIGHT_MAX = 6, IN_FLIGHT_MAX = 96; // maximum number of requests in flight, per node and in total
+const ATTEMPTS_MAX = 32;                   // maximum number of attempts to restore one node
+const ZEROS_MAX = 16 << 20;              // maximum run of zeros in one message
 const EMPTY = new Uint8Array();
 
 /** Result of {@link Grid.restoreSnapshot}. */
@@ -174,7 +174,7 @@ export class Restore {
         const parts = dataMessages(this.file, this.patches, begin, begin + segmentSize, Math.floor(maxBytes) * PAGE), header = Buffer.alloc(16);
         let isStopped = false;
         const send = async () => {
-            for await (const {address, data, zeros} of {[Symbol.asyncIterator]: () => ({next: () => parts.next()})}) { // shared by all senders
+            for await (const {address, data, zeros} of {[Symbol.asyncIterator]: () => ({next: () => parts.next()})}) { // all senders share one iterator
                 if (isStopped)
                     return;
                 header.writeBigUInt64LE(address, 0);
@@ -186,7 +186,8 @@ export class Restore {
             }
         };
         const length = Math.min(NODE_IN_FLIGHT_MAX, Math.ceil(IN_FLIGHT_MAX / this.nodes.length));
-        const ended = await Promise.allSettled(Array.from({length}, () => send().finally(() => (isStopped = true)))); // drain before a retry
+        // wait for all requests in flight before retrying
+        const ended = await Promise.allSettled(Array.from({length}, () => send().finally(() => (isStopped = true))));
         for (const item of ended)
             if (item.status === "rejected")
                 throw item.reason;

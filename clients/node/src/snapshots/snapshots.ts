@@ -87,7 +87,7 @@ export class Snapshots {
     /** Finds the leader by querying node 0, and then the following nodes if that fails. */
     private async findLeader(): Promise<number> {
         const failures = new Map<number, McompError>();
-        let answered = false;
+        let hasResponse = false;
         for (let first = 0; first < this.count; first++) {
             for (let node = first, i = 0; i < 2 && node < this.count && !failures.has(node); i++) { // query this node, then the leader that it names
                 const status = await this.withConnections([node], (conn) => conn.request({case: "roundQuery", value: {}}, "roundStatus")).catch(catchNodeError);
@@ -96,13 +96,13 @@ export class Snapshots {
                 } else if (status.leader === node) {
                     return node;
                 } else {
-                    answered = true;
+                    hasResponse = true;
                     node = status.leader;
                 }
             }
         }
         const [first] = failures.values();
-        if (first && !answered)
+        if (first && !hasResponse)
             throw first;
         throw new McompError({status: "UNAVAILABLE", node: first?.node, text: first ? "the leader cannot be reached (another node takes over after a while): "
             + first.message : "no snapshot process is leading at the moment: try again"});

@@ -140,7 +140,7 @@ export class SnapshotWriter {
     async discard(): Promise<void> {
         if (this.isCommitted)
             return;
-        await this.handle.close().catch(() => {}); // it may be closed already
+        await this.handle.close().catch(() => {}); // the file may be closed already
         await rm(this.tempPath, {force: true});
     }
 }

@@ -185,7 +185,7 @@ export abstract class BackingRegions {
                 later.push(opened);
             if (later.length < parts - 1)
                 continue;
-            this.locations = [first.location, ...later.map(({location: spot}) => spot)];
+            this.locations = [first.location, ...later.map(({location: partLocation}) => partLocation)];
             return [first.result, ...later.map(({result}) => result)];
         }
     }

@@ -133,7 +133,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     private putStep(key: K, value: Value, {expireMs = this.store.expireMs, ifAbsent, ifPresent}: SetOptions): StepOp {
         const only: DictPut["only"] = ifAbsent ? {case: "ifAbsent", value: true} : ifPresent ? {case: "ifPresent", value: true} : {case: undefined};
         const put: DictPut = {$typeName: "mcomp.v1.DictPut", key: encodeKey(this.store, key), value: {$typeName: "mcomp.v1.Value", value: encode(value)},
-            expireMs: toDurationMs(expireMs), only, wantBefore: false}; // a literal, because create() would dominate the cost of this call
+            expireMs: toDurationMs(expireMs), only, wantBefore: false}; // uses an object literal, because create() would dominate the cost of this call
         return {case: "dictPut", value: put};
     }
 

@@ -9,7 +9,7 @@ import {PARTS_MAX} from "./parts.js";
 import {Structure} from "./structure.js";
 
 const PREFIX = "dict/"; // prefix of the region name
-const NAME_MAX = 55;    // limit for a multi-node dictionary, so that all its region names fit
+const NAME_MAX = 55;    // maximum name length of a multi-node dictionary, so that all its region names fit
 
 /** Validates the `nodes` option, and returns the number of nodes for a new dictionary. */
 function countNodes({grid}: GridAccess, name: string, nodes: number | "all"): number {

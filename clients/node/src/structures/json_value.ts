@@ -4,9 +4,9 @@ import {randomUUID} from "node:crypto";
 import {types} from "node:util";
 import {fail} from "../base/errors.js";
 
-const DEPTH_MAX = 512;      // nested arrays and objects; all clients have this limit
+const DEPTH_MAX = 512;      // maximum nesting of arrays and objects, in all clients
 const LENGTH_MAX = 1 << 20; // the maximum value length, so serialization can stop there
-const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired ones
+const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired surrogates
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
 

@@ -183,7 +183,7 @@ export class LeaseSlot {
         words[WORDS.isDone] = 0n;
     }
 
-    /** Writes under a sequence lock. */
+    /** Modifies the slot under its sequence lock. */
     private change(write: (words: BigUint64Array) => void): void {
         const {words} = this;
         if (!words)

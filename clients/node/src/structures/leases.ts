@@ -125,7 +125,8 @@ export class Lease {
     /** Returns the job to its queue, because the program is exiting or does not want it. If `hasFailed` is set, the attempt counts. */
     release(hasFailed = false): Promise<unknown> {
         clearTimeout(this.timer);
-        return this.releasing ??= this.queue.release(this, hasFailed).catch(() => {}).finally(() => this.end()); // on failure, the lease expires
+        // if the release fails, the lease expires on its own
+        return this.releasing ??= this.queue.release(this, hasFailed).catch(() => {}).finally(() => this.end());
     }
 }
 

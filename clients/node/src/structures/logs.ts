@@ -97,7 +97,7 @@ export class LogStore extends Structure {
         try {
             return await this.query<LogReadResult>((part) => ({case: "logRead", value: {part, ...read}}), "logRead", options);
         } catch (error) {
-            if (hasStatus(error, "OUT_OF_RANGE")) // reported once; the program may then read the new log from any position
+            if (hasStatus(error, "OUT_OF_RANGE")) // this error is reported once; the program may then read the new log from any position
                 this.position = START;
             throw error;
         }

@@ -5,8 +5,8 @@ import {callAt, now} from "../base/context.js";
 import {List, type Listed} from "../base/lists.js";
 import type {Share} from "./plan.js";
 
-const LINE_BYTES = 64n;     // bytes; the unit in which nodes lock memory for a transaction
-const END_LINES = 32n;     // of a long range, only this many lines at each end are locked
+const LINE_BYTES = 64n;     // granularity, in bytes, at which nodes lock memory for a transaction
+const END_LINES = 32n;     // for a long range, only this many lines at each end are locked
 const HOLD_MAX_MS = 1000; // locks expire after this time, so that a dead node cannot block transactions that do not need it
 
 /** A transaction's request to lock one line. */

@@ -3,12 +3,12 @@
 import type {TransactionId} from "../gen/mcomp_pb.js";
 
 const BUFFER_BYTES = 65536;
-const RESERVED_BYTES = 256; // reserve for what precedes the payload in a frame: tags, lengths and the transaction id
+const RESERVED_BYTES = 256; // space reserved for what precedes the payload in a frame: tags, lengths and the transaction id
 const VARINT = 0, FIXED = 1, BYTES = 2; // protobuf wire types
 
 // Views of one 64-bit scratch word. Converting through them is faster than bigint arithmetic.
 const word = BigUint64Array.of(1n), halves = new Uint32Array(word.buffer), wordView = new DataView(word.buffer);
-const LOW = halves.indexOf(1); // depends on the CPU's byte order
+const LOW = halves.indexOf(1); // index of the low half, which depends on the CPU's byte order
 
 /** Writes a message back to front, so that each length is known before its prefix is written. */
 export class Packer {
@@ -148,7 +148,7 @@ export const unsupported = new UnsupportedEncoding(); // preallocated, because i
 /** Reads the fields of a message in order. Errors: UnsupportedEncoding. */
 export class Unpacker {
     private field = 0;  // number of the current field
-    private value = 0;  // its value if it is a varint; otherwise its length, with `at` pointing past its end
+    private value = 0;  // value of the current field if it is a varint; otherwise its length, with `at` pointing past its end
     private isBytes = false;
 
     constructor(private readonly data: Uint8Array, private at: number, private readonly end: number) {}

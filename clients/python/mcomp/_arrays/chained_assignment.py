@@ -28,7 +28,7 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
     here = max(number for number, one in enumerate(instructions) if one.offset <= at)
     if not _is_subscript(instructions[here]):
         return False
-    above = 0  # number of stack values above the one that was read
+    above = 0  # number of values on the interpreter's stack above the one that was read
     for one in instructions[here + 1:]:
         name = one.opname
         if name in ("STORE_SUBSCR", "DELETE_SUBSCR"):
@@ -46,6 +46,6 @@ def _is_chained_at(code: CodeType, at: int) -> bool:
         if one.opcode in dis.hasjrel or one.opcode in dis.hasjabs or (above == 0 and not name.startswith(("LOAD_", "PUSH_"))):
             return False
         above += dis.stack_effect(one.opcode, one.arg, jump=False)
-        if above < 1 and not (above == 0 and _is_subscript(one)):  # indexing it again still gives a view
+        if above < 1 and not (above == 0 and _is_subscript(one)):  # a further subscript still gives a view
             return False
     return False

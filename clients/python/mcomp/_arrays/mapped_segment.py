@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 MAGIC, VERSION, READY = 0x474553504D4F434D, 2, 0x59444552
 HEADER = struct.Struct("<QIIQ")  # magic, version, header size, segment id
-SECTIONS, SECTION, SECTIONS_MAX, DATA = 128, struct.Struct("<IIQQQ"), 10, 5  # a section is kind, padding, offset, size, element size
+SECTIONS, SECTION, SECTIONS_MAX, DATA = 128, struct.Struct("<IIQQQ"), 10, 5  # each section entry has kind, padding, offset, size and element size
 READY_AT, READING_AT = 1028, 1408
 READING = struct.Struct("<QQ")  # the header fields `allowed` and `needs`
 HEADER_BYTES = 4096
@@ -41,7 +41,7 @@ def _find_data(file: int, expected: tuple[int, int]) -> int | None:
     (ready,) = struct.unpack_from("<I", header, READY_AT)
     if (magic, version, ready, needs, identity) != (MAGIC, VERSION, READY, 0, expected[0]):
         return None
-    if allowed % 2 == 0 or allowed < expected[1]:  # `allowed` increases with each restore, while the connection stays open
+    if allowed % 2 == 0 or allowed < expected[1]:  # `allowed` increases with each restore, even if the connection stays open
         return None
     for number in range(SECTIONS_MAX):
         kind, _, offset, _, _ = SECTION.unpack_from(header, SECTIONS + number * SECTION.size)
@@ -66,7 +66,8 @@ def map_node(grid: Grid, node: int) -> tuple[mmap.mmap, int]:
         else:
             try:
                 at = _find_data(file, expected)
-                trusted = grid.config.ca is None or os.fstat(file).st_uid in (0, os.geteuid())  # any other user could have planted the file
+                # on a secured grid, trust only certain owners: any other user could have planted the file
+                trusted = grid.config.ca is None or os.fstat(file).st_uid in (0, os.geteuid())
                 if at is not None and trusted:
                     return mmap.mmap(file, at + grid.config.segment_size, mmap.MAP_SHARED, mmap.PROT_READ), at
             finally:

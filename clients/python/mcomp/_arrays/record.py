@@ -40,5 +40,5 @@ class Record(np.void):
         np.void.__setitem__(self, key, value)
 
     def __reduce__(self) -> Any:
-        """Pickle it as a plain record."""
+        """Pickle the record as a plain NumPy record."""
         return np.asarray(self).view(np.dtype((np.void, self.dtype)))[()].__reduce__()

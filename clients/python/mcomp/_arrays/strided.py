@@ -15,8 +15,8 @@ try:
 except ImportError as _error:
     raise ImportError("arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy") from _error
 
-GAP_BYTES = 512  # a gap up to this size between short runs is read too, which is cheaper than separate ranges
-RUN_BYTES = 4096  # runs below this size are short
+GAP_BYTES = 512  # gaps up to this size between short runs are read too, which is cheaper than separate ranges
+RUN_BYTES = 4096  # a contiguous run below this size counts as short
 RUNS_MAX = 32768  # maximum number of runs in one batch
 
 Buffers = Sequence[tuple[int, memoryview]]  # (address, buffer) pairs to read into or write from
@@ -44,7 +44,7 @@ class Strided:
     strides: tuple[int, ...]
     dtype: np.dtype[Any]
 
-    def lay_out(self, whole: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> None:
+    def lay_out(self, container: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> None:
         """Sets up a C-order layout at the address. Raises OutOfRange, TypeError or ValueError."""
         self.dtype = np.dtype(dtype)
         self.shape = (shape,) if isinstance(shape, int) else tuple(map(operator.index, shape))
@@ -53,7 +53,7 @@ class Strided:
         if any(n < 0 for n in self.shape):
             raise InvalidArgument(f"shape {self.shape} has a negative length")
         self.strides = tuple(math.prod(self.shape[axis + 1:]) * self.dtype.itemsize for axis in range(self.ndim))
-        self.address, _ = check_range(whole, address, self.nbytes, f"an array of shape {self.shape} and type {self.dtype}")
+        self.address, _ = check_range(container, address, self.nbytes, f"an array of shape {self.shape} and type {self.dtype}")
 
     def __repr__(self) -> str:
         return f"<mcomp array at {self.address:#x}, shape {self.shape}, {self.dtype}>"
@@ -196,7 +196,7 @@ class Strided:
             if merge_gaps:
                 yield from _read_with_gaps(addresses, run, batch)
             else:
-                yield [(place, batch[at * run:(at + 1) * run]) for at, place in enumerate(addresses.tolist())]
+                yield [(address_in_grid, batch[at * run:(at + 1) * run]) for at, address_in_grid in enumerate(addresses.tolist())]
 
 
 def _read_with_gaps(addresses: np.ndarray[Any, Any], run: int, to: memoryview) -> Transfers:

@@ -28,7 +28,7 @@ class AsyncGridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
         self.grid = grid
         self.region = region  # the containing region, or None if the array was opened by address
         self.lay_out(grid.config, address, shape, dtype)
-        self.takes_end = region is None and takes_end(grid, self)  # true if it overlaps the directory's space; views inherit this
+        self.takes_end = region is None and takes_end(grid, self)  # true if the array overlaps the space of the region directory; views inherit this
 
     async def _do(self, moves: Transfers, write: bool) -> None:
         config = self.grid.config

@@ -74,7 +74,7 @@ def report_exception(text: str, error: BaseException) -> None:
         log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)
-    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)  # Python 3.9 has only this form
+    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)  # the three-argument form, which Python 3.9 requires
 
 
 def _call_hook(method: Callable[..., None], *args: Any) -> None:

@@ -36,7 +36,7 @@ LEASE_S = 10.0  # assumed until the node reports the actual lease
 RENEWALS = 3  # renewals per lease period
 RETRY_S = 0.1  # pause before a retry
 REQUEST_FIELDS = {wire.TAKE: "take", wire.RELEASE: "release", wire.KEEP_OWNER: "keep_owner"}  # field in the Request message for each kind of request
-POLL_S = 0.25  # a lost connection must be restored within a second
+POLL_S = 0.25  # poll interval; the node frees our locks unless a lost connection is restored within a second
 WAIT_FOREVER_MS = (1 << 32) - 1
 
 
@@ -75,9 +75,9 @@ class NodeLockState:
         self.conn = conn
         self.held: dict[int, Ticket] = {}  # by ticket number
         self.pending_count = 0  # number of acquire requests in flight
-        self.epoch = conn.epoch  # epoch of the connection on which the node knows these locks
+        self.epoch = conn.epoch  # epoch of the connection on which these locks were acquired or reclaimed
         self.lease = LEASE_S
-        self.requested_lease = 0.0  # the lease last requested, by ticket lease_number, or 0. Sent in every Take, in case the server is new
+        self.requested_lease = 0.0  # the lease last requested, or 0. Every Take repeats it, in case the server has restarted
         self.lease_number = 0
         self.end, self.renew = -math.inf, math.inf  # when the lease expires and when to renew it, by our estimate
         self.renewal: _Request | None = None
@@ -88,7 +88,7 @@ class NodeLockState:
         self.lease, self.end, self.renew = lease, min(self.end, at + lease), min(self.renew, at + lease / RENEWALS)
 
     def extend_lease(self, request: _Request) -> None:
-        """Extends the lease after a response. It counts from when the request was sent, so a request that waited long extends nothing."""
+        """Extends the lease after a response. The lease counts from when the request was sent, so time spent waiting for a lock does not extend it."""
         if request.sent_at + self.lease > self.end:
             self.end, self.renew = request.sent_at + self.lease, request.sent_at + self.lease / RENEWALS
 
@@ -168,7 +168,7 @@ class Locker:
         self.stopping = True
         self.alarm.put(None)
         self.session.wake_up()
-        if threading.get_ident() not in (self.leader, self.thread.ident):  # otherwise we are in a handler, and the thread stops after it returns
+        if threading.get_ident() not in (self.leader, self.thread.ident):  # do not join from a signal handler or callback: the thread stops after that returns
             self.thread.join()
         atexit.unregister(self.close)
 
@@ -245,7 +245,7 @@ class Locker:
         engine.tick()
         for node, node_state in self.nodes.items():
             node_state.conn, node_state.pending_count, node_state.renewal = engine.connection(node), 0, None
-            node_state.epoch = -1  # reclaim all locks
+            node_state.epoch = -1  # forces all locks to be reclaimed
         for ticket in list(self.tickets.values()):
             ticket.claim = None
             if ticket.state == PENDING:
@@ -268,7 +268,7 @@ class Locker:
             except queue.Empty:
                 pass
         held: list[Any] = []
-        while not _move(self.free, held):  # wait for the current leader to stop
+        while not _move(self.free, held):  # wait until the thread that drives the engine releases the token
             for one in list(self.lost):
                 _move(one, self.free)
             self.session.wake_up()
@@ -374,7 +374,7 @@ class Locker:
         if at >= node_state.end:
             for ticket in list(node_state.held.values()):
                 self._mark_lost(ticket)
-        if node_state.epoch != node_state.conn.epoch:  # the node knows our locks from an earlier connection, or not at all
+        if node_state.epoch != node_state.conn.epoch:  # after a reconnect, the locks must be reclaimed
             node_state.epoch = node_state.conn.epoch
             for ticket in list(node_state.held.values()):
                 if ticket.claim is None:  # a pending claim is resent on each new connection
@@ -401,7 +401,7 @@ class Locker:
             return
         node_state.extend_lease(op)
         if not op.value.known:
-            node_state.epoch -= 1  # reclaim all locks
+            node_state.epoch -= 1  # forces all locks to be reclaimed
         for number in op.value.lost:
             if number in node_state.held:
                 self._mark_lost(node_state.held[number])

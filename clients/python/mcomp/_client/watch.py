@@ -31,7 +31,7 @@ class Watch:
     def __init__(self, grid: Grid, address: int, length: int, region: Region | None = None) -> None:
         self._grid = grid
         self._watched = WatchState(grid.config, address, length, region)
-        self._sessions: list[WakeableSession] = []  # at most one
+        self._sessions: list[WakeableSession] = []  # holds at most one session
         self._reader: int | None = None  # the thread that is inside next()
         self._closed = False
         grid._watches.add(weakref.ref(self, grid._watches.discard))

@@ -92,9 +92,9 @@ class FailoverProbe(Connection):
     def _probe(self) -> None:
         main = self.main
         is_serving = main.state == READY and main.touched > self.since and not main.refusals
-        if not is_serving and (main.under_way or main.head() is not None):  # stop probing if no request needs the node
+        if not is_serving and (main.under_way or main.head() is not None):  # keep probing only while a request needs the node
             self.tries += 1
-            self.attempts = 1  # hooks are notified only of a first attempt, which is the main connection's
+            self.attempts = 1  # suppresses hook notifications, which only the main connection's first attempt triggers
             self._connect()
             return
         self.stop_probing()

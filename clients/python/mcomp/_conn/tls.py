@@ -296,7 +296,7 @@ class SecureSocket(Socket):
             self.flush()
         except OSError:
             if not self._partly_sent:
-                raise  # otherwise the next call raises the error
+                raise  # if some bytes were accepted, the next call raises the error instead
         return accepted
 
     def _encrypt(self, data: Any) -> int:

@@ -27,11 +27,11 @@ Ranges = Sequence[tuple[int, int]]  # (address, length) pairs
 MARGIN_S = 0.4  # a node's wait ends up to this long before the caller's timeout, so that its response arrives in time
 
 
-def _cached_epochs(region: RegionBase, places: Ranges) -> Epochs | None:
+def _cached_epochs(region: RegionBase, extents: Ranges) -> Epochs | None:
     """Returns the epochs of the nodes that store these ranges, or None if the region must be validated again."""
     options, epochs = region.grid._options, {}
     size = options.config.segment_size
-    for address, length in places:
+    for address, length in extents:
         end = address + length
         while address < end:
             node = address // size
@@ -39,7 +39,7 @@ def _cached_epochs(region: RegionBase, places: Ranges) -> Epochs | None:
             if epoch != options.region_epochs.get(node):
                 return None
             address = (node + 1) * size
-        info = region.info  # read after the epochs, because validation stores a reduced length before it stores them
+        info = region.info  # read the length after the epochs, because validation stores a reduced length before it stores them
         if end > info.address + info.length:
             return None
     return epochs
@@ -50,13 +50,13 @@ def are_stale(region: RegionBase, epochs: Epochs) -> bool:
     return not epochs.items() <= region.grid._options.region_epochs.items()
 
 
-def confirm(region: RegionBase, places: Ranges) -> Steps[Epochs]:
+def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
     """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns those epochs. Raises NotFound, or
     OutOfRange if a restored snapshot made the region shorter."""
-    epochs = _cached_epochs(region, places)
+    epochs = _cached_epochs(region, extents)
     if epochs is None:
-        epochs = yield from _reload_entry(region, {node for place in places for node, _, _ in region.grid.config.by_node(*place)})
-        for address, length in places:
+        epochs = yield from _reload_entry(region, {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)})
+        for address, length in extents:
             region.address(address - region.info.address, length)
     return epochs
 
@@ -65,7 +65,7 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
     config, known, info = region.grid.config, region.grid._options.region_epochs, region.info
     for node in nodes:
         if node not in known:
-            yield status(config, node)  # connecting reports the epoch
+            yield status(config, node)  # the handshake reports the node's epoch
     current = {node: known[node] for node in nodes}
     top = config.size - PAGE_BYTES
     header, data = yield read_and_write(config, [(top, HEADER.size), (top - (info.place + 1) * ENTRY_BYTES, ENTRY_BYTES)], ())
@@ -74,7 +74,7 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
         directory = Directory(config.size, config.segment_size, header)
         entry = directory.decode_entry(info.place, data) if info.place < directory.used else None
     except Error:
-        pass  # the whole directory is loaded below, which reports the error
+        pass  # loading the whole directory below reports the error
     if entry is None or entry.state != IN_USE or not entry.info.is_same(info):
         try:
             names = [one.name for one in (yield from load(config)).regions()]
@@ -90,9 +90,9 @@ def _reload_entry(region: RegionBase, nodes: set[int]) -> Steps[Epochs]:
 
 def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
     """Reads from a region. Raises NotFound if it no longer exists."""
-    places = [(address, length)]
+    extents = [(address, length)]
     while True:
-        epochs = _cached_epochs(region, places) or (yield from confirm(region, places))
+        epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
         try:
             value: bytes = yield read(region.grid.config, address, length, epochs)
             return value
@@ -100,31 +100,31 @@ def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
             pass  # a node's epoch has changed: validate again
 
 
-def transfer(region: RegionBase, places: Buffers, write: bool) -> Steps[None]:
+def transfer(region: RegionBase, extents: Buffers, write: bool) -> Steps[None]:
     """Reads or writes ranges of a region. Raises NotFound if it no longer exists."""
-    while places:
-        ranges = [(address, len(view)) for address, view in places]
+    while extents:
+        ranges = [(address, len(view)) for address, view in extents]
         epochs = _cached_epochs(region, ranges) or (yield from confirm(region, ranges))
         try:
-            yield _transfer_call(region.grid.config, places, write, epochs)
+            yield _transfer_call(region.grid.config, extents, write, epochs)
             return
         except Aborted as error:
-            if error.unknown:  # the connection was also lost during a write
+            if error.unknown:  # the write also lost its connection, so its outcome is unknown and it must not be retried
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
-                places = _clip_buffers(places, error.not_done)
+                extents = _clip_buffers(extents, error.not_done)
 
 
-def _transfer_call(config: Config, places: Buffers, write: bool, epochs: Epochs) -> Call[None]:
-    if len(places) == 1:
-        return move(config, *places[0], write, epochs)
-    return multi(config, () if write else places, places if write else (), epochs)
+def _transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs) -> Call[None]:
+    if len(extents) == 1:
+        return move(config, *extents[0], write, epochs)
+    return multi(config, () if write else extents, extents if write else (), epochs)
 
 
-def _clip_buffers(places: Buffers, ranges: Ranges) -> Buffers:
+def _clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
     """Returns the parts of the buffers that overlap the ranges."""
     remaining = []
-    for address, view in places:
+    for address, view in extents:
         for begin, length in ranges:
             first, end = max(address, begin), min(address + len(view), begin + length)
             if first < end:
@@ -132,10 +132,10 @@ def _clip_buffers(places: Buffers, ranges: Ranges) -> Buffers:
     return remaining
 
 
-def execute(region: RegionBase, places: Ranges, build_call: Callable[[], Call[T]]) -> Steps[T]:
-    """Runs the transaction from build_call(), whose `places` are in the region. Raises NotFound if the region no longer exists."""
+def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T]]) -> Steps[T]:
+    """Runs the transaction from build_call(), whose `extents` are in the region. Raises NotFound if the region no longer exists."""
     while True:
-        epochs = _cached_epochs(region, places) or (yield from confirm(region, places))
+        epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
         call = build_call()
         assert call.plan is not None
         call.plan.epochs = epochs

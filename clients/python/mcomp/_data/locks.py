@@ -111,7 +111,7 @@ class LockHolder:
     name: str  #: the name that the holder gave
     id: int  #: distinguishes holders, and is constant while the lock is held
     held_ms: int  #: time since the lock was acquired, or since the server started if that is later
-    user: str  #: on a secured grid, such as "user ana"; empty if you may not see other users' activity
+    user: str  #: the holder's identity on a secured grid, such as "user ana"; empty if you may not see other users' activity
 
 
 @dataclasses.dataclass(frozen=True)
@@ -121,7 +121,7 @@ class LockState:
     version: int  #: changes whenever the lock is acquired or released
     number: int  #: :attr:`Lock.number` of the most recent acquisition of the free lock
     shared: bool  #: true if the lock is held in shared mode
-    holders: tuple[LockHolder, ...]  #: the oldest first; at most 1000
+    holders: tuple[LockHolder, ...]  #: up to 1000 holders, oldest first
     total: int  #: number of holders
     waiting: int  #: number of waiters
     unclaimed: int  #: holders that have not reconnected since the server started; it waits up to 5 s for them
@@ -159,21 +159,21 @@ def check_lock(config: Config, address: int) -> int:
     return address
 
 
-def resolve_address(config: Config, place: str | int) -> named.Steps[int]:
+def resolve_address(config: Config, target: str | int) -> named.Steps[int]:
     """Resolves an address, a name or NAME+OFFSET to the address of a lock. Creates the region if it does not exist."""
-    if not isinstance(place, str):
-        return check_lock(config, operator.index(place))
-    name, plus, text = place.partition("+")
+    if not isinstance(target, str):
+        return check_lock(config, operator.index(target))
+    name, plus, text = target.partition("+")
     try:
         offset = _size("offset", text) if plus else 0
     except ValueError as error:
-        raise InvalidArgument(f"{place!r} is no place for a lock: {error}") from None
+        raise InvalidArgument(f"{target!r} is no place for a lock: {error}") from None
     if offset % wire.WORD_BYTES:
-        raise InvalidArgument(f"a lock cannot be at {place}: its address must be a multiple of {wire.WORD_BYTES}")
+        raise InvalidArgument(f"a lock cannot be at {target}: its address must be a multiple of {wire.WORD_BYTES}")
     try:
         info = yield from named.look_up(config, name)
     except NotFound:
-        if offset > LOCK_BYTES - wire.WORD_BYTES:  # such an offset refers to a region that should already exist
+        if offset > LOCK_BYTES - wire.WORD_BYTES:  # an offset past the first lock implies a region that already exists
             raise
         spec = named.region_spec(config, name, LOCK_BYTES, None, None, None, None, None)
         try:

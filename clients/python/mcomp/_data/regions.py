@@ -41,10 +41,10 @@ class RegionInfo:
 
     name: str
     address: int  #: grid address of the first byte
-    length: int  #: in bytes
+    length: int  #: length in bytes
     dtype: str | None = None  #: element type in NumPy notation, such as "<f8", or None if the region is not an array
     shape: tuple[int, ...] = ()
-    id: int = 0  #: unique in the grid, and never reused
+    id: int = 0  #: region id, unique in the grid and never reused
     alignment: int = 64
     created_ns: int = 0  #: creation time in nanoseconds since the Unix epoch, by the creator's clock
     in_place: bool = False  #: true if created with ``at``
@@ -180,7 +180,7 @@ def relocate_directory(old: Directory, size: int, segment_size: int) -> list[tup
     """Returns the (address, bytes) writes that move the directory to the end of a grid of a different shape, after the old grid's data has been copied to
     its start."""
     top, places, usual = size - PAGE_BYTES, old.places, default_directory_pages(segment_size)
-    if size - usual * PAGE_BYTES >= old.begin:  # the default size overlaps no region
+    if size - usual * PAGE_BYTES >= old.begin:  # a directory of the default size overlaps no region
         places = max(places, (usual - 1) * PAGE_BYTES // ENTRY_BYTES)
     places = min(places, (segment_size - PAGE_BYTES) // ENTRY_BYTES)
     if places < old.used:
@@ -219,8 +219,8 @@ class DirectoryGuard:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.begin = config.size - default_directory_pages(config.segment_size) * PAGE_BYTES
-        self.is_claimed = False  #: an array has data there, so nodes refuse to create a directory. Only a restore can add one
-        self.is_checked = False  #: already checked; check again only for writes that overlap the directory
+        self.is_claimed = False  #: an array has data in the directory's space, so nodes refuse to create a directory. Only a restore can add one
+        self.is_checked = False  #: the space was checked once; check again only for writes that overlap the directory
 
     def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
         """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes must then be told. Raises
@@ -523,7 +523,7 @@ class RegionBase:
     def fences(self) -> tuple[tuple[int, bytes], ...]:
         """The (address, bytes) pairs that stop matching the grid when the region is dropped."""
         entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
-        return (at, entry[:24]), (at + 40, entry[40:48])  # id, state, flags and address; then the creation time
+        return (at, entry[:24]), (at + 40, entry[40:48])  # compares the entry's id, state, flags and address, and its creation time
 
     def _update_info(self, now: RegionInfo) -> None:
         if now.id != self.info.id:

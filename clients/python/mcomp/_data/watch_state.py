@@ -28,7 +28,7 @@ WATCH_BYTES_MAX = 16 << 20
 PART_PAGES = 1024
 NODE_WAIT_MS = 1000  # after this long the node responds even without changes, as a heartbeat
 LOST_AFTER_S = 3.0  # a part is reported as lost after this long without a response
-DIFFERENCES_MAX = 4  # per page; the last one covers all remaining differences
+DIFFERENCES_MAX = 4  # maximum differences reported per page; the last one covers all remaining ones
 DIFFERENCE_RUN = re.compile(rb"[^\0]+(?:\0{1,8}[^\0]+)*")  # merges differences that are up to 8 equal bytes apart
 TRANSIENT_ERRORS = (Unavailable, TimedOut, ResourceExhausted)  # errors that may go away without intervention
 

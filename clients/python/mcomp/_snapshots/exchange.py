@@ -161,7 +161,7 @@ class DaemonConnection:
                 if 0 < end <= len(self.data):
                     response = wire.parse(Response, bytes(self.data[begin:end]))
                     del self.data[:end]
-                    if response.id in (0, self.last_id):  # id 0 rejects the connection
+                    if response.id in (0, self.last_id):  # a response with id 0 rejects the whole connection
                         return response
                     continue
                 data = await asyncio.wait_for(self.reader.read(1 << 18), seconds)

@@ -62,10 +62,10 @@ def _asyncio_timeout(seconds: float) -> float | None:
 async def _find_leader(options: Options, seconds: float | None) -> int:
     """Returns the leader's node number. Queries the nodes in order until one leads or names a reachable leader."""
     silent: dict[int, Error] = {}
-    answered = False
-    for asked in range(options.config.nodes):
-        node = asked
-        for _ in range(2):  # first the queried node, then the leader that it names
+    has_response = False
+    for queried in range(options.config.nodes):
+        node = queried
+        for _ in range(2):  # try the queried node first, then the leader that it names
             if node in silent or node >= options.config.nodes:
                 break
             async with DaemonConnection(options, node) as conn:
@@ -74,14 +74,14 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
                 except Error as error:
                     silent[node] = error
                     break
-            answered = True
+            has_response = True
             if leader == node:
                 return node
             node = leader
     if not silent:
         raise Unavailable("no snapshot process is leading at the moment: try again")
     first = next(iter(silent.values()))
-    if answered:
+    if has_response:
         raise Unavailable(f"the leader cannot be reached (another node takes over after a while): {first}", node=first.node)
     raise first
 
@@ -184,10 +184,10 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
     nodes = range(options.config.nodes)
     while True:
         headers = await asyncio.gather(*(_rebuild_past(options, node, name, seconds) for node in nodes))
-        moment = min(header.cut_utc_ns for header in headers)
-        if all(header.cut_utc_ns == moment for header in headers):
+        common_ns = min(header.cut_utc_ns for header in headers)
+        if all(header.cut_utc_ns == common_ns for header in headers):
             break
-        name = f"@{moment}"
+        name = f"@{common_ns}"
     headers[0].pages_stored = sum(header.pages_stored for header in headers)
     writer = SnapshotWriter(path, headers[0])
     try:

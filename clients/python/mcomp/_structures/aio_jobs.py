@@ -51,7 +51,7 @@ class AsyncJob(BaseJob):
             try:
                 self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # an error here must not replace the cancellation
+                if not is_exit(error):  # an error from finishing the job must not replace the cancellation
                     raise
         return self._suppresses(error)
 

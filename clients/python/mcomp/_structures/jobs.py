@@ -91,7 +91,7 @@ class QueueOps(Structure):
 
 def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
     """Cleans up after a take that raised an exception. Returns the seconds to sleep before the next one, or raises the exception."""
-    was_cancelled = lease.is_cancelled  # by the lease's thread, because the event loop was blocked or the grid is being closed
+    was_cancelled = lease.is_cancelled  # the renewer thread cancels a take if the event loop is blocked or the grid is being closed
     lease.hand_over(UNUSED)
     if not isinstance(error, Error):
         raise error
@@ -124,7 +124,7 @@ class BaseJob:
         return f"<mcomp job {self.number} of {self._steps.name}>"
 
     def __getstate__(self) -> dict[str, Any]:
-        """A copy can end the job, but only the original keeps the lease."""
+        """Omits the lease: a pickled copy can finish the job, but only the original renews it."""
         return {**vars(self), "_lease": None}
 
     def _mark_ended(self) -> None:
@@ -133,7 +133,7 @@ class BaseJob:
             self._lease.forget()
 
     def _end(self, ending: Ending) -> Steps[bool]:
-        """Removes or returns the job. Returns false if it was no longer ours. If this is interrupted, the caller must call _hand_over()."""
+        """Completes or requeues the job. Returns false if another worker has it. If this is interrupted, the caller must call _hand_over()."""
         if self._lease is not None:
             self._lease.ending = ending
         found = yield from self._steps.change(ending.kind, self.number, self.token, ending.fields)
@@ -141,13 +141,13 @@ class BaseJob:
         return found
 
     def _hand_over(self, ending: Ending) -> None:
-        """Lets the lease's thread end the job, unless that has been done."""
+        """Lets the renewer thread finish the job, unless it is finished already."""
         if not self._ended and self._lease is not None:
             self._ended = True
             self._lease.hand_over(ending)
 
     def _block_ending(self, error: BaseException | None) -> Ending | None:
-        """Returns how the job ends with its `with` block, or None if there is nothing to do. Logs the failure of the block."""
+        """Returns the step that finishes the job when its `with` block exits, or None if there is nothing to do. Logs an exception from the block."""
         if self._block_pid != os.getpid():
             return None
         if isinstance(error, Exception):
@@ -177,7 +177,7 @@ class BaseJob:
 
 
 def retry_ending(delay: float) -> Ending:
-    """Returns the ending for Job.retry()."""
+    """Returns the step that requeues the job for Job.retry()."""
     return Ending("job_retry", {"delay_ms": milliseconds(delay, "delay")})
 
 
@@ -218,7 +218,7 @@ class Job(BaseJob):
             try:
                 self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # an error here must not replace the exit or the interrupt
+                if not is_exit(error):  # an error from finishing the job must not replace the exit or the interrupt
                     raise
         return self._suppresses(error)
 
@@ -263,7 +263,7 @@ class Queue:
             job = self.take(math.inf)
             assert job is not None
             yield job
-            del job  # otherwise its lease would be renewed while we wait for the next
+            del job  # drop the reference, or the job's lease would be renewed while we wait for the next job
 
     def counts(self) -> JobCounts:
         """Return the number of jobs in each state."""

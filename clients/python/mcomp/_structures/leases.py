@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from .jobs import BaseJob, QueueOps
 
 RENEWALS = 3  # minimum number of renewals per lease period
-RENEWAL_MAX_S = 10.0  # after a restart, a node keeps the earlier leases for 15 s
+RENEWAL_MAX_S = 10.0  # maximum renewal interval: a restarted node reassigns unrenewed jobs after 15 s
 RETRY_S = 1.0  # pause before a failed request is retried
 
 
@@ -45,7 +45,7 @@ class Ending(NamedTuple):
 
 
 DONE = Ending("job_done", {})
-UNUSED = Ending("job_retry", {"unused": True})  # the attempt does not count
+UNUSED = Ending("job_retry", {"unused": True})  # requeues the job without counting the attempt
 
 
 class _CancelOp(PlainOp):
@@ -75,10 +75,10 @@ class Lease:
     """Tracks one take and the job that it returns. `loop` is the event loop that awaits the take, if any."""
 
     number = token = 0  # identify the job; 0 until one is known
-    plan: StepPlan | None = None  # the take, while its outcome is unknown
+    plan: StepPlan | None = None  # the take's transaction, while its outcome is unknown
     job: weakref.ref[BaseJob] | None = None  # set when the application gets the job. Renewal stops if the job is garbage collected
-    ending: Ending | None = None  # how the application wants the job to end
-    is_handed_over = False  # true if the renewer thread must send the ending
+    ending: Ending | None = None  # the step with which the application wants to complete or requeue the job
+    is_handed_over = False  # true if the renewer thread must send that step
     is_cancelled = False  # true if the take was cancelled at the node
     pinged_at = math.inf  # monotonic time of a ping that the event loop has not answered yet
     renewer: _Renewer | None = None
@@ -96,7 +96,7 @@ class Lease:
             raise Closed("the grid is closed")
 
     def track(self, call: Call[Any]) -> Call[Any]:
-        """Call this with each call of the take before running it. Returns the call."""
+        """Records a call that belongs to the take, and returns it. Use it before running each such call."""
         if isinstance(call.plan, StepPlan):
             call.plan.takes_late_answer = True
             self.plan = call.plan
@@ -144,7 +144,8 @@ class Lease:
 
         def send(kind: int) -> Any:
             return grid._run(Call((), lambda engine, seconds: _CancelOp(engine, seconds, share.node, kind, name).begin(), result), timeout)
-        if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:  # a Resolve alone would wait for the take's own connection
+        # abort first: a Resolve alone would wait for the request on the take's own connection
+        if share.found is None and name and send(wire.DECIDE).outcome != Says.ABORTED:
             outcome = send(wire.RESOLVE)
             if outcome.outcome == Says.COMMITTED:
                 share.take(Says.COMMITTED, Reason.NONE, outcome)
@@ -153,7 +154,7 @@ class Lease:
             self.number = share.found.jobs[0].number
 
     def end(self, grid: Grid, ending: Ending, timeout: float) -> None:
-        """Ends the job, if there is one."""
+        """Completes or requeues the job, if there is one."""
         self.resolve(grid, timeout)
         if self.number:
             grid._steps_within(self.steps.change(ending.kind, self.number, self.token, ending.fields), timeout)
@@ -172,7 +173,7 @@ class _Renewer:
 
     def __init__(self, key: tuple[int, str, int], steps: QueueOps) -> None:
         self.key, self.steps = key, steps
-        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # between checks; a lease is renewed once it is this old
+        self.interval = min(steps.lease / RENEWALS, RENEWAL_MAX_S) / 2  # seconds between checks; a lease is renewed once it is this old
         self.leases: set[Lease] = set()
         self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
         threading.Thread(target=self._run, name="mcomp-jobs", daemon=True).start()
@@ -207,10 +208,11 @@ class _Renewer:
         if lease.is_handed_over and lease.ending is not None:
             lease.end(grid, lease.ending, timeout)
             return
-        if not lease.number and self._is_loop_blocked(lease, now):  # otherwise a job could sit unread in the socket until its lease expires
+        # resolve the take of a blocked event loop, or its job could sit unread in the socket until the lease expires
+        if not lease.number and self._is_loop_blocked(lease, now):
             lease.resolve(grid, timeout)
         if lease.job is not None and lease.job() is None:
-            if now > lease.renewed_at + self.steps.lease:  # until then, close() can still return the job
+            if now > lease.renewed_at + self.steps.lease:  # keep the lease until it expires, so that close() can still return the job
                 lease.forget()
         elif lease.number and now >= lease.renewed_at + self.interval:
             lease.renew(grid)
@@ -273,12 +275,12 @@ def is_failure(error: BaseException | None) -> bool:
 
 
 def is_failing() -> bool:
-    """Returns true if the exception being handled counts as a failed attempt."""
+    """Returns true if the exception that is currently being handled counts as a failed attempt."""
     return is_failure(sys.exc_info()[1])
 
 
 def has_jobs(grid: object) -> bool:
-    """Returns whether return_jobs() has anything to do."""
+    """Returns true if the grid object has any jobs or pending takes."""
     return any(renewer.steps.grid is grid and renewer.leases for renewer in list(_state.renewers.values()))
 
 

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from ..config import Config
 
 KIB, MIB = 1 << 10, 1 << 20
-ALIGNMENT, LENGTH_MIN, LENGTH_MAX = 64 * KIB, MIB, 256 * MIB  # for regions whose size the user does not specify
+ALIGNMENT, LENGTH_MIN, LENGTH_MAX = 64 * KIB, MIB, 256 * MIB  # alignment and length bounds of regions whose size the user does not specify
 FREE_DIVISOR = 16  # by default, a region gets 1/FREE_DIVISOR of its node's free space
-GROWTH = 4  # if possible, it is placed so that it can grow by this factor
+GROWTH = 4  # if possible, a region is placed so that it can grow by this factor
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
 UNITS = {"": 1, "KiB": KIB, "MiB": MIB, "GiB": 1 << 30, "TiB": 1 << 40}
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
@@ -104,11 +104,11 @@ class StepShare(Share):
         self.found = wire.parse(StepResult, found)
         return True
 
-    def take(self, says: Says, reason: Reason, result: Any) -> bool:  # pylint: disable=redefined-outer-name
-        if says is Says.ABORTED:
+    def take(self, outcome: Says, reason: Reason, result: Any) -> bool:  # pylint: disable=redefined-outer-name
+        if outcome is Says.ABORTED:
             self.refusal = result.refusal
             return reason is not Reason.COMPARE or self.refusal > 0
-        if says is not Says.COMMITTED:
+        if outcome is not Says.COMMITTED:
             return True
         if result.steps:
             self.found = result.steps[0]
@@ -169,7 +169,7 @@ def explain_old_server(error: Error, node: int) -> Error:
 class Structure:
     """Base class for a dictionary, job queue or log, which is opened on first use."""
 
-    nodes = 1  # number of parts if it has to be created
+    nodes = 1  # number of parts for a newly created structure
 
     def __init__(self, grid: Any, prefix: str, name: str, size: int | str | None, options: dict[str, Any]) -> None:
         self.grid, self.name, self.options = grid, name, options  # options are the fields for OpenPart
@@ -194,7 +194,8 @@ class Structure:
             begin, end = node * config.segment_size, min((node + 1) * config.segment_size, directory.begin)
             free = end - begin - sum(max(0, min(one.info.end, end) - max(one.info.address, begin)) for one in directory.entries)
             length = given or max(LENGTH_MIN, min(free // FREE_DIVISOR, LENGTH_MAX) // ALIGNMENT * ALIGNMENT)
-            alignment = 1 << (GROWTH * length - 1).bit_length() if can_grow else ALIGNMENT  # others align likewise, leaving space to grow
+            # other clients use the same alignment, which leaves each region space to grow
+            alignment = 1 << (GROWTH * length - 1).bit_length() if can_grow else ALIGNMENT
             spec = regions.region_spec(config, name, length, None, None, alignment, node, None)
             yield from self._check_node_support(node)
             try:
@@ -302,7 +303,8 @@ class Structure:
                     setattr(state, one, getattr(state, one) + getattr(found.dict, one))
         except REGION_GONE_ERRORS:
             now = yield from self._list_regions()
-            if name in regions_by_name and all(now.get(one) == regions_by_name[one] for one in (self.region, name)):  # otherwise it was dropped or has grown
+            # if the entries differ, the dictionary was dropped or has grown meanwhile
+            if name in regions_by_name and all(now.get(one) == regions_by_name[one] for one in (self.region, name)):
                 raise FailedPrecondition(f"the region {name} is left from an earlier dictionary {self.name}: run 'mcomp region drop {self.region}', which "
                                          "drops this one, too") from None
             return False

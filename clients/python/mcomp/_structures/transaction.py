@@ -71,17 +71,17 @@ class StepsShare(Share):
         return wire.PREPARE_STEPS if self.steps else super().prepare
 
     def pack(self) -> list[wire.Buffer]:
-        return [*super().pack(), *[wire.field(b"\x2a", place.field + one.step) for _, one, place in self.steps]]
+        return [*super().pack(), *[wire.field(b"\x2a", location.field + one.step) for _, one, location in self.steps]]
 
-    def take(self, says: Says, reason: Reason, result: Any) -> bool:
-        if says is Says.ABORTED and reason is Reason.COMPARE and result.refusal:
+    def take(self, outcome: Says, reason: Reason, result: Any) -> bool:
+        if outcome is Says.ABORTED and reason is Reason.COMPARE and result.refusal:
             if result.refused_step >= len(self.steps):
                 return False
             number, step, _ = self.steps[result.refused_step]
             self.refused = step, number, result.refusal
             return True
-        if says not in (Says.COMMITTED, Says.PREPARED):
-            return super().take(says, reason, result)
+        if outcome not in (Says.COMMITTED, Says.PREPARED):
+            return super().take(outcome, reason, result)
         if result.steps:
             self.found = list(result.steps)
             return len(self.found) == len(self.steps) and self.take_data(result.answer)
@@ -106,15 +106,15 @@ class StepsPlan(Plan):
     def __init__(self, config: Config, items: list[Item], steps: list[StepItem], places: list[PartLocation]) -> None:
         super().__init__(config, items)
         shares = {share.node: cast(StepsShare, share) for share in self.shares}
-        for number, (step, place) in enumerate(zip(steps, places)):
-            node = place.address // config.segment_size
+        for number, (step, location) in enumerate(zip(steps, places)):
+            node = location.address // config.segment_size
             share = shares.setdefault(node, StepsShare(node, self.mismatches))
-            share.steps.append((number, step, place))
-            share.length += len(place.field) + len(step.step)
-            self.changed.append((place.address, place.length))
+            share.steps.append((number, step, location))
+            share.length += len(location.field) + len(step.step)
+            self.changed.append((location.address, location.length))
         self.set_shares(shares)
         for share in shares.values():
-            if len(share.steps) > STEPS_MAX:  # far too many would make the node close the connection
+            if len(share.steps) > STEPS_MAX:  # checked here, because a huge request would make the node close the connection
                 raise self._refused(f"the transaction has {len(share.steps)} changes of dictionaries, queues and logs on node {share.node}; the maximum is "
                                     f"{STEPS_MAX}")
 
@@ -122,8 +122,8 @@ class StepsPlan(Plan):
         """Yields the ranges to lock. A step stands for one byte of its region, chosen by its key, so transactions on the same key are serialized."""
         yield from super().ranges()
         for share in cast("list[StepsShare]", self.shares):
-            for _, step, place in share.steps:
-                yield place.address + zlib.crc32(step.key) % place.length, 1, True
+            for _, step, location in share.steps:
+                yield location.address + zlib.crc32(step.key) % location.length, 1, True
 
     def refused(self) -> Error:
         for share in self.shares:
@@ -155,8 +155,8 @@ class TransactionItems(calls.Items):
 
     def _adopt(self, part: Structure) -> Structure:
         """Returns a copy of a structure from another Grid object, bound to this transaction's grid. Both must refer to the same grid."""
-        theirs, ours = part.grid.config, self._config
-        if (theirs.grid, theirs.addresses) != (ours.grid, ours.addresses):
+        other_config, ours = part.grid.config, self._config
+        if (other_config.grid, other_config.addresses) != (ours.grid, ours.addresses):
             raise InvalidArgument(f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction")
         part = copy.copy(part)
         part.grid = self._grid

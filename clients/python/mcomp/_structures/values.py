@@ -11,7 +11,7 @@ from .._base import wire
 from ..errors import InvalidArgument
 
 VALUE_BYTES_MAX = 1 << 20
-JSON_DEPTH_MAX = 512  # nested arrays and objects; all clients have this limit
+JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects, in all clients
 TOO_DEEP = f"the value has more than {JSON_DEPTH_MAX} levels of nesting: flatten it"
 CONTAINERS = (dict, list, tuple)
 TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a Value's length-delimited fields

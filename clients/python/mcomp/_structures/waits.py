@@ -9,7 +9,7 @@ from .._base.hooks import logger
 from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
-RETRY_PAUSE_S = 0.2  # before a request is repeated during an outage
+RETRY_PAUSE_S = 0.2  # pause before a request is retried during an outage
 OUTAGE = (TimedOut, Unavailable, Conflict)  # transient errors. Conflict means that a transaction waiting for another node has the data locked
 
 
