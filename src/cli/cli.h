@@ -80,7 +80,7 @@ MUST_CHECK enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file);
 /** Learn the configuration from the nodes at cli->connect, if that is set, once. From then on it is at cli->config_path. */
 MUST_CHECK enum cli_exit cli_connect(const struct cli *cli);
 
-/** The nodes do not tell where their snapshot processes are: what talks to these needs the file. */
+/** Reports that the command needs the whole configuration file, which the nodes do not provide. */
 enum cli_exit cli_refuse_connect(const struct cli *cli);
 
 /** Open the grid of the configuration, with sessions for `sessions` calls at a time (0: the library's default).

@@ -18,7 +18,7 @@ from lib import case
 from lib.exact import plain
 from lib.grid import Grid
 from lib.snapshots import SCHEMA, Exchange, File, directory, files, late, take
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import decode, encode, frame, take_varint
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
@@ -342,15 +342,24 @@ class OnAGrid(unittest.TestCase):
             self.assertEqual(done.returncode, 1)
             self.assertIn("has no snapshot_address", done.stderr)
 
-    def test_a_grid_that_is_only_known_by_an_address_is_not_said_to_have_no_snapshots(self):
+    def test_mcomp_url_wins_over_the_file_only_if_it_leads_to_another_grid(self):
+        with Grid(nodes=1, snapd=True) as grid, Grid(nodes=1, snapd=True) as other:
+            url = f"mcomp://127.0.0.1:{other.port()}?connect_timeout={PATIENCE_S}s&timeout={PATIENCE_S}s"
+            take(other)
+            self.assertIn(other.name, run("snapshot", "list", env={"MCOMP_URL": url}, cwd=grid.directory).stdout)
+            other.kill(0)
+            done = run("snapshot", "list", env={"MCOMP_URL": url.replace("?", f"/{other.name}?")}, cwd=other.directory)
+            self.assertIn(other.name, done.stdout, done.stderr)
+
+    def test_the_address_of_one_node_is_enough(self):
         with Grid(snapd=True) as grid:
-            grid.mcomp("snapshot", "now")
-            grid_at = ("--connect", f"127.0.0.1:{grid.port()}")
-            for command in (("restore", "--yes", "newest"), ("show", "newest"), ("diff", "newest", "newest"), ("read", "newest", 0, 8), ("list",)):
+            take(grid)
+            grid_at = ("--timeout", f"{PATIENCE_S}s", "--connect", f"mcomp://127.0.0.1:{grid.port()}?connect_timeout={PATIENCE_S}s")
+            for command in (("restore", "--yes", "newest"), ("show", "newest"), ("diff", "newest", "newest"), ("read", "newest", 0, 8), ("list",),
+                            ("status",), ("fetch", "newest", grid.path("fetched.mcsnap"))):
                 done = run(*grid_at, "snapshot", *command)
-                self.assertEqual(done.returncode, 2, done)
-                self.assertIn("--connect: this command needs the file mcomp.cfg", done.stderr)
-            self.assertIn("with --connect", run(*grid_at, "doctor").stdout)
+                self.assertEqual(done.returncode, 0, done)
+            self.assertRegex(run(*grid_at, "doctor").stdout, r"ok +snapshots +the last one is")
 
 
 class NoSnapshotProcess(unittest.TestCase):

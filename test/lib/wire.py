@@ -67,7 +67,7 @@ SCHEMA = {
     "CompareAndSwapResult": {1: ("swapped", "bool"), 2: ("found", "uint")},
     "Multi": {1: ("reads", "*Read"), 2: ("writes", "*Write")},
     "MultiResult": {1: ("data", "*bytes")},
-    "StatusQuery": {},
+    "StatusQuery": {1: ("snapshot_addresses", "bool")},
     "StatusResult": {
         1: ("grid", "string"), 2: ("node", "uint"), 3: ("nodes", "uint"), 4: ("segment_size", "uint"), 5: ("segment_id", "uint"),
         6: ("server", "string"), 7: ("process_id", "uint"), 8: ("uptime_ms", "uint"), 9: ("attach_count", "uint"),
@@ -86,7 +86,8 @@ SCHEMA = {
         60: ("locks_held", "uint"), 61: ("locks_waited_for", "uint"),
         62: ("copy_role", "uint"), 63: ("second_process", "bool"), 64: ("copies", "uint"), 65: ("copy_filled", "uint"), 66: ("copy_text", "string"),
         67: ("delay_ns", "uint"), 68: ("journal_state", "uint"), 69: ("journal_text", "string"), 70: ("journal_used", "uint"),
-        71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint"), 74: ("journal_warning", "string")},
+        71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint"), 74: ("journal_warning", "string"),
+        75: ("snapshot_addresses", "*string"), 76: ("second_snapshot_addresses", "*string")},
     "ConnectedUser": {1: ("user", "string"), 2: ("address", "string")},
     "OperationCount": COUNT,
     "WrongNode": {1: ("node", "uint"), 2: ("address", "string"), 3: ("second_address", "string")},

@@ -15,6 +15,7 @@
 #include "cli/inspect/findings.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/structure_check.h"
+#include "client/conn/discover_snapd.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
 #include "storage/snapshot/file.h"
@@ -33,6 +34,7 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     struct findings findings;
+    struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
 };
 
 /** One node, and the thread that asks it. */
@@ -546,7 +548,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
         return;
     }
     uint64_t age_ns = now_ns > last->cut_utc_ns ? now_ns - last->cut_utc_ns : 0;
-    bool old = config->snapshot.interval_ns && age_ns > 3 * config->snapshot.interval_ns;
+    bool old = !doctor->cli->connect && config->snapshot.interval_ns && age_ns > 3 * config->snapshot.interval_ns; /* only the file has the interval */
     find(doctor, old ? GRADE_HINT : GRADE_OK, "snapshots", "the last one is %s old%s; check it with 'mcomp snapshot verify'",
          units_format_duration(age_ns, age), old ? ", more than three times the interval" : "");
 }
@@ -557,8 +559,8 @@ static void check_snapshots(struct doctor *doctor, const struct patient *patient
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
     const char *denial = NULL;
-    if (doctor->cli->connect)
-        find(doctor, GRADE_HINT, "snapshots", "not checked: with --connect, mcomp does not know the snapshot processes; use --config");
+    if (doctor->snapd_error.status != MCOMP_OK)
+        find(doctor, GRADE_HINT, "snapshots", "not checked: %s", doctor->snapd_error.text);
     for (uint32_t i = 0; i < count; i++) {
         if (patients[i].is_snapshot_denied) {
             denial = denial ? denial : patients[i].snapshot_problem;
@@ -648,6 +650,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         (void)findings_print(&doctor.findings, cli);
         return CLI_FAILED;
     }
+    if (cli->connect && discover_snapd_addresses(grid, &config, &doctor.snapd_error) == MCOMP_OK)
+        doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
     enum cli_exit code = examine(&doctor);
     config_free(&config);
     return code;

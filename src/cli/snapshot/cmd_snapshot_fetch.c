@@ -144,7 +144,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 
 const struct command command_snapshot_fetch = {
     .name = "snapshot fetch",
-    .wants_file = true,
+    .without_grid = true,
     .summary = "copy a snapshot from the nodes into a file",
     .description = "Fetch a snapshot from a node that has it, and write it to FILE. All data is\n"
                    "verified, and FILE is created or replaced only when it is complete and on disk.\n"

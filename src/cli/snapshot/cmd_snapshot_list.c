@@ -311,16 +311,17 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--grid needs --directory: the nodes always list the files of their own grid");
     if (settings->grid)
         return list_folder(cli, settings->directory, settings->grid);
-    if (snapshot_configure(cli, &config) != MCOMP_OK)
-        return CLI_FAILED;
-    enum cli_exit code = settings->directory ? list_folder(cli, settings->directory, config.grid) : ask_grid(cli, &config);
+    enum cli_exit code = snapshot_configure_snapd(cli, &config);
+    if (code != CLI_DONE)
+        return code;
+    code = settings->directory ? list_folder(cli, settings->directory, config.grid) : ask_grid(cli, &config);
     config_free(&config);
     return code;
 }
 
 const struct command command_snapshot_list = {
     .name = "snapshot list",
-    .wants_file = true,
+    .without_grid = true,
     .summary = "list the snapshot files",
     .description = "List the snapshot files of all nodes, or those in a folder, newest first: round,\n"
                    "time, size of the file and of the grid, the longest pause of writers, and which\n"

@@ -243,10 +243,10 @@ static enum cli_exit run(const struct cli *cli, const void *opaque UNUSED)
 {
     struct config config;
     struct err err;
-    if (snapshot_configure(cli, &config) != MCOMP_OK)
-        return CLI_FAILED;
+    enum cli_exit code = snapshot_configure_snapd(cli, &config);
+    if (code != CLI_DONE)
+        return code;
     struct taking taking = {.cli = cli, .config = &config, .timeout_ns = snapshot_timeout_ns(cli)};
-    enum cli_exit code;
     if (interrupt_open(&taking.interrupt, &err) == MCOMP_OK) {
         code = run_taking(&taking);
         interrupt_close(&taking.interrupt);
@@ -259,7 +259,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque UNUSED)
 
 const struct command command_snapshot_now = {
     .name = "snapshot now",
-    .wants_file = true,
+    .without_grid = true,
     .summary = "take a snapshot and wait until it is on disk",
     .description = "Ask the leading snapshot process for a snapshot of the current state, and wait\n"
                    "until the file is on disk. Prints its name, size and duration, and how long\n"

@@ -124,9 +124,10 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     struct config config;
     struct exchange exchange = {0};
     exchange_response *response = NULL;
-    if (snapshot_configure(cli, &config) != MCOMP_OK)
-        return CLI_FAILED;
-    enum cli_exit code = ask(cli, &config, settings->node, &exchange, &response);
+    enum cli_exit code = snapshot_configure_snapd(cli, &config);
+    if (code != CLI_DONE)
+        return code;
+    code = ask(cli, &config, settings->node, &exchange, &response);
     if (code == CLI_DONE && cli->json)
         code = cli_json_done(cli, output_json(snapshot_status_json(&config, response->round_status)));
     else if (code == CLI_DONE)
@@ -140,7 +141,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 const struct command command_snapshot_status = {
     .name = "snapshot status",
     .timeout_ms = 2000,
-    .wants_file = true,
+    .without_grid = true,
     .summary = "show the snapshot in progress and the last one",
     .description = "Ask the leading snapshot process for the phase of the current round, the\n"
                    "progress of each node, data rate and time left, the file and figures of the last\n"

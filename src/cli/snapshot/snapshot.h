@@ -13,6 +13,10 @@
 /** Read the configuration that --config names, or the default one. Failures are told. Owns: on OK the caller calls config_free(). */
 MUST_CHECK enum mcomp_status snapshot_configure(const struct cli *cli, struct config *config);
 
+/** Like snapshot_configure(), but if the grid was selected by address, also gets the addresses of the snapshot processes. Connects first if necessary.
+ *  Reports failures. On CLI_DONE, the caller calls config_free(). */
+MUST_CHECK enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config);
+
 /** The node that --node names: its number, or "self" for the one that config_self() finds. Tells what is wrong: CLI_USAGE no such node, CLI_FAILED
  *  "self" cannot be told. */
 MUST_CHECK enum cli_exit snapshot_pick_node(const struct cli *cli, const struct config *config, const char *text, uint32_t *node);

@@ -45,9 +45,10 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     struct config config;
     struct err err;
     *argument = (struct snapshot_argument){.fd = -1};
-    if (cli->connect)
-        return cli_refuse_connect(cli);
-    if (config_load_client(&config, cli->config_path, &err) != MCOMP_OK) {
+    enum cli_exit code = cli->connect ? snapshot_configure_snapd(cli, &config) : CLI_DONE;
+    if (code != CLI_DONE)
+        return code;
+    if (!cli->connect && config_load_client(&config, cli->config_path, &err) != MCOMP_OK) {
         (void)err_wrap(&err, MCOMP_NOT_FOUND, "the grid cannot be asked for %s", text);
         return cli_fail_err(cli, &err);
     }

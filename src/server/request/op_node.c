@@ -13,6 +13,7 @@
 #include "storage/segment/changes/changes.h"
 
 #define STATUS_COUNTS 7u /* Number of operation counters in StatusResult. */
+#define STATUS_ADDRESS_BYTES (CONFIG_HOST_BYTES + 16u) /* Maximum size of an encoded host:port field. */
 
 /** Returns true if the client's rights allow direct reads of the node's memory. */
 static bool may_read_directly(const struct node *node, const struct rights *rights)
@@ -69,7 +70,8 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
 
 uint64_t status_reply_size(const struct wire_request *request)
 {
-    return small_reply_size(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0);
+    uint64_t addresses = request->full->status->snapshot_addresses ? 2u * GRID_NODES_MAX * STATUS_ADDRESS_BYTES : 0;
+    return small_reply_size(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
@@ -109,12 +111,19 @@ enum execute_result run_status(const struct executor *executor, const struct wir
     const struct node *node = executor->node;
     Mcomp__V1__OperationCount counts[STATUS_COUNTS];
     Mcomp__V1__StatusResult result;
+    char *addresses[GRID_NODES_MAX], *second_addresses[GRID_NODES_MAX];
     init_status(node, &result, counts);
     server_fill_status(reply->caller->conn->io->server, &result);
     if (!reply->caller->may_monitor)
         redact_status(node, &result, counts);
     else if (result.secure)
         connected_users_fill_status(executor->arena, &result);
+    for (uint32_t i = 0; request->full->status->snapshot_addresses && i < node->config->nodes; i++) {
+        addresses[result.n_snapshot_addresses++] = node->config->node[i].snapshot_address.text;
+        second_addresses[result.n_second_snapshot_addresses++] = node->config->node[i].second_snapshot_address.text;
+    }
+    result.snapshot_addresses = addresses;
+    result.second_snapshot_addresses = second_addresses;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);
 }
 

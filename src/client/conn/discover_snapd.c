@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/conn/discover_snapd.h"
+
+#include "client/submit.h"
+#include "config/endpoint.h"
+
+struct snapd_discovery {
+    struct config *config;     /* borrowed */
+    struct mcomp_error *error; /* borrowed; may be NULL */
+    enum mcomp_status status;  /* of the first failure, until a node responds */
+    bool is_done;
+};
+
+static void parse_address(struct config_endpoint *endpoint, const char *text)
+{
+    if (endpoint_parse(endpoint, text, NULL) != MCOMP_OK)
+        *endpoint = (struct config_endpoint){0};
+}
+
+static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct snapd_discovery *discovery = query->arg;
+    const Mcomp__V1__StatusResult *result = response->node_status;
+    struct config *config = discovery->config;
+    if (discovery->is_done)
+        return true;
+    discovery->is_done = true;
+    if (result->n_snapshot_addresses != config->nodes || result->n_second_snapshot_addresses != config->nodes) {
+        discovery->status = error_set(discovery->error, MCOMP_UNIMPLEMENTED, 0, MCOMP_NO_NODE,
+                                      "servers before version 0.4 do not report their snapshot processes: name the file mcomp.cfg with --config");
+        return true;
+    }
+    discovery->status = MCOMP_OK;
+    for (uint32_t i = 0; i < config->nodes; i++) {
+        parse_address(&config->node[i].snapshot_address, result->snapshot_addresses[i]);
+        parse_address(&config->node[i].second_snapshot_address, result->second_snapshot_addresses[i]);
+    }
+    return true;
+}
+
+static void on_completed(void *arg, const struct mcomp_completion *completion)
+{
+    struct snapd_discovery *discovery = arg;
+    if (discovery->is_done || discovery->status != MCOMP_OK || completion->status == MCOMP_OK)
+        return;
+    discovery->status = error_set(discovery->error, completion->status, completion->error->sys_errno, completion->error->node, "%s", completion->error->text);
+}
+
+enum mcomp_status discover_snapd_addresses(struct mcomp *grid, struct config *config, struct mcomp_error *error)
+{
+    struct snapd_discovery discovery = {.config = config, .error = error};
+    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
+    struct query query = query_create(WIRE_OP_STATUS, &request, handle_status, &discovery);
+    struct mcomp_queue *queue;
+    request.snapshot_addresses = true;
+    enum mcomp_status status = mcomp_queue_open(grid, &queue, error);
+    if (status != MCOMP_OK)
+        return status;
+    for (uint32_t i = 0; status == MCOMP_OK && i < config->nodes; i++)
+        status = submit_async(queue, &(struct submission){.kind = WIRE_OP_STATUS, .node = i, .query = &query}, MCOMP_TIMEOUT_DEFAULT, on_completed,
+                              &discovery, error);
+    while (status == MCOMP_OK && !discovery.is_done && mcomp_queue_pending(queue) > 0)
+        (void)mcomp_queue_run(queue, -1);
+    discovery.is_done = true; /* the cancellations that follow are not failures */
+    mcomp_queue_cancel(queue);
+    mcomp_queue_close(queue);
+    return status == MCOMP_OK ? discovery.status : status;
+}
