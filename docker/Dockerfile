@@ -19,12 +19,14 @@ RUN groupadd --gid 7100 mcomp \
     && install -d -o mcomp -g mcomp -m 0700 /var/lib/mcomp /var/lib/mcomp/snapshots
 COPY --from=build /packages/mcomp_*.deb /packages/libmcomp0_*.deb /packages/
 # Without the sample of mcomp.cfg: where none is mounted, a server is to say so, and not to start a grid of its own. Programs and library are in
-# /usr/local, too, where images of version 0.1.0 had them.
+# /usr/local, too, where images of version 0.1.0 had them. The script `dev` is for `docker run IMAGE dev`: an ENTRYPOINT would break other commands.
 RUN apt-get -q update \
     && DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends /packages/*.deb \
     && ln -s /usr/bin/mcompd /usr/bin/mcomp-snapd /usr/bin/mcomp /usr/local/bin/ \
     && ln -s /usr/lib/*/libmcomp.so.* /usr/local/lib/ \
     && ln -s libmcomp.so.0 /usr/local/lib/libmcomp.so \
+    && printf '#!/bin/sh\nexec mcomp dev "$@"\n' >/usr/local/bin/dev \
+    && chmod 755 /usr/local/bin/dev \
     && rm -rf /etc/mcomp/mcomp.cfg /packages/* /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/*-old /var/lib/dpkg/*-old /var/log/apt \
         /var/log/dpkg.log
 # Late, so that another version or commit leaves the layers above as they are.
@@ -39,6 +41,8 @@ LABEL org.opencontainers.image.title="mcomp" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.created="${CREATED}"
+# Published ports do not reach a container's loopback address.
+ENV MCOMP_DEV_LISTEN=0.0.0.0
 USER 7100:7100
 WORKDIR /var/lib/mcomp
 # Servers, 7100, and snapshot processes, 7200. Without a section security in mcomp.cfg, publish them on loopback or in private networks only.

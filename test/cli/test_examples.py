@@ -10,6 +10,7 @@ import select
 import shutil
 import signal
 import subprocess
+import tempfile
 import termios
 import unittest
 
@@ -103,6 +104,7 @@ class DaemonExamples(unittest.TestCase):
 class Examples(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=3, segment_size="27MiB", snapd=True))  # large enough for 16 MiB at address 64 MiB
+        self.disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
         self.ports = neighbours(3)
         for port in self.ports:
             self.addCleanup(port.close)
@@ -191,6 +193,7 @@ class Examples(unittest.TestCase):
             line = re.sub(r"(serve \S+)( --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[0].number}", line)
             line = re.sub(r"(mcomp web(?: --write)?)(?: --listen \S+)?", rf"\1 --listen 127.0.0.1:{self.ports[1].number}", line)
             line = re.sub(r"mcomp dev(?! --free-ports)", "mcomp dev --free-ports", line)
+            line = re.sub(r"(mcomp dev .*--data) \S+", rf"\1 {self.disk} --nodes 1", line)
             with self.subTest(where=where, example=line):
                 if "serve" not in line:
                     self.run_example(line)

@@ -2,14 +2,17 @@
 """Containers by hand: the image itself, what a server says when it has too little memory, and two that share it."""
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
 import unittest
+import urllib.request
 
 import cluster as containers
 from cluster import TOP, docker, inspect
 from engine import run
+from lib.grid import neighbours, program
 from lib.waiting import PATIENCE_S, wait_until
 
 CONFIG = """grid = "one"
@@ -100,6 +103,36 @@ class ByHand(unittest.TestCase):
         done = run(*now, check=False)
         self.assertEqual(done.returncode, 4, done.stdout)
         self.assertIn("this node's server is not running", done.stdout)
+
+
+class Dev(unittest.TestCase):
+    def test_a_local_grid_with_default_shared_memory_and_published_ports(self):
+        ports = neighbours(7)
+        first, last = ports[0].number, ports[-1].number
+        for port in ports:
+            port.close()
+        network = f"mcomp-dev-{os.getpid()}"
+        docker("network", "create", network)
+        self.addCleanup(docker, "network", "rm", network, check=False)
+        container = docker("run", "--detach", "--network", network, "--publish", f"127.0.0.1:{first}-{last}:{first}-{last}", containers.ENGINE.image,
+                           "dev", "--port", str(first))
+        self.addCleanup(docker, "rm", "--force", "--volumes", container, check=False)
+        wait_until(lambda: "Ctrl-C" in docker("logs", container), what="a grid that is ready")
+        banner = docker("logs", container)
+        self.assertIn("each node has 8 MiB", banner)
+        outside = (program("mcomp"), "--timeout", f"{PATIENCE_S}s", "--connect", re.search(r"mcomp://\S+", banner).group())
+        run(*outside, "dict", "put", "greetings", "hello", "world")
+        run(*outside, "doctor")
+        wait_until(lambda: run(*outside, "snapshot", "now", check=False).returncode == 0, what="a snapshot")
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(re.search(r"http://\S+", banner).group(), timeout=PATIENCE_S) as page:
+            self.assertIn(b"<title>", page.read())
+        docker("stop", "--time", str(PATIENCE_S), container)
+        self.assertEqual(inspect(container)["State"]["ExitCode"], 0)
+
+    def test_a_local_grid_is_healthy(self):
+        container = docker("run", "--detach", "--network", "none", containers.ENGINE.image, "dev")
+        self.addCleanup(docker, "rm", "--force", "--volumes", container, check=False)
+        wait_until(lambda: inspect(container)["State"]["Health"]["Status"] == "healthy", what="health")
 
 
 class Try(unittest.TestCase):

@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""mcomp dev: the grid works, keeps its data if asked to, and leaves nothing behind however it stops."""
+import glob
+import itertools
+import json
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import unittest
+import urllib.error
+import urllib.request
+
+from cli import environment, run
+from lib import case, network
+from lib.grid import program
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
+
+SMALL = ("--nodes", "2", "--size", "4MiB")
+
+
+def read_stat(pid):
+    """Returns the state and the parent of a process, or None if it has exited."""
+    try:
+        state, parent = pathlib.Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[:2]
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    return None if state == "Z" else (state, int(parent))
+
+
+class Dev:
+    """A running `mcomp dev`, in its own process group."""
+
+    def __init__(self, test, *options, launcher=(), executable=None):
+        self.errors = test.enterContext(tempfile.NamedTemporaryFile())  # noqa: SIM115
+        self.process = subprocess.Popen([*launcher, executable or program("mcomp"), "dev", *map(str, options)], stdin=subprocess.DEVNULL,
+                                        stdout=subprocess.PIPE, stderr=self.errors, text=True, env=environment(TMPDIR=test.temporary),
+                                        start_new_session=True)
+        test.addCleanup(self.process.stdout.close)
+        test.addCleanup(self.stop)
+        if "--json" in options:
+            self.ready = json.loads(self.process.stdout.readline() or "{}")
+            test.assertIn("url", self.ready, self.read_errors())
+            self.pids = {name: process["pid"] for name, process in self.ready["processes"].items()}
+            self.supervisor = read_stat(self.pids["mcompd-0"])[1]
+
+    def read_errors(self):
+        return pathlib.Path(self.errors.name).read_text(encoding="utf-8")
+
+    def call(self, *arguments):
+        """Runs a command with nothing but the connection string."""
+        return run(*arguments, env={"MCOMP_URL": f"{self.ready['url']}?timeout={PATIENCE}&connect_timeout={PATIENCE}"}, cwd="/")
+
+    def stop(self, number=signal.SIGTERM):
+        self.process.send_signal(number)
+        return wait_for_end(self.process)
+
+    def kill_all(self):
+        """Kills all processes so that none can clean up."""
+        os.kill(self.process.pid, signal.SIGSTOP)
+        wait_until(lambda: read_stat(self.process.pid)[0] == "T", what="a suspended command")
+        os.kill(self.supervisor, signal.SIGKILL)
+        self.stop(signal.SIGKILL)
+
+    def find_leftovers(self):
+        files = glob.glob(f"/dev/shm/mcomp.{self.ready['grid']}.*") + glob.glob(glob.escape(self.ready["logs"]))
+        return files + [pid for pid in (self.supervisor, *self.pids.values()) if read_stat(pid)]
+
+
+class DevCase(unittest.TestCase):
+    def setUp(self):
+        self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-")))
+        self.temporary = str(self.directory / "a temporary directory with a long name")
+        os.mkdir(self.temporary)
+
+    def start(self, *options, **more):
+        return Dev(self, "--json", "--free-ports", *options, **more)
+
+    def output(self, dev, *arguments):
+        done = dev.call(*arguments)
+        self.assertEqual(done.returncode, 0, done)
+        return done.stdout
+
+    def assert_refused(self, code, text, *options):
+        done = run("dev", *options, env={"TMPDIR": self.temporary})
+        self.assertEqual(done.returncode, code, done)
+        self.assertIn(text, done.stderr)
+
+
+class Running(DevCase):
+    def test_commands_need_only_the_connection_string(self):
+        for options in (SMALL, ("--copies", 2, "--size", "4MiB")):
+            with self.subTest(options=options):
+                dev = self.start(*options)
+                self.assertRegex(self.output(dev, "doctor"), r"snapshots +(node \d, the leader, has none|the last one is)")
+                self.assertIn("nodes up", self.output(dev, "status"))
+                self.output(dev, "dict", "put", "greetings", "hello", "world")
+                self.assertEqual(self.output(dev, "dict", "get", "greetings", "hello"), "world\n")
+                wait_until(lambda dev=dev: dev.call("snapshot", "now").returncode == 0, what="a snapshot")
+                self.assertIn(dev.ready["grid"], self.output(dev, "snapshot", "list"))
+                self.output(dev, "snapshot", "verify", "newest")
+                self.assertEqual((dev.stop(), dev.find_leftovers(), dev.read_errors()), (0, [], ""))
+
+    def test_the_printed_commands_work(self):
+        dev = Dev(self, "--free-ports", *SMALL)
+        banner = "".join(itertools.takewhile(lambda line: "Ctrl-C" not in line, dev.process.stdout))
+        url = re.search(r"export MCOMP_URL=(\S+)", banner).group(1)
+        commands = [shlex.split(line) for line in re.findall(r"^  mcomp (.*)", banner, re.M)]
+        self.assertEqual([run("--timeout", PATIENCE, *words, env={"MCOMP_URL": url}).returncode for words in commands], [0, 0, 0])
+
+    def test_the_web_page_needs_its_token(self):
+        dev = self.start(*SMALL)
+        page, token = dev.ready["web"].split("#token=")
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(urllib.request.Request(page + "api/grid", headers={"X-Mcomp-Token": token}), timeout=PATIENCE_S) as response:
+            self.assertIn(dev.ready["grid"], response.read().decode())
+        with self.assertRaisesRegex(urllib.error.HTTPError, "401"):
+            opener.open(page + "api/grid", timeout=PATIENCE_S)
+        self.assertIsNone(self.start(*SMALL, "--no-web").ready["web"])
+
+    def test_killed_processes_are_restarted_with_their_data(self):
+        dev = self.start(*SMALL)
+        self.output(dev, "add", 0, 7)
+        for name, pid in dev.pids.items():
+            os.kill(pid, signal.SIGKILL)
+            wait_until(lambda name=name: f"{name} was killed by signal 9 (Killed); restarting it" in dev.read_errors(), what="the report")
+        self.assertEqual(self.output(dev, "add", 0, 0), "7\n")
+        self.output(dev, "snapshot", "status", "--node", 1)
+        self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
+
+    def test_a_process_that_keeps_failing_stops_the_grid(self):
+        dev = self.start(*SMALL)
+        os.unlink(dev.ready["config"])
+        os.kill(dev.pids["mcompd-1"], signal.SIGKILL)
+        self.assertEqual((wait_for_end(dev.process), dev.find_leftovers()), (1, []))
+        self.assertRegex(dev.read_errors(), r"after 5 failures in a row: mcompd-1 failed: .*mcomp\.cfg")
+
+    def test_programs_are_found_next_to_the_command(self):
+        executable = shutil.copy(program("mcomp"), self.directory)
+        done = subprocess.run([executable, "dev", "--free-ports"], env=environment(PATH="/nonexistent"), capture_output=True, text=True, check=False)
+        self.assertIn("mcompd is neither next to mcomp nor in PATH", done.stderr)
+        for name in ("mcompd", "mcomp-snapd"):
+            os.symlink(program(name), self.directory / name)
+        self.output(self.start(*SMALL, executable=executable), "status")
+
+    def test_bad_options_are_refused(self):
+        self.assert_refused(2, "multiple of 4096", "--free-ports", "--size", "5000")
+        self.assert_refused(2, "at least 3 nodes", "--free-ports", "--copies", 2, "--nodes", 2)
+        self.assert_refused(2, "leave out one of them", "--free-ports", "--copies", 2, "--data", self.directory / "data")
+        self.assert_refused(2, "cannot be combined", "--free-ports", "--port", 9)
+        self.assert_refused(1, "without a port", "--free-ports", "--listen", "127.0.0.1:80")
+        self.assert_refused(1, "write at most 65529", "--port", 65535)
+        self.assert_refused(1, "mcompd-0 failed: ", "--free-ports", "--nodes", 1, "--no-web", "--size", "1024TiB")
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            self.assert_refused(1, "use another --port", "--nodes", 1, "--port", taken.getsockname()[1])
+        self.assertEqual(os.listdir(self.temporary), [])
+
+
+class Stopping(DevCase):
+    def test_signals(self):
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            with self.subTest(signal=number.name):
+                dev = self.start(*SMALL, launcher=("env", "--default-signal=HUP"))
+                os.killpg(dev.process.pid, number)
+                self.assertEqual((wait_for_end(dev.process), dev.find_leftovers(), dev.read_errors()), (0, [], ""))
+
+    def test_sigkill_to_the_process_group(self):
+        dev = self.start(*SMALL)
+        os.killpg(dev.process.pid, signal.SIGKILL)
+        wait_until(lambda: not dev.find_leftovers(), what="the cleanup")
+
+    def test_sigkill_to_the_supervisor(self):
+        dev = self.start(*SMALL)
+        os.kill(dev.supervisor, signal.SIGKILL)
+        self.assertEqual(wait_for_end(dev.process), 1)
+        wait_until(lambda: not dev.find_leftovers(), what="the cleanup")
+
+    def test_closed_output(self):
+        dev = self.start(*SMALL)
+        dev.process.stdout.close()
+        self.assertEqual((wait_for_end(dev.process), dev.find_leftovers()), (0, []))
+        self.assertIn("standard output was closed", dev.read_errors())
+
+    def test_the_next_start_removes_only_abandoned_grids(self):
+        live, killed = self.start(*SMALL), self.start(*SMALL)
+        self.output(live, "add", 0, 7)
+        other = self.enterContext(tempfile.NamedTemporaryFile(dir="/dev/shm", prefix=f"mcomp.{killed.ready['grid']}-other.0"))  # noqa: SIM115
+        files = sorted(map(str, live.find_leftovers()))
+        killed.kill_all()
+        self.start(*SMALL)
+        wait_until(lambda: not killed.find_leftovers(), what="the cleanup")
+        self.assertTrue(os.path.exists(other.name))
+        self.assertEqual(sorted(map(str, live.find_leftovers())), files)
+        self.assertEqual(self.output(live, "add", 0, 0), "7\n")
+
+
+class Data(DevCase):
+    def setUp(self):
+        super().setUp()
+        disk = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
+        self.data = pathlib.Path(disk) / "a \"b\" $c\\ 'd'\n#é"
+
+    def test_data_survives_every_way_of_stopping(self):
+        dev = self.start(*SMALL, "--data", self.data)
+        self.assertEqual(dev.ready["data"], str(self.data))
+        for count, stop in enumerate((Dev.stop, lambda dev: dev.stop(signal.SIGKILL), Dev.kill_all), 1):
+            self.output(dev, "dict", "put", "runs", "count", count)
+            stop(dev)
+            dev = self.start("--data", self.data)
+            self.assertEqual(self.output(dev, "dict", "get", "runs", "count"), f"{count}\n")
+        self.assertEqual((dev.stop(), dev.find_leftovers(), os.listdir(self.temporary)), (0, [], []))
+
+    def test_data_is_protected(self):
+        options = ("--free-ports", "--data", self.data)
+        self.assert_refused(1, "mcompd-0 failed: ", *options, "--nodes", 1, "--no-web", "--size", "1024TiB")  # does not fix the shape
+        dev = self.start("--nodes", 1, "--size", "4MiB", "--data", self.data)
+        self.output(dev, "add", 0, 7)
+        self.assert_refused(1, "another mcomp dev is using", *options)
+        copy = self.data.with_name("copy")
+        copy.mkdir()
+        shutil.copy(self.data / "mcomp.cfg", copy)
+        self.assert_refused(1, "is already running", "--free-ports", "--data", copy)
+        dev.stop()
+        self.assert_refused(1, "holds a grid with --nodes 1 and --size 4 MiB", *options, "--nodes", 2)
+        self.assert_refused(1, "holds a grid with --nodes 1 and --size 4 MiB", *options, "--size", "8MiB")
+        for name, text in (("journal", "journal"), ("mcomp.cfg", "is not empty")):
+            os.rename(self.data / name, copy / "moved")
+            self.assert_refused(1, text, *options)
+            shutil.rmtree(self.data / name, ignore_errors=True)
+            os.rename(copy / "moved", self.data / name)
+        self.assertEqual(self.output(self.start("--data", self.data), "add", 0, 0), "7\n")
+
+
+class Isolated(DevCase):
+    """Tests in their own namespaces, which leave the machine's port 7100 and /dev/shm alone."""
+
+    def setUp(self):
+        if NO_NETWORK:
+            self.skipTest(NO_NETWORK)
+        super().setUp()
+
+    def test_a_second_grid_takes_the_next_ports(self):
+        first, second = Dev(self, "--json", *SMALL), Dev(self, "--json", *SMALL)
+        self.assertEqual((first.ready["url"], second.ready["url"]), ("mcomp://127.0.0.1:7100", "mcomp://127.0.0.1:7110"))
+        self.assertIn("MCOMP_URL=mcomp://127.0.0.1:7110", second.read_errors())
+        self.output(first, "add", 0, 7)
+        self.assertEqual(self.output(second, "add", 0, 0), "0\n")
+        first.stop(signal.SIGKILL)
+        self.assertEqual(Dev(self, "--json", *SMALL).ready["url"], "mcomp://127.0.0.1:7100")
+
+    def test_only_loopback_unless_asked(self):
+        for options, is_public in (((), False), (("--listen", "0.0.0.0"), True)):
+            dev = self.start(*SMALL, *options)
+            self.assertRegex(dev.ready["url"], r"^mcomp://127\.0\.0\.1:")
+            self.assertEqual("not limited to loopback" in dev.read_errors(), is_public)
+            for process in dev.ready["processes"].values():
+                with socket.socket() as probe:
+                    self.assertEqual(probe.connect_ex(("127.0.0.2", process["port"])) == 0, is_public)
+
+    def test_the_size_fits_small_shared_memory(self):
+        launcher = ("unshare", "--mount", "sh", "-ec", 'mount -t tmpfs -o size=64m shm /dev/shm; exec "$@"', "sh")
+        if subprocess.run([*launcher, "true"], check=False).returncode != 0:
+            self.skipTest("cannot mount a tmpfs")
+        for copies, size in ((1, 8), (2, 4)):
+            dev = self.start("--copies", copies, launcher=launcher)
+            self.assertIn(f"each node has {size} MiB instead of 64 MiB", dev.read_errors())
+            self.output(dev, "dict", "put", "greetings", "hello", "world")
+            self.output(dev, "doctor")
+
+
+NO_NETWORK = "run this file as a program"
+
+if __name__ == "__main__":
+    NO_NETWORK = network.enter()
+    case.main()
