@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/bytes.h"
 
-#define PART_BYTES (BYTES_LONG / 2)
+#define PART_BYTES (BYTES_CHUNKED_MIN / 2)
 
 void bytes_copy_chunked(void *to, const void *from, size_t bytes)
 {

@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#define BYTES_LONG 4096u
+#define BYTES_CHUNKED_MIN 4096u
 
 /** Like memcpy, but copies in chunks that are too small for `rep movsb`. */
 void bytes_copy_chunked(void *to, const void *from, size_t bytes);
@@ -19,7 +19,7 @@ void bytes_copy_chunked(void *to, const void *from, size_t bytes);
 /** Like memcpy, but fast for any relative alignment of the buffers. */
 static inline void bytes_copy(void *to, const void *from, size_t bytes)
 {
-    if (__builtin_expect(bytes >= BYTES_LONG, 0) && ((uintptr_t)to - (uintptr_t)from - 1) % 4096u < 31u)
+    if (__builtin_expect(bytes >= BYTES_CHUNKED_MIN, 0) && ((uintptr_t)to - (uintptr_t)from - 1) % 4096u < 31u)
         bytes_copy_chunked(to, from, bytes);
     else
         memcpy(to, from, bytes);

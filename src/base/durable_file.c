@@ -15,7 +15,7 @@
 bool durable_file_sync_directory(const char *directory)
 {
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL: this file system cannot sync directories */
+    bool ok = fd >= 0 && (fsync(fd) == 0 || errno == EINVAL); /* EINVAL means that this file system cannot sync directories. */
     int reason = errno;
     if (fd >= 0)
         close(fd);

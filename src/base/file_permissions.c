@@ -54,7 +54,7 @@ static bool strip_last_component(char path[PATH_MAX])
 
 /** Truncates `path` to the component that denies access: the first directory we cannot enter, else the file itself, else its parent
  *  directory. Returns false if there is no such component. */
-static bool find_obstacle(char path[PATH_MAX])
+static bool find_denying_component(char path[PATH_MAX])
 {
     for (char *slash = path[0] ? strchr(path + 1, '/') : NULL; slash; slash = strchr(slash + 1, '/')) {
         *slash = 0;
@@ -74,7 +74,7 @@ static void explain_denied(const char *given, char *text, size_t capacity)
     struct stat st;
     snprintf(path, sizeof path, "%s", given);
     text[0] = 0;
-    if (!find_obstacle(path) || stat(path, &st) != 0)
+    if (!find_denying_component(path) || stat(path, &st) != 0)
         return;
     const char *kind = S_ISDIR(st.st_mode) ? "folder" : "file";
     if (strlen(path) > SHOWN_PATH_BYTES)
@@ -127,7 +127,7 @@ void err_add_cwd_hint(struct err *err, const char *path)
     if (!err || err->sys_errno != ENOENT)
         return;
     explain_missing(path, text, sizeof text);
-    if (*text) /* err_path() already reported the missing directory */
+    if (*text) /* err_path() has already reported the missing directory */
         return;
     if (*path == '/' || !getcwd(cwd, sizeof cwd))
         snprintf(text, sizeof text, "; correct the path");

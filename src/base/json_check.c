@@ -7,26 +7,26 @@
 
 #include "base/text.h"
 
-struct scanner {
+struct json_scanner {
     const char *at, *end;
     const char *problem; /* NULL until the first error */
 };
 
-static bool fail(struct scanner *in, const char *problem)
+static bool fail(struct json_scanner *in, const char *problem)
 {
     in->problem = problem;
     return false;
 }
 
 /** Consumes the next character if it is `expected`. */
-static bool accept_char(struct scanner *in, char expected)
+static bool accept_char(struct json_scanner *in, char expected)
 {
     bool found = in->at < in->end && *in->at == expected;
     in->at += found;
     return found;
 }
 
-static bool accept_word(struct scanner *in, const char *word)
+static bool accept_word(struct json_scanner *in, const char *word)
 {
     size_t bytes = strlen(word);
     bool found = (size_t)(in->end - in->at) >= bytes && memcmp(in->at, word, bytes) == 0;
@@ -34,14 +34,14 @@ static bool accept_word(struct scanner *in, const char *word)
     return found;
 }
 
-static void skip_space(struct scanner *in)
+static void skip_space(struct json_scanner *in)
 {
     while (in->at < in->end && (*in->at == ' ' || *in->at == '\n' || *in->at == '\t' || *in->at == '\r'))
         in->at++;
 }
 
 /** Returns the number of digits consumed. */
-static size_t skip_digits(struct scanner *in)
+static size_t skip_digits(struct json_scanner *in)
 {
     const char *start = in->at;
     while (in->at < in->end && *in->at >= '0' && *in->at <= '9')
@@ -52,7 +52,7 @@ static size_t skip_digits(struct scanner *in)
 /* ---- strings ---- */
 
 /** Consumes the four hexadecimal digits after \u. Returns their value, or -1. */
-static int scan_code_unit(struct scanner *in)
+static int scan_code_unit(struct json_scanner *in)
 {
     static const char digits[] = "0123456789abcdefABCDEF";
     int unit = 0;
@@ -66,7 +66,7 @@ static int scan_code_unit(struct scanner *in)
 }
 
 /** Consumes what follows a backslash. */
-static bool scan_escape(struct scanner *in)
+static bool scan_escape(struct json_scanner *in)
 {
     for (const char *letter = "\"\\/bfnrt"; *letter; letter++)
         if (accept_char(in, *letter))
@@ -80,7 +80,7 @@ static bool scan_escape(struct scanner *in)
     return (low >= 0xdc00 && low <= 0xdfff) || fail(in, "unpaired surrogate");
 }
 
-static bool scan_string(struct scanner *in)
+static bool scan_string(struct json_scanner *in)
 {
     if (!accept_char(in, '"'))
         return fail(in, "expected a string in double quotes");
@@ -118,7 +118,7 @@ static bool overflows_double(const char *at, const char *end, size_t whole, int6
 }
 
 /** Consumes what follows an E. Very large exponents saturate. */
-static bool scan_exponent(struct scanner *in, int64_t *exponent)
+static bool scan_exponent(struct json_scanner *in, int64_t *exponent)
 {
     bool negative = !accept_char(in, '+') && accept_char(in, '-');
     const char *digits = in->at;
@@ -129,7 +129,7 @@ static bool scan_exponent(struct scanner *in, int64_t *exponent)
     return count > 0;
 }
 
-static bool scan_number(struct scanner *in)
+static bool scan_number(struct json_scanner *in)
 {
     (void)accept_char(in, '-');
     const char *digits = in->at;
@@ -148,7 +148,7 @@ static bool scan_number(struct scanner *in)
 
 /* ---- arrays and objects ---- */
 
-static bool scan_scalar(struct scanner *in)
+static bool scan_scalar(struct json_scanner *in)
 {
     if (in->at < in->end && *in->at == '"')
         return scan_string(in);
@@ -156,7 +156,7 @@ static bool scan_scalar(struct scanner *in)
 }
 
 /** Consumes the name of an object's member, and the colon. */
-static bool scan_name(struct scanner *in)
+static bool scan_name(struct json_scanner *in)
 {
     if (!scan_string(in))
         return false;
@@ -164,7 +164,7 @@ static bool scan_name(struct scanner *in)
     return accept_char(in, ':') || fail(in, "expected a colon");
 }
 
-static bool scan_document(struct scanner *in)
+static bool scan_document(struct json_scanner *in)
 {
     char closers[JSON_DEPTH_MAX]; /* the closing bracket of each open array or object */
     size_t depth = 0;
@@ -199,7 +199,7 @@ const char *json_check(const char *text, size_t bytes, size_t *offset)
         return "invalid UTF-8";
     if (bytes == 0)
         return "expected a value";
-    struct scanner in = {.at = text, .end = text + bytes};
+    struct json_scanner in = {.at = text, .end = text + bytes};
     if (scan_document(&in))
         return NULL;
     *offset = (size_t)(in.at - text);

@@ -12,7 +12,7 @@
 #ifndef TCP_RTO_MAX_MS
 #define TCP_RTO_MAX_MS 44 /* since Linux 6.15 */
 #endif
-#define RESEND_MS 1000 /* the minimum that the kernel allows */
+#define RESEND_MS 1000 /* shortest retransmission interval that the kernel allows */
 
 /** Makes the connection fail once the peer has acknowledged neither data nor keepalive probes for `seconds` (at least 6). Until then, data
  *  is retransmitted every second, so the connection resumes as soon as the network is back; by default the interval would double up to 2
@@ -21,7 +21,7 @@
  *  TCP_USER_TIMEOUT overrides TCP_KEEPCNT for idle connections (tcp(7)): once it has expired, one unanswered probe closes the connection.
  *  Probes therefore start at half the timeout, so that several may be lost. The timeout also fires if data is pending and the peer does not
  *  read for that long. */
-static inline bool keep_alive(int fd, int seconds)
+static inline bool enable_tcp_keepalive(int fd, int seconds)
 {
     const struct {
         int level, name, value;
@@ -36,7 +36,7 @@ static inline bool keep_alive(int fd, int seconds)
         if (setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof options[i].value) != 0)
             return false;
     }
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms); /* not supported by older kernels */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &resend_ms, sizeof resend_ms); /* older kernels do not support this option */
     return true;
 }
 

@@ -17,10 +17,10 @@
 
 /** Spin state of one thread. Zero-initialize before use. */
 struct spin {
-    uint64_t began_ns; /* start of the current wait, or 0 if not waiting */
-    uint64_t rest_until_ns, rest_ns;
+    uint64_t started_ns; /* start of the current wait, or 0 if not waiting */
+    uint64_t backoff_until_ns, backoff_ns;
     bool polling;
-    bool was_short;         /* the last wait was short */
+    bool was_short;      /* the last wait was short */
 };
 
 /** Starts or restarts a wait. Returns true if the caller should poll, false if it should sleep immediately. */

@@ -26,49 +26,49 @@ void timers_free(struct timers *timers)
     *timers = (struct timers){0};
 }
 
-static void heap_store(struct timers *timers, uint32_t place, struct timer *timer)
+static void heap_store(struct timers *timers, uint32_t index, struct timer *timer)
 {
-    timers->heap[place] = timer;
-    timer->place = place;
+    timers->heap[index] = timer;
+    timer->heap_index = index;
 }
 
 /** Inserts the timer at the vacant heap position, then sifts it up or down. */
-static void heap_sift(struct timers *timers, uint32_t place, struct timer *timer)
+static void heap_sift(struct timers *timers, uint32_t index, struct timer *timer)
 {
-    for (; place > 1 && timers->heap[place / 2]->due_ns > timer->due_ns; place /= 2)
-        heap_store(timers, place, timers->heap[place / 2]);
-    for (uint32_t child; (child = 2 * place) <= timers->count; place = child) {
+    for (; index > 1 && timers->heap[index / 2]->due_ns > timer->due_ns; index /= 2)
+        heap_store(timers, index, timers->heap[index / 2]);
+    for (uint32_t child; (child = 2 * index) <= timers->count; index = child) {
         child += child < timers->count && timers->heap[child + 1]->due_ns < timers->heap[child]->due_ns;
         if (timers->heap[child]->due_ns >= timer->due_ns)
             break;
-        heap_store(timers, place, timers->heap[child]);
+        heap_store(timers, index, timers->heap[child]);
     }
-    heap_store(timers, place, timer);
+    heap_store(timers, index, timer);
 }
 
 void timers_set(struct timers *timers, struct timer *timer, uint64_t due_ns)
 {
     timer->due_ns = due_ns;
-    if (timer->place == 0) {
+    if (timer->heap_index == 0) {
         MC_ASSERT(timers->count + 1 < timers->capacity);
-        timer->place = ++timers->count;
+        timer->heap_index = ++timers->count;
     }
-    heap_sift(timers, timer->place, timer);
+    heap_sift(timers, timer->heap_index, timer);
 }
 
 void timers_stop(struct timers *timers, struct timer *timer)
 {
-    if (timer->place == 0)
+    if (timer->heap_index == 0)
         return;
     struct timer *last = timers->heap[timers->count--];
     if (last != timer)
-        heap_sift(timers, timer->place, last);
-    timer->place = 0;
+        heap_sift(timers, timer->heap_index, last);
+    timer->heap_index = 0;
 }
 
 struct timer *timers_pop_expired(struct timers *timers, uint64_t now_ns)
 {
-    if (timers_due_ns(timers) > now_ns)
+    if (timers_next_due_ns(timers) > now_ns)
         return NULL;
     struct timer *timer = timers->heap[1];
     timers_stop(timers, timer);

@@ -8,8 +8,8 @@
 
 struct timer {
     uint64_t due_ns;
-    uint32_t place; /* 1-based heap index, or 0 if the timer is stopped */
-    uint32_t kind;  /* caller-defined tag that identifies the enclosing struct */
+    uint32_t heap_index; /* 1-based heap index, or 0 if the timer is stopped */
+    uint32_t kind;       /* caller-defined tag that identifies the enclosing struct */
 };
 
 struct timers {
@@ -27,7 +27,7 @@ void timers_set(struct timers *timers, struct timer *timer, uint64_t due_ns);
 void timers_stop(struct timers *timers, struct timer *timer);
 
 /** Returns the earliest expiry time, or UINT64_MAX if no timer is running. */
-static inline uint64_t timers_due_ns(const struct timers *timers)
+static inline uint64_t timers_next_due_ns(const struct timers *timers)
 {
     return timers->count ? timers->heap[1]->due_ns : UINT64_MAX;
 }

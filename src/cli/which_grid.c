@@ -64,7 +64,7 @@ enum cli_exit cli_connect(const struct cli *cli)
     char *text;
     if (!cli->connect || connected)
         return CLI_DONE;
-    if (discover(&cli->url, &options, &text, &error) != MCOMP_OK)
+    if (discover_config(&cli->url, &options, &text, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);

@@ -38,7 +38,7 @@ enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, u
     submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
     status = pool_acquire(grid, &queue, submission->timeout_ms, submission->deadline_ns, error);
     if (status != MCOMP_OK)
-        return plan_refuse(submission, status, error);
+        return plan_mark_not_done(submission, status, error);
     status = submit(queue, submission, error);
     if (status == MCOMP_OK) {
         queue_run_until(queue, &call.done);
@@ -64,7 +64,7 @@ enum mcomp_status call_node(struct mcomp *grid, enum wire_op kind, uint32_t node
 static __attribute__((noinline)) enum mcomp_status read_general(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
                                                                struct mcomp_error *error)
 {
-    if ((length == 8 && local_read(grid, address, buffer, 8)) || local_read_with_retries(grid, address, buffer, length))
+    if ((length == 8 && direct_read(grid, address, buffer, 8)) || direct_read_with_retries(grid, address, buffer, length))
         return MCOMP_OK;
     struct submission submission = {.kind = WIRE_OP_READ, .address = address, .length = length, .data = buffer};
     return call_sync(grid, &submission, timeout_ms, NULL, error);
@@ -73,14 +73,14 @@ static __attribute__((noinline)) enum mcomp_status read_general(struct mcomp *gr
 static __attribute__((noinline)) enum mcomp_status read_64_bytes(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms,
                                                            struct mcomp_error *error)
 {
-    return local_read(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_general(grid, address, buffer, length, timeout_ms, error);
+    return direct_read(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_general(grid, address, buffer, length, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_read(struct mcomp *grid, uint64_t address, void *buffer, size_t length, uint32_t timeout_ms, struct mcomp_error *error)
 {
     if (__builtin_expect(length != READER_SHORT_BYTES, 0))
         return read_general(grid, address, buffer, length, timeout_ms, error);
-    return local_read_single_node(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_64_bytes(grid, address, buffer, length, timeout_ms, error);
+    return direct_read_single_node(grid, address, buffer, READER_SHORT_BYTES) ? MCOMP_OK : read_64_bytes(grid, address, buffer, length, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_write(struct mcomp *grid, uint64_t address, const void *data, size_t length, uint32_t timeout_ms,
@@ -107,7 +107,7 @@ enum mcomp_status mcomp_compare_and_swap(struct mcomp *grid, uint64_t address, u
 enum mcomp_status mcomp_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
                               struct mcomp_error *error)
 {
-    if (local_multi(grid, ranges, count))
+    if (direct_multi_read(grid, ranges, count))
         return MCOMP_OK;
     struct submission submission = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
     return call_sync(grid, &submission, timeout_ms, NULL, error);

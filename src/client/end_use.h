@@ -7,7 +7,7 @@
 
 enum grid_end_usage {
     END_USE_UNKNOWN,
-    END_USE_OWN, /* the program keeps its own data there; nodes refuse to create a directory, even after it exits */
+    END_USE_OWN, /* the program stores its own data at the end of the grid; nodes refuse to create a directory there, even after it exits */
     END_USE_NONE /* no program uses the end of the grid any more */
 };
 

@@ -176,8 +176,8 @@ struct query {
 /** Two cache lines. A read or a write that succeeds is dealt with in the first. */
 struct op {
     _Alignas(CACHE_LINE) union {
-        mcomp_callback callback; /* NULL: it is our own, and has no caller */
-        struct op *next_free;    /* unless `used` */
+        mcomp_callback callback;     /* NULL: it is our own, and has no caller */
+        struct op *next_free;        /* unless `used` */
     };
     void *arg;
     uint64_t deadline_ns; /* NEVER: none */
@@ -193,10 +193,10 @@ struct op {
     struct failure *failure; /* owned, of op.c; NULL while all is well, or when memory was short */
     struct multi *multi;     /* owned; MULTI only */
     union {
-        struct run *run;         /* owned */
-        struct attempt *attempt; /* owned */
-        struct session *session; /* its connection's */
-        struct query *query;     /* caller's */
+        struct txn_run *run;         /* owned */
+        struct txn_attempt *attempt; /* owned */
+        struct session *session;     /* its connection's */
+        struct query *query;         /* caller's */
         struct dict_request *dict; /* the same */
         uint64_t restore_id;
     };
@@ -302,7 +302,7 @@ struct probe {
 
 struct sessions {
     struct session *first;  /* owned; of this queue at this node */
-    struct session *next;   /* of these, the one that lane_is_free() has found for lane_acquire() */
+    struct session *next;   /* of these, the one that conn_has_free_lane() has found for lane_acquire() */
     uint64_t retry_ns;      /* ask for no other one before */
     uint32_t failures;      /* to open one, in a row */
     struct err error;       /* of the last of these; code OK: none failed */
@@ -368,11 +368,11 @@ struct mcomp_queue {
     size_t pending, called_back;
     size_t internal; /* operations without a caller; */
     size_t orphans;  /* of these, attempts whose transaction's caller has been told */
-    TAILQ_HEAD(runs, run) waiting; /* for lanes */
+    TAILQ_HEAD(runs, txn_run) waiting; /* for lanes */
     /** Lanes of a node came free, because a session was opened, or none can be opened for now. */
     void (*on_session)(struct conn *conn, bool opened);
-    struct run *free_runs;         /* owned */
-    struct attempt *free_attempts; /* owned */
+    struct txn_run *free_runs;         /* owned */
+    struct txn_attempt *free_attempts; /* owned */
     bool running, closing;
 
     int epoll_fd, timer_fd; /* -1 in a pooled queue, which polls its sockets directly */

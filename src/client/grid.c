@@ -64,10 +64,10 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     enum mcomp_status status = take_options(made, options, error);
     if (status == MCOMP_OK && load(&made->config, source->path, source->text, &err) != MCOMP_OK)
         status = error_from(error, MCOMP_NO_NODE, &err);
-    if (status == MCOMP_OK && files_open_client(&made->security, &made->config, source->url, &err) != MCOMP_OK)
+    if (status == MCOMP_OK && tls_files_open_client(&made->security, &made->config, source->url, &err) != MCOMP_OK)
         status = error_from(error, MCOMP_NO_NODE, &err);
     if (status == MCOMP_OK)
-        status = local_open(made, options && options->remote_only, error);
+        status = direct_reads_open(made, options && options->remote_only, error);
     if (status == MCOMP_OK)
         status = parse_env_flag("MCOMP_UNIX", made->local != NULL, &made->unix_sockets, error);
     made->unix_sockets &= !made->security; /* whoever is at the other end: we do not go on without TLS */
@@ -80,10 +80,10 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     bool same_memory = options && options->same_memory;
     bool twofold = has_second_processes(&made->config);
     if (twofold)
-        made->places = address_cache_open(made->config.nodes);
+        made->address_cache = address_cache_open(made->config.nodes);
     if (same_memory)
         made->segment_ids = calloc(made->config.nodes, sizeof *made->segment_ids);
-    if ((same_memory && !made->segment_ids) || (twofold && !made->places)) {
+    if ((same_memory && !made->segment_ids) || (twofold && !made->address_cache)) {
         status = error_memory(error);
         goto failed;
     }
@@ -98,14 +98,14 @@ void mcomp_close(struct mcomp *grid)
 {
     if (!grid)
         return;
-    locker_close(atomic_load(&grid->locker));
+    lock_dispatcher_close(atomic_load(&grid->locker));
     pool_close(grid);
     receive_buffers_close(grid);
-    local_close(grid->local);
+    direct_reads_close(grid->local);
     MC_ASSERT(!grid->turns.first);
     pthread_mutex_destroy(&grid->turns.lock);
-    address_cache_close(grid->places);
-    context_close(grid->security);
+    address_cache_close(grid->address_cache);
+    tls_context_close(grid->security);
     config_free(&grid->config);
     free(grid->segment_ids);
     free(grid);

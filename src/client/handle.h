@@ -14,52 +14,53 @@
 
 #define GRID_CLIENT_NAME_BYTES 64u /* maximum length of Hello.client and Hello.program */
 #define GRID_LIBRARY "libmcomp/" MCOMP_VERSION
-#define WARM_BUFFERS 64u           /* per-CPU receive buffers; additional CPUs share them */
+#define RECEIVE_BUFFER_SETS 64u    /* per-CPU receive buffers; additional CPUs share them */
 
 struct conn;
 struct wire_response;
 
 struct mcomp {
-    struct reader *_Atomic only_reader; /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
+    struct reader *_Atomic only_reader;       /* shortcut if exactly one node is local, which saves the node lookup; otherwise reader_none */
     /* Direct reader of each node, or reader_none if it is not local. Readers live as long as the handle. Placed near the start, for cheap
      * addressing. */
     struct reader *_Atomic reader[GRID_NODES_MAX + 1];
-    struct config config; /* does not change after mcomp_open() */
-    uint64_t bytes;       /* size of the grid */
-    struct split_size segment; /* segment size, in the form that split.h needs */
+    struct config config;                     /* does not change after mcomp_open() */
+    uint64_t bytes;                           /* size of the grid */
+    struct split_size segment;                /* segment size, in the form that split.h needs */
     char client_name[GRID_CLIENT_NAME_BYTES + 1]; /* for logs */
-    char program[GRID_CLIENT_NAME_BYTES + 1];     /* the name given by the user, or else the program's name */
+    char program[GRID_CLIENT_NAME_BYTES + 1]; /* the name given by the user, or else the program's name */
     uint32_t timeout_ms, connect_timeout_ms, max_sessions;
     bool retry_writes;
-    uint8_t end_use;      /* enum grid_end_usage */
-    _Atomic uint64_t *segment_ids; /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
+    uint8_t end_use;                          /* enum grid_end_usage */
+    _Atomic uint64_t *segment_ids;            /* owned; memory id of each node, 0 until contacted. NULL if not tracked */
 
     _Atomic uint64_t region_epochs[GRID_NODES_MAX]; /* last epoch reported by each node (region_io.h), 0 until contacted */
-    struct local *local;           /* owned; NULL if direct reads are disabled */
-    bool unix_sockets;             /* use Unix sockets for nodes on this machine */
-    _Atomic bool by_unix[GRID_NODES_MAX]; /* the last connection to each node used a Unix socket */
-    struct context *security;      /* owned; NULL if the grid does not use TLS */
-    uint64_t tick_ns;              /* maximum lag of the coarse clock */
-    struct address_cache *places;         /* owned; address cache for failover (route.h). NULL if nodes have one process */
-    bool targets_processes;           /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
-    struct discovery *discovery;   /* borrowed; set only in the temporary handle used for discovery, as is `learn` */
-    enum mcomp_status (*learn)(const struct conn *conn, const struct wire_response *response, struct err *err); /* sees responses to Hello and reads */
-    struct txn_queueing turns;     /* orders transactions that touch the same words */
-    _Atomic(struct locker *) locker; /* owned; NULL until the first lock is taken */
-    _Atomic(struct receive_buffers *) warm[WARM_BUFFERS]; /* owned; per CPU, NULL until first used */
+    struct direct_reads *local;               /* owned; NULL if direct reads are disabled */
+    bool unix_sockets;                        /* use Unix sockets for nodes on this machine */
+    _Atomic bool by_unix[GRID_NODES_MAX];     /* the last connection to each node used a Unix socket */
+    struct tls_context *security;             /* owned; NULL if the grid does not use TLS */
+    uint64_t tick_ns;                         /* maximum lag of the coarse clock */
+    struct address_cache *address_cache;      /* owned; address cache for failover (route.h). NULL if nodes have one process */
+    bool targets_processes;                   /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
+    struct discovery *discovery;              /* borrowed; like the next field, set only in the temporary handle that discovers the grid */
+    /* Called for responses to Hello and to reads. */
+    enum mcomp_status (*on_discovery_response)(const struct conn *conn, const struct wire_response *response, struct err *err);
+    struct txn_queueing turns;                /* serializes this handle's conflicting transactions */
+    _Atomic(struct lock_dispatcher *) locker; /* owned; NULL until the first lock is taken */
+    _Atomic(struct receive_buffers *) receive_buffers[RECEIVE_BUFFER_SETS]; /* owned; per CPU, NULL until first used */
 
     pthread_mutex_t lock;          /* guards the fields below; held only briefly, never while blocking */
-    pthread_cond_t queue_returned;      /* signalled when a queue returns to the pool; uses the monotonic clock */
+    pthread_cond_t queue_returned; /* signalled when a queue returns to the pool; uses the monotonic clock */
     struct mcomp_queue *idle;      /* owned; most recently used first, since its connections are the most likely to be alive */
     uint32_t pooled;               /* number of pooled queues, idle or in use */
 };
 
-/* ---- grid.c, and end_use.h ---- */
+/* ---- grid.c ---- */
 
 /** The source of a configuration. */
 struct grid_source {
-    const char *path; /* NULL for the default file */
-    const char *text; /* the file's contents, in which case `path` is used only in messages; NULL to read the file */
+    const char *path;      /* NULL for the default file */
+    const char *text;      /* the file's contents, in which case `path` is used only in messages; NULL to read the file */
     const struct url *url; /* provides certificate paths; may be NULL */
 };
 

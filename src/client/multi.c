@@ -58,7 +58,7 @@ enum mcomp_status multi_check(const struct mcomp *grid, struct submission *wante
 {
     wanted->length = 0;
     enum mcomp_status status = check_ranges(grid, wanted, &wanted->length, error);
-    return status == MCOMP_OK ? status : plan_refuse(wanted, status, error);
+    return status == MCOMP_OK ? status : plan_mark_not_done(wanted, status, error);
 }
 
 void multi_refuse(const struct submission *wanted, struct mcomp_error *error)
@@ -129,7 +129,7 @@ bool multi_plan(struct op *op, const struct submission *wanted)
     }
     fill(multi, grid, wanted, of_node);
     for (uint32_t node = 0, first = 0; node < grid->config.nodes; first = of_node[node++].first) {
-        struct piece *piece = of_node[node].length > 0 ? plan_piece(op, node) : NULL;
+        struct piece *piece = of_node[node].length > 0 ? plan_add_piece(op, node) : NULL;
         if (!piece && of_node[node].length > 0)
             return false;
         if (!piece)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Operations. An operation is one call of the user; it is split into pieces (single-node requests) and ends in one completion. */
+/** Operations. An operation is one API call; it is split into pieces (single-node requests), and has one completion. */
 #ifndef CLIENT_OP_H
 #define CLIENT_OP_H
 
@@ -21,7 +21,7 @@ static inline struct op *op_alloc(struct mcomp_queue *queue, const struct role *
     op->kind = (uint8_t)kind;
     op->status = MCOMP_OK;
     op->used = true;
-    TAILQ_INIT(&op->pieces); /* `failure` and `multi` are already NULL; other fields are set before use */
+    TAILQ_INIT(&op->pieces); /* `failure` and `multi` are already NULL, and the other fields are set before use */
     return op;
 }
 

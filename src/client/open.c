@@ -12,7 +12,7 @@ static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, co
     effective.timeout_ms = effective.timeout_ms ? effective.timeout_ms : url->timeout_ms;
     effective.connect_timeout_ms = effective.connect_timeout_ms ? effective.connect_timeout_ms : url->connect_timeout_ms;
     effective.client_name = effective.client_name ? effective.client_name : url->client_name;
-    enum mcomp_status status = discover(url, &effective, &text, error);
+    enum mcomp_status status = discover_config(url, &effective, &text, error);
     if (status != MCOMP_OK)
         return status;
     status = grid_open(grid, &(struct grid_source){"the grid", text, url}, &effective, error);

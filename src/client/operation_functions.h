@@ -7,12 +7,11 @@
 
 /* ---- helpers ---- */
 
-/** Completes the error of a rejected call by marking all of it as not done. *error must be filled except for its spans, or be NULL. Returns
- *  `status`. */
-enum mcomp_status plan_refuse(const struct submission *submission, enum mcomp_status status, struct mcomp_error *error);
+/** Marks the whole range of a rejected call as not done in *error. The rest of *error must be filled already; it may be NULL. Returns `status`. */
+enum mcomp_status plan_mark_not_done(const struct submission *submission, enum mcomp_status status, struct mcomp_error *error);
 
-/** Allocates a piece of the operation for a node, and selects its connection. Returns NULL if out of memory. */
-struct piece *plan_piece(struct op *op, uint32_t node);
+/** Allocates the operation's request (piece) for one node, and selects its connection. Returns NULL if out of memory. */
+struct piece *plan_add_piece(struct op *op, uint32_t node);
 
 /* ---- table entries ---- */
 
@@ -50,7 +49,7 @@ bool dict_plan_get(struct op *op, const struct submission *submission);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
 
-/* txn.c: checks that depend on all items of the transaction. */
+/* txn.c: checks of the transaction as a whole. */
 enum mcomp_status txn_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 
 /* txn_run.c */
@@ -59,7 +58,7 @@ bool run_plan(struct op *op, const struct submission *submission);
 bool run_plan_add(struct op *op, const struct submission *submission);
 bool run_plan_swap(struct op *op, const struct submission *submission);
 
-/* txn_message.c: requests for votes, and the follow-up requests. Decisions with the same outcome are batched if they return no data. */
+/* txn_message.c: encodes Prepare and Execute (votes), and Decide and Resolve. Decisions with the same outcome are batched if they return no data. */
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 uint8_t *txn_encode_other(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool txn_can_batch(const struct piece *first, const struct piece *second);

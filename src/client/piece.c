@@ -71,7 +71,7 @@ struct piece *piece_split(struct piece *rest, uint64_t bytes)
     struct piece *front = piece_new(op, rest->conn, (enum wire_op)rest->kind);
     if (!front)
         return NULL;
-    TAILQ_REMOVE(&op->pieces, front, of_op); /* keep the pieces in the order of the call */
+    TAILQ_REMOVE(&op->pieces, front, of_op); /* keep the operation's pieces in address order */
     TAILQ_INSERT_BEFORE(rest, front, of_op);
     front->length = bytes;
     if (op->multi) {

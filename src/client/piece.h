@@ -12,7 +12,7 @@
 #define ID_HELLO 1u      /* lower than any piece id */
 #define SLOTS_CHUNK 128u /* pieces per chunk */
 
-/** Drops the piece's reference to data sent from outside the batch buffer, and frees that data if the piece owns it. */
+/** Drops the piece's reference to a payload that is sent from outside the send buffer, and frees the payload if the piece owns it. */
 static inline void piece_release_frame(struct piece *piece)
 {
     if (piece->owned)
@@ -22,8 +22,8 @@ static inline void piece_release_frame(struct piece *piece)
     piece->owned = false;
 }
 
-/** Returns true if the piece is sent as `op` on the wire, including the region variants of read and write. */
-static inline bool piece_is(const struct piece *piece, enum wire_op op)
+/** Returns true if the piece is sent as request type `op`. Region reads and writes count as plain reads and writes. */
+static inline bool piece_has_wire_op(const struct piece *piece, enum wire_op op)
 {
     return piece->kind == op || (piece->kind >= WIRE_OP_COUNT && operations[piece->kind].answer == op);
 }
@@ -62,7 +62,7 @@ static inline struct piece *piece_new(struct op *op, struct conn *conn, enum wir
 /** Allocates a piece for a request whose response will be ignored. Returns NULL if out of memory. */
 struct piece *piece_new_detached(struct conn *conn, enum wire_op kind);
 
-/** Like piece_free(), for a piece that is known to be in use and to own no frame. */
+/** Like piece_free(), for a piece that is known to be in use and to own no separately allocated frame. */
 static inline void piece_recycle(struct slots *slots, struct piece *piece)
 {
     const uint64_t generations = (1u << ID_GENERATION_BITS) - 1;

@@ -49,7 +49,7 @@ void pool_release(struct mcomp_queue *queue)
 {
     struct mcomp *grid = queue->grid;
     if (queue->internal > 0)
-        attempts_release_lines(queue); /* the queue may now sit idle for a long time */
+        attempts_release_lines(queue); /* the queue may now be idle for a long time, so it must not block other transactions */
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;

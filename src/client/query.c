@@ -23,7 +23,7 @@ enum mcomp_status query_check(const struct mcomp *grid, struct submission *wante
 
 bool query_plan(struct op *op, const struct submission *wanted)
 {
-    struct piece *piece = plan_piece(op, wanted->node);
+    struct piece *piece = plan_add_piece(op, wanted->node);
     if (!piece)
         return false;
     op->query = wanted->query;

@@ -87,7 +87,7 @@ static void on_timer(struct conn *conn)
         return;
     }
     if (conn->state == CONN_DOWN || conn->state == CONN_READY) { /* a pause is over */
-        if (conn->queue->grid->places)
+        if (conn->queue->grid->address_cache)
             conn_close_if_unavailable(conn);
         if (!TAILQ_EMPTY(&conn->line))
             conn_mark_dirty(conn);
@@ -318,7 +318,7 @@ static ALWAYS_INLINE nfds_t poll_set(struct mcomp_queue *queue)
 static ALWAYS_INLINE bool wait_for_answers(struct mcomp_queue *queue, nfds_t count, uint64_t left_ns)
 {
     struct conn *conn = queue->conns[queue->polled[0]];
-    uint64_t most_ns = queue->grid->places ? PROBE_WAIT_NS : SOCKET_WAIT_NS;
+    uint64_t most_ns = queue->grid->address_cache ? PROBE_WAIT_NS : SOCKET_WAIT_NS;
     bool usual = count == 1 && conn->state == CONN_READY && !conn->blocked && conn->answered && !conn->near;
     return usual && left_ns > most_ns && conn_wait_and_receive(conn, most_ns);
 }

@@ -5,7 +5,7 @@
 #include "client/direct/direct_read.h"
 #include "client/op.h"
 
-#define COARSE_FROM_MS 100u /* timeouts from here up use the cheaper coarse clock, which lags by up to a tick */
+#define COARSE_FROM_MS 100u /* timeouts of at least this length use the cheaper coarse clock, which lags by up to a tick */
 #define SHARED_TICKS 2u     /* the coarse clock may lag one tick when the callbacks start, and advance another while they run */
 
 /** Converts a timeout to a deadline. The coarse clock costs a quarter of the precise one. Its maximum lag is added, so the deadline may be
@@ -46,7 +46,8 @@ static inline uint64_t shared_deadline_ns(const struct mcomp_queue *queue, uint3
     return queue->shared_ns + (uint64_t)timeout_ms * 1000000u;
 }
 
-/** Extends the shared deadlines by `late_ns` after slow callbacks. The submission times are unknown, so every operation gets the full extension. */
+/** Extends the deadlines that were computed from the shared clock reading by `late_ns`, after slow callbacks. The submission times are unknown, so every
+ *  operation gets the full extension. */
 static __attribute__((noinline, cold)) void extend_deadlines(const struct mcomp_queue *queue, uint64_t late_ns)
 {
     struct op *op;
@@ -133,10 +134,10 @@ enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *sub
         return MCOMP_OK;
     }
     if (queue->closing)
-        return plan_refuse(submission, error_set(error, MCOMP_CANCELLED, 0, MCOMP_NO_NODE, "the queue is being cancelled and accepts no new operations"),
-                           error);
+        return plan_mark_not_done(submission, error_set(error, MCOMP_CANCELLED, 0, MCOMP_NO_NODE, "the queue is being cancelled and accepts no new operations"),
+                                  error);
     if (!(op = op_new(queue, operation->role, submission->kind)))
-        return plan_refuse(submission, error_memory(error), error);
+        return plan_mark_not_done(submission, error_memory(error), error);
     op->callback = submission->callback;
     op->arg = submission->arg;
     op->range = (struct span_range){submission->address, submission->length};
@@ -144,7 +145,7 @@ enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *sub
     op_set_deadline(op, submission->deadline_ns);
     if (!operation->plan(op, submission)) {
         op_drop(op);
-        return plan_refuse(submission, error_memory(error), error);
+        return plan_mark_not_done(submission, error_memory(error), error);
     }
     queue->pending++;
     return MCOMP_OK;
@@ -156,8 +157,8 @@ enum mcomp_status submit(struct mcomp_queue *queue, const struct submission *sub
 static __attribute__((noinline)) enum mcomp_status read_direct_or_submit(struct mcomp_queue *queue, uint64_t address, void *buffer, size_t length,
                                                                          uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    if ((length == READER_SHORT_BYTES && local_read(queue->grid, address, buffer, READER_SHORT_BYTES)) ||
-        local_read_with_retries(queue->grid, address, buffer, length))
+    if ((length == READER_SHORT_BYTES && direct_read(queue->grid, address, buffer, READER_SHORT_BYTES)) ||
+        direct_read_with_retries(queue->grid, address, buffer, length))
         length = 0; /* already done; submit an empty read just to run the callback */
     return submit_range_async(queue, WIRE_OP_READ, address, buffer, length, timeout_ms, callback, arg, error);
 }
@@ -193,7 +194,7 @@ enum mcomp_status mcomp_queue_compare_and_swap(struct mcomp_queue *queue, uint64
 enum mcomp_status mcomp_queue_multi(struct mcomp_queue *queue, const struct mcomp_range *ranges, size_t count, uint32_t timeout_ms,
                                     mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    if (local_multi(queue->grid, ranges, count))
+    if (direct_multi_read(queue->grid, ranges, count))
         count = 0; /* already done; submit an empty operation just to run the callback */
     struct submission submission = {.kind = WIRE_OP_MULTI, .ranges = ranges, .operand = count};
     return submit_async(queue, &submission, timeout_ms, callback, arg, error);

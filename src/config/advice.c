@@ -6,7 +6,7 @@
 #include "base/text.h"
 #include "config/internal.h"
 
-#define VOTERS_MAX 5u /* must match consensus_voters() */
+#define VOTERS_MAX 5u /* maximum number of Raft voters; must match consensus_voters() */
 
 /** Counts the nodes whose two processes have the same host name, and stores the first such node in *first. */
 static uint32_t count_colocated_nodes(const struct config *config, uint32_t *first)
@@ -45,12 +45,12 @@ static uint32_t find_node_without_second_snapd(const struct config *config)
 }
 
 /** Counts warnings, and stores the text of the requested one. */
-struct advice {
+struct advice_collector {
     size_t requested, count;
     char *text;
 };
 
-static void PRINTF_LIKE(2, 3) add_advice(struct advice *advice, const char *format, ...)
+static void PRINTF_LIKE(2, 3) add_advice(struct advice_collector *advice, const char *format, ...)
 {
     if (advice->count++ != advice->requested)
         return;
@@ -61,7 +61,7 @@ static void PRINTF_LIKE(2, 3) add_advice(struct advice *advice, const char *form
 }
 
 /** Returns the first invisible character of a text, or 0. */
-static uint32_t find_invisible(const char *text)
+static uint32_t find_invisible_char(const char *text)
 {
     uint32_t code;
     for (size_t left = strlen(text), step; left > 0 && (step = text_decode(text, left, &code)) > 0; text += step, left -= step) {
@@ -71,7 +71,7 @@ static uint32_t find_invisible(const char *text)
     return 0;
 }
 
-static void advise_on_paths(const struct config *config, struct advice *advice)
+static void advise_on_paths(const struct config *config, struct advice_collector *advice)
 {
     for (size_t i = 0; i < SCHEMA_KEYS; i++)
         if (config->literal_paths >> i & 1)
@@ -79,7 +79,7 @@ static void advise_on_paths(const struct config *config, struct advice *advice)
                        schema_keys[i].name, (const char *)config + schema_keys[i].offset);
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const char *path = (const char *)config + schema_keys[i].offset;
-        uint32_t code = schema_keys[i].kind == KIND_PATH ? find_invisible(path) : 0;
+        uint32_t code = schema_keys[i].kind == KIND_PATH ? find_invisible_char(path) : 0;
         if (code)
             add_advice(advice, "the path of %s has the invisible character U+%04X: remove it, unless it is part of the name", schema_keys[i].name, code);
     }
@@ -108,8 +108,8 @@ static enum host_match compare_hosts(const char *server, const char *snapshots)
     return is_ip(server) && is_ip(snapshots) ? OTHER_MACHINE : UNKNOWN_MACHINE;
 }
 
-/** Returns true if a differing snapshot host name looks like an oversight: it is the host of some server, or some node uses one name for
- *  both processes. */
+/** Returns true if a snapshot host that differs from the server's host looks like a mistake. It does if another server runs on that host, or if some
+ *  node uses one host name for both processes. */
 static bool is_likely_misconfigured(const struct config *config, const char *snapshots)
 {
     for (uint32_t i = 0; i < config->nodes; i++) {
@@ -120,8 +120,8 @@ static bool is_likely_misconfigured(const struct config *config, const char *sna
     return false;
 }
 
-static void advise_on_pair(const struct config *config, struct advice *advice, uint32_t node, const struct config_endpoint *server,
-                           const struct config_endpoint *snapshots, const char *second)
+static void advise_on_host_pair(const struct config *config, struct advice_collector *advice, uint32_t node, const struct config_endpoint *server,
+                                const struct config_endpoint *snapshots, const char *second)
 {
     enum host_match match = compare_hosts(server->host, snapshots->host);
     if (match == OTHER_MACHINE || (match == UNKNOWN_MACHINE && is_likely_misconfigured(config, snapshots->host)))
@@ -131,19 +131,19 @@ static void advise_on_pair(const struct config *config, struct advice *advice, u
             node, second, server->text, second, snapshots->text);
 }
 
-static void advise_on_snapshot_processes(const struct config *config, struct advice *advice)
+static void advise_on_snapshot_processes(const struct config *config, struct advice_collector *advice)
 {
     for (uint32_t i = 0; i < config->nodes; i++) {
         const struct config_node *node = &config->node[i];
-        advise_on_pair(config, advice, i, &node->address, &node->snapshot_address, "");
+        advise_on_host_pair(config, advice, i, &node->address, &node->snapshot_address, "");
         if (config->copies > 1)
-            advise_on_pair(config, advice, i, &node->second_address, &node->second_snapshot_address, "second_");
+            advise_on_host_pair(config, advice, i, &node->second_address, &node->second_snapshot_address, "second_");
     }
 }
 
 /* ---- copies ---- */
 
-static void advise_on_one_copy(const struct config *config, struct advice *advice)
+static void advise_on_one_copy(const struct config *config, struct advice_collector *advice)
 {
     uint32_t i = 0;
     while (i < config->nodes && !config->node[i].second_address.host[0])
@@ -152,7 +152,7 @@ static void advise_on_one_copy(const struct config *config, struct advice *advic
         add_advice(advice, "node %u has a second_address, but there is one copy of each byte: write copies = 2, or remove second_address", i);
 }
 
-static void advise_on_two_copies(const struct config *config, struct advice *advice)
+static void advise_on_two_copies(const struct config *config, struct advice_collector *advice)
 {
     uint32_t node = 0, pairs = count_colocated_nodes(config, &node), without_snapd = find_node_without_second_snapd(config);
     const char *majority = find_majority_host(config);
@@ -169,7 +169,7 @@ static void advise_on_two_copies(const struct config *config, struct advice *adv
 
 bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT_BYTES])
 {
-    struct advice advice = {.requested = index, .text = text};
+    struct advice_collector advice = {.requested = index, .text = text};
     advise_on_paths(config, &advice);
     advise_on_snapshot_processes(config, &advice);
     if (config->copies > 1)

@@ -9,13 +9,13 @@
 #include "config/endpoint.h"
 #include "config/internal.h"
 
-struct unit {
+struct quantity_unit {
     uint64_t size;
     const char *name;
 };
 
 /** Writes a quantity such as "64MiB", using the largest unit that divides it evenly. */
-static void write_amount(FILE *out, uint64_t value, const struct unit *units)
+static void write_quantity(FILE *out, uint64_t value, const struct quantity_unit *units)
 {
     while (units->size > 1 && (value == 0 || value % units->size != 0))
         units++;
@@ -33,8 +33,9 @@ static void write_quoted(FILE *out, const char *path)
 /** Writes the value of a setting, which must already be validated. */
 static void write_value(FILE *out, const struct config *config, const struct setting *setting)
 {
-    static const struct unit bytes[] = {{UINT64_C(1) << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
-    static const struct unit times[] = {{UINT64_C(3600000000000), "h"}, {UINT64_C(60000000000), "min"}, {1000000000, "s"}, {1000000, "ms"}, {1000, "us"},
+    static const struct quantity_unit bytes[] = {{UINT64_C(1) << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
+    static const struct quantity_unit times[] = {{UINT64_C(3600000000000), "h"}, {UINT64_C(60000000000), "min"}, {1000000000, "s"}, {1000000, "ms"}, {1000,
+        "us"},
                                         {1, "ns"}};
     const char *field = (const char *)config + setting->key->offset;
     struct config_endpoint endpoint;
@@ -47,11 +48,11 @@ static void write_value(FILE *out, const struct config *config, const struct set
         return;
     case KIND_BYTES:
         (void)!units_parse_bytes(setting->value, &number, NULL);
-        write_amount(out, number, bytes);
+        write_quantity(out, number, bytes);
         return;
     case KIND_TIME:
         (void)!units_parse_duration(setting->value, &number, NULL);
-        write_amount(out, number, times);
+        write_quantity(out, number, times);
         return;
     case KIND_FLAG:
         if (setting->key->section == SECTION_USER)

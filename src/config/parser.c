@@ -18,9 +18,9 @@ struct parser {
     size_t ahead_count;
     struct reading *reading;
     struct problems *problems;
-    uint32_t section;   /* index into reading->sections, or IN_ROOT */
-    uint32_t nested_depth;  /* '}' still expected for nested sections, which were already reported */
-    uint32_t error_line; /* line of the last error; only one error is reported per line */
+    uint32_t section;      /* index into reading->sections, or IN_ROOT */
+    uint32_t nested_depth; /* number of closing braces still expected for illegally nested sections */
+    uint32_t error_line;   /* line of the last error; only one error is reported per line */
     struct problems discarded;
     bool out_of_memory;
 };

@@ -47,7 +47,7 @@ bool paths_make_absolute(char *path, size_t capacity)
 }
 
 /** Removes "//", "." and ".." from an absolute path, in place. */
-static void normalise(char *path)
+static void normalize_path(char *path)
 {
     char *end = path; /* end of the normalized prefix */
     for (const char *part = path; *part;) {
@@ -72,7 +72,7 @@ static bool is_system_file(const char *file)
     snprintf(path, sizeof path, "%s", file);
     if (!paths_make_absolute(path, sizeof path))
         return false;
-    normalise(path);
+    normalize_path(path);
     return starts_with(path, SYSTEM_CONFIG_DIR);
 }
 

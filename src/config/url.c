@@ -16,7 +16,7 @@
 #define NAME_BYTES_MAX 32u    /* longest option name */
 #define CLIENT_NAME_BYTES_MAX 64u
 
-static const struct option {
+static const struct url_option {
     const char *name;
     size_t offset;
     size_t bytes_max; /* maximum length of a string value, or 0 for a duration */
@@ -157,7 +157,7 @@ static enum mcomp_status parse_option(struct url *url, char *text, unsigned numb
     size_t bytes = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-");
     if (bytes == 0 || bytes > NAME_BYTES_MAX || text[bytes] != '=' || !text[bytes + 1])
         return err_set(err, MCOMP_INVALID_ARGUMENT, "option %u is not NAME=VALUE", number);
-    const struct option *option = options;
+    const struct url_option *option = options;
     char *value = text + bytes + 1;
     text[bytes] = 0;
     while (option < options + OPTIONS && strcmp(option->name, text) != 0)
@@ -202,7 +202,7 @@ static void strip_trailing(char *text, char last)
 }
 
 /** Parses url->text, a copy of the string after the scheme. */
-static enum mcomp_status parse(struct url *url, struct err *err)
+static enum mcomp_status parse_url_body(struct url *url, struct err *err)
 {
     const char *problem = check_text(url->text);
     enum mcomp_status status = problem ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", problem) : check_encoding(url->text, err);
@@ -253,7 +253,7 @@ enum mcomp_status url_parse(struct url *url, const char *text, const char *name,
     url->text = strndup(text + strlen(URL_SCHEME), bytes - strlen(URL_SCHEME));
     if (!url->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    enum mcomp_status status = parse(url, err);
+    enum mcomp_status status = parse_url_body(url, err);
     if (status == MCOMP_OK)
         return MCOMP_OK;
     url_free(url);

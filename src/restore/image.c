@@ -60,9 +60,9 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
     struct source source = {.reader = reader};
     const struct region_source old = as_region_source(&source);
     enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * nodes, segment_size, err);
-    if (status == MCOMP_OK && image->move.left[0])
+    if (status == MCOMP_OK && image->move.unplaced_name[0])
         snprintf(image->problem, sizeof image->problem, "the region %s cannot be used: it has to be on one node, and fits on none of them",
-                 image->move.left);
+                 image->move.unplaced_name);
     if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (source.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED)

@@ -367,7 +367,7 @@ static enum mcomp_status send_window(struct restore *restore, const struct lane 
 /** Sends the next range of a node's data. */
 static void send_next(struct restore *restore, struct lane *lane, struct slot *slot)
 {
-    uint64_t end = lane->end, changed_end, changed = region_move_next(&restore->image.move, lane->at, &changed_end);
+    uint64_t end = lane->end, changed_end, changed = region_move_next_range(&restore->image.move, lane->at, &changed_end);
     enum mcomp_status status;
     struct err err;
     if (changed == lane->at) {

@@ -71,7 +71,7 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     struct err err;
     rights_init(config);
     /* metrics have a door, too */
-    uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
+    uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (tls_context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
     daemon_need_descriptors(config->server.max_connections + others,
                             "fewer file descriptors than max_connections needs: raise the hard limit or lower max_connections");
     enum mcomp_status code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);

@@ -393,7 +393,7 @@ void server_stop(struct server *server)
 
 bool server_set_row(struct server *server, const struct council_row *row)
 {
-    if (row->side != server->side || (server->row.reign != 0 && row->reign != server->row.reign))
+    if (row->side != server->side || (server->row.primary_epoch != 0 && row->primary_epoch != server->row.primary_epoch))
         atomic_store(&server->is_deposed, true);
     else
         server->row = *row;
@@ -595,9 +595,9 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     char problem[ERR_TEXT_BYTES];
     result->state_unsafe = node_state_problem(&server->node.lost->state, problem)[0] != 0;
     result->exposed = atomic_load(&server->exposed);
-    if (context_get_default()) {
+    if (tls_context_get_default()) {
         struct identity self;
-        context_get_identity(context_get_default(), &self);
+        tls_context_get_identity(tls_context_get_default(), &self);
         result->secure = true;
         result->certificate_end_s = self.not_after_s > 0 ? (uint64_t)self.not_after_s : 0;
     }
@@ -609,7 +609,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
         result->journal_warning = (char *)server->journal.warning;
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
-    const struct owners_counts locks = lock_service_get_counts(server->node.locks);
+    const struct lockmgr_counts locks = lock_service_get_counts(server->node.locks);
     result->locks_held = locks.held;
     result->locks_waited_for = locks.waiting;
 }

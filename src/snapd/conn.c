@@ -217,7 +217,7 @@ bool conn_refresh_rights(struct conn *conn)
         rights_reload_if_changed();
     if (!conn->rights || !rights_are_stale(conn->rights))
         return true;
-    if (rights_create(&rights, &conn->rights->who, &err) != MCOMP_OK) {
+    if (rights_create(&rights, &conn->rights->identity, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         return false;
     }
@@ -242,7 +242,7 @@ void conns_renew_rights(struct conns *conns)
 /** The certificate has ended since the handshake: the client comes back with a new one. It may finish what it is doing, but not begin more and more. */
 static void see_end(struct conn *conn)
 {
-    int64_t over_s = (int64_t)ev_now(conn->conns->loop) - conn->rights->who.not_after_s;
+    int64_t over_s = (int64_t)ev_now(conn->conns->loop) - conn->rights->identity.not_after_s;
     bool busy = conn->tasks > 0 || conn->stream.unsent > 0;
     if (over_s <= 0 || (busy && over_s <= RIGHTS_EXPIRY_GRACE_S))
         return;

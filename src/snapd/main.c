@@ -61,7 +61,7 @@ static void run(struct running *running)
     daemon_signals_start(&signals, running->loop);
     log_line(LOG_INFO, "main", "ready", "", "serving snapshots of node %" PRIu32 " of grid \"%s\" on %s%s", snapd->node, snapd->config->grid,
              running->listen_at->text, snapd->second ? ", beside its second process" : "");
-    if (!context_get_default() && listener_is_public(&running->listener))
+    if (!tls_context_get_default() && listener_is_public(&running->listener))
         log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may fetch all data in snapshots: add a section security to %s (mcomp "
                  "cert --help)",
                  running->listener.text, snapd->config->path);
@@ -180,7 +180,7 @@ int main(int argc, char **argv)
     struct err err;
     enum mcomp_status code = check_addresses(&config, node, second, &err);
     if (code == MCOMP_OK) {
-        daemon_need_descriptors(CONNECTIONS_MAX + 3 * config.nodes + OTHER_DESCRIPTORS + (context_get_default() ? TLS_ACCEPT_PENDING_MAX : 0),
+        daemon_need_descriptors(CONNECTIONS_MAX + 3 * config.nodes + OTHER_DESCRIPTORS + (tls_context_get_default() ? TLS_ACCEPT_PENDING_MAX : 0),
                                 "fewer file descriptors than connections may need: raise the hard limit");
         code = serve(&config, node, second, &options, &err);
     }

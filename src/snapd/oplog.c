@@ -36,7 +36,7 @@ void oplog_note(const struct config *config, const struct channel *channel, cons
                               .op = op,
                               .length = file && status == MCOMP_OK ? config->nodes * config->segment_size : 0,
                               .status = status,
-                              .who = who,
+                              .identity = who,
                               .file = file};
     bool failed = oplog_line_append(config->oplog.file, &line, &err) != MCOMP_OK;
     if (failed && !atomic_exchange(&failing, true))

@@ -57,7 +57,7 @@ static enum mcomp_status check_pull_file(const struct conn *conn, const Mcomp__S
 {
     uint64_t time_ns;
     struct snapshot_ranges ranges;
-    if (!snapshot_ranges_of_pull(pull, &ranges))
+    if (!snapshot_ranges_from_request(pull, &ranges))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "range_start, range_end: give up to %u ranges that are ascending, disjoint and not empty",
                        SNAPSHOT_PULL_RANGES_MAX);
     if (!snapshot_is_name(pull->name, conn->conns->snapd->config->grid) && !snapshot_is_time(pull->name, &time_ns))
@@ -126,8 +126,8 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         return MCOMP_OK;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
         task->op = TASK_TAKE_SNAPSHOT;
-        if (conn->rights && conn->rights->who.role == IDENTITY_USER)
-            snprintf(task->user, sizeof task->user, "%s", conn->rights->who.name);
+        if (conn->rights && conn->rights->identity.role == IDENTITY_USER)
+            snprintf(task->user, sizeof task->user, "%s", conn->rights->identity.name);
         return MCOMP_OK;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
         task->op = TASK_LIST;

@@ -11,9 +11,9 @@
 #define RECORD_COST_BYTES 400u
 
 /** Uses the same keys in both directions, so that sealed records can be opened again. */
-static void open_keys(struct records *records)
+static void open_keys(struct record_layer *records)
 {
-    static const struct keys_secret secret = {.bytes = {1}, .count = 32};
+    static const struct traffic_secret secret = {.bytes = {1}, .count = 32};
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     SSL *session = context ? SSL_new(context) : NULL;
     const SSL_CIPHER *cipher = session ? SSL_CIPHER_find(session, (const uint8_t[]){0x13, 0x01}) : NULL;
@@ -26,7 +26,7 @@ static void open_keys(struct records *records)
 static void measure(size_t bytes)
 {
     static uint8_t data[RECORD_BYTES], sealed[RECORD_BYTES + RECORD_OVERHEAD_BYTES], opened[RECORD_BYTES + RECORD_OVERHEAD_BYTES];
-    struct records *records = calloc(1, sizeof *records);
+    struct record_layer *records = calloc(1, sizeof *records);
     if (!records)
         abort();
     open_keys(records);

@@ -130,13 +130,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
     uint32_t stripes[4];
     uint64_t reign;
     records.count = 0;
-    segment_follow_equal(segment, REIGN);
+    segment_follow_in_sync(segment, REIGN);
     make_records(&records, segment, bytes, count);
     enum mcomp_status code = segment_apply(segment, REIGN, 0, records.bytes, records.count, &err);
     MC_ASSERT(code == MCOMP_OK || code == MCOMP_DATA_LOSS || code == MCOMP_RESOURCE_EXHAUSTED);
-    MC_ASSERT(code != MCOMP_OK || segment_applied(segment, &reign) == records.count);
+    MC_ASSERT(code != MCOMP_OK || segment_applied_position(segment, &reign) == records.count);
     for (uint32_t found = segment_pop_mismatches(segment, stripes, 4); found > 0; found--)
-        MC_ASSERT(stripes[found - 1] < segment_stripes(segment));
+        MC_ASSERT(stripes[found - 1] < segment_stripe_count(segment));
     segment_close(segment);
     segment = open_segment(false);
     if (segment)

@@ -24,13 +24,13 @@ static void check_table(const struct council_table *table)
 {
     uint8_t bytes[2][1024];
     struct council_table again;
-    size_t count = table_bytes(table);
-    MC_ASSERT(count <= sizeof bytes[0] && table_open(&again, NODES));
-    table_encode(table, bytes[0]);
-    MC_ASSERT(table_decode(&again, bytes[0], count));
-    table_encode(&again, bytes[1]);
+    size_t count = council_table_bytes(table);
+    MC_ASSERT(count <= sizeof bytes[0] && council_table_open(&again, NODES));
+    council_table_encode(table, bytes[0]);
+    MC_ASSERT(council_table_decode(&again, bytes[0], count));
+    council_table_encode(&again, bytes[1]);
     MC_ASSERT(memcmp(bytes[0], bytes[1], count) == 0);
-    table_close(&again);
+    council_table_close(&again);
 }
 
 static void fuzz_entries(const uint8_t *bytes, size_t count)
@@ -38,26 +38,26 @@ static void fuzz_entries(const uint8_t *bytes, size_t count)
     struct council_table table;
     struct council_entry entry;
     uint8_t again[COUNCIL_ENTRY_BYTES];
-    MC_ASSERT(table_open(&table, NODES));
+    MC_ASSERT(council_table_open(&table, NODES));
     for (; count >= COUNCIL_ENTRY_BYTES; bytes += COUNCIL_ENTRY_BYTES, count -= COUNCIL_ENTRY_BYTES) {
         if (!council_entry_decode(&entry, bytes, COUNCIL_ENTRY_BYTES))
             continue;
         council_entry_encode(again, &entry);
         MC_ASSERT(memcmp(again, bytes, sizeof again) == 0);
-        bool accepted = table_accepts(&table, &entry);
-        MC_ASSERT(table_apply(&table, &entry) == accepted);
+        bool accepted = council_table_accepts(&table, &entry);
+        MC_ASSERT(council_table_apply(&table, &entry) == accepted);
         check_table(&table);
     }
-    table_close(&table);
+    council_table_close(&table);
 }
 
 static void fuzz_table(const uint8_t *bytes, size_t count)
 {
     struct council_table table;
-    MC_ASSERT(table_open(&table, NODES));
-    if (table_decode(&table, bytes, count))
+    MC_ASSERT(council_table_open(&table, NODES));
+    if (council_table_decode(&table, bytes, count))
         check_table(&table);
-    table_close(&table);
+    council_table_close(&table);
 }
 
 /* ---- a member ---- */

@@ -32,13 +32,13 @@ static uint32_t put_block(const uint8_t *at, uint32_t before)
     uint32_t page = 2 + at[0] % (PAGES - 2), length = at[1] % 8 * JOURNAL_PAGE;
     struct journal_block_header *block = (void *)(file + (size_t)page * JOURNAL_PAGE);
     *block = (struct journal_block_header){.magic = JOURNAL_BLOCK_MAGIC,
-                                           .before = at[6] == 0 ? before : at[6] == 1 ? 0 : at[6],
+                                           .previous_checksum = at[6] == 0 ? before : at[6] == 1 ? 0 : at[6],
                                            .length = length,
                                            .bytes = at[2] | (uint32_t)at[3] << 8,
                                            .flags = at[4] % 16,
                                            .id = ID,
                                            .position = at[5] * 8u,
-                                           .promised = at[6] > 200 ? at[6] : 0};
+                                           .durable_position = at[6] > 200 ? at[6] : 0};
     if (length >= JOURNAL_PAGE && length <= (PAGES - page) * JOURNAL_PAGE)
         block->checksum = checksum(block, length);
     return block->checksum;
@@ -51,7 +51,7 @@ static void make_file(const char *folder, const uint8_t *bytes, size_t count)
     uint32_t before = 0;
     memset(file, 0, sizeof file);
     if (count >= 2)
-        *header = (struct journal_header){.magic = JOURNAL_HEADER_MAGIC, .format = JOURNAL_FORMAT, .id = ID, .base_before = bytes[1],
+        *header = (struct journal_header){.magic = JOURNAL_HEADER_MAGIC, .format = JOURNAL_FORMAT, .id = ID, .base_previous_checksum = bytes[1],
                                           .base_offset = bytes[0] % PAGES * (uint64_t)JOURNAL_PAGE};
     header->checksum = checksum(header, sizeof *header);
     for (size_t at = 2; at + BLOCK_BYTES <= count; at += BLOCK_BYTES)

@@ -13,10 +13,10 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
 
-static bool open_keys(struct records *records)
+static bool open_keys(struct record_layer *records)
 {
     static SSL *session;
-    static const struct keys_secret secret = {.bytes = {1}, .count = 32};
+    static const struct traffic_secret secret = {.bytes = {1}, .count = 32};
     if (!session)
         session = SSL_new(SSL_CTX_new(TLS_method()));
     const SSL_CIPHER *cipher = SSL_CIPHER_find(session, (const uint8_t[]){0x13, 0x01});
@@ -24,7 +24,7 @@ static bool open_keys(struct records *records)
 }
 
 /** Returns the number of bytes written to `to`, or 0 at the end of the input. */
-static size_t next_record(struct records *records, const uint8_t **at, const uint8_t *end, uint8_t *to)
+static size_t next_record(struct record_layer *records, const uint8_t **at, const uint8_t *end, uint8_t *to)
 {
     if (end - *at < 2)
         return 0;
@@ -52,13 +52,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
 {
     if (count == 0)
         return 0;
-    struct records *records = calloc(1, sizeof *records);
+    struct record_layer *records = calloc(1, sizeof *records);
     MC_ASSERT(records && open_keys(records));
     records->key_max = 4;
-    records->connected = bytes[0] & 1;
+    records->is_client = bytes[0] & 1;
     const uint8_t *at = bytes + 1, *end = bytes + count;
     uint8_t record[RECORD_CAPACITY];
-    enum record_kind kind = RECORD_NOTHING;
+    enum record_kind kind = RECORD_CONTROL;
     for (size_t length; kind < RECORD_END && (length = next_record(records, &at, end, record)) > 0;) {
         size_t data, before = records->in.records;
         uint8_t *plaintext = malloc(records_plaintext_size(length) + 1);
@@ -66,8 +66,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
         kind = records_unseal(records, record, length, plaintext, &data);
         MC_ASSERT(kind == RECORD_DATA ? data > 0 && data <= RECORD_BYTES : data == 0);
         free(plaintext);
-        if (kind == RECORD_NOTHING && records->in.records < before) /* after a key update, renew the sending keys too, since they play the peer */
-            MC_ASSERT(keys_renew(&records->out));
+        if (kind == RECORD_CONTROL && records->in.records < before) /* after a key update, renew the sending keys too, since they play the peer */
+            MC_ASSERT(keys_update(&records->out));
     }
     records_close(records);
     return 0;

@@ -60,7 +60,7 @@ static FILE *create_file(char path[CONFIG_PATH_BYTES], const char *directory, co
 }
 
 void authority_issue(const struct authority *authority, const char *directory, const char *name, const char *uri, const struct certificate_defects *defects,
-                     struct context_files *files)
+                     struct tls_context_files *files)
 {
     static const struct certificate_defects no_defects;
     char names[512];

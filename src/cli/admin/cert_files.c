@@ -109,7 +109,7 @@ static bool set_owner(int fd, const char *path, uint32_t owner)
     return owner == UINT32_MAX || fchown(fd, owner, (gid_t)-1) == 0;
 }
 
-static enum mcomp_status write_temp_file(struct temp_file *temp_file, const struct issue_pem *pem, mode_t mode, uint32_t owner, struct err *err)
+static enum mcomp_status write_temp_file(struct temp_file *temp_file, const struct pem_buffer *pem, mode_t mode, uint32_t owner, struct err *err)
 {
     enum mcomp_status code = create_parent_directories(temp_file->path, err);
     if (code != MCOMP_OK)
@@ -141,7 +141,7 @@ static enum mcomp_status refuse_existing(const char *path, struct err *err)
     return lstat(path, &info) == 0 ? err_set(err, MCOMP_ALREADY_EXISTS, "%s is there already", path) : MCOMP_OK;
 }
 
-enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct issue_pem *cert, const struct issue_pem *key, bool replace, uint32_t owner,
+enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct pem_buffer *cert, const struct pem_buffer *key, bool replace, uint32_t owner,
                                    struct err *err)
 {
     struct temp_file certificate = {.path = paths->cert}, secret = {.path = paths->key};

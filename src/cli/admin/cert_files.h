@@ -28,7 +28,7 @@ MUST_CHECK enum mcomp_status cert_files_default_paths(const char *grid, struct c
  *  writes only the certificate. With `replace`, overwrites existing files and preserves their owner. When running as root, new files are
  *  owned by `owner` unless it is UINT32_MAX.
  *  Errors: ALREADY_EXISTS if a file exists and `replace` is false, in which case nothing is changed; system call errors. */
-MUST_CHECK enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct issue_pem *cert, const struct issue_pem *key, bool replace,
+MUST_CHECK enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct pem_buffer *cert, const struct pem_buffer *key, bool replace,
                                               uint32_t owner, struct err *err);
 
 /** Returns the UID of the node's daemons, taken from the owner of the state directory, or UINT32_MAX if it is unknown or root. */

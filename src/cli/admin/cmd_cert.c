@@ -122,7 +122,7 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
 
 static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *who, struct err *err)
 {
-    struct issue_pem cert = {0}, key = {0};
+    struct pem_buffer cert = {0}, key = {0};
     struct cert_paths paths;
     char hosts[ISSUE_NAMES_BYTES];
     bool node = who->role == IDENTITY_NODE;
@@ -141,8 +141,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, &key, context->settings->replace, owner, err);
-    issue_pem_free(&cert);
-    issue_pem_free(&key);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
     if (code == MCOMP_OK)
         report_issued(context, &paths, true);
     return code;
@@ -150,12 +150,12 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
 
 static enum mcomp_status run_init(struct cert_context *context, struct err *err)
 {
-    struct issue_pem cert = {0}, key = {0};
-    enum mcomp_status code = issue_authority(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
+    struct pem_buffer cert = {0}, key = {0};
+    enum mcomp_status code = issue_ca_certificate(context->config.grid, (uint32_t)context->settings->days, &cert, &key, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&context->authority, &cert, &key, context->settings->replace, UINT32_MAX, err);
-    issue_pem_free(&cert);
-    issue_pem_free(&key);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
     if (code != MCOMP_OK)
         return add_remedy(code, "ca", err);
     report_issued(context, &context->authority, true);
@@ -251,14 +251,14 @@ static bool is_due(const struct cert_file *found)
 
 static enum mcomp_status renew_one(struct cert_context *context, const struct cert_file *found, struct err *err)
 {
-    struct issue_pem cert;
+    struct pem_buffer cert;
     struct cert_paths paths = {0};
     uint32_t days = context->settings->days ? (uint32_t)context->settings->days : found->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
     snprintf(paths.cert, sizeof paths.cert, "%s", found->path);
     enum mcomp_status code = issue_renewal(context->issuer, found->path, days, &cert, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
-    issue_pem_free(&cert);
+    pem_buffer_free(&cert);
     if (code == MCOMP_OK)
         report_issued(context, &paths, false);
     if (code == MCOMP_OK && found->info.authority) { /* Reload the CA so that its new expiry date applies to the rest. */

@@ -75,7 +75,7 @@ static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 
 static void match_event(struct search *search, const uint8_t *block)
 {
-    struct events_run run;
+    struct events_range run;
     struct event event;
     if (!events_select(block, 0, UINT32_MAX, UINT32_MAX, &run) || search->at < block + run.at)
         return;

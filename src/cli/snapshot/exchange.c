@@ -60,7 +60,7 @@ static enum mcomp_status wait_for(int fd, short events, uint64_t deadline_ns, st
 /* ---- connecting ---- */
 
 /** Connects to one address, including the TLS handshake. On failure the channel is closed. */
-static enum mcomp_status connect_to(struct exchange *exchange, const struct sockaddr_storage *address, socklen_t length, struct context *context,
+static enum mcomp_status connect_to(struct exchange *exchange, const struct sockaddr_storage *address, socklen_t length, struct tls_context *context,
                                     uint64_t deadline_ns, struct err *err)
 {
     struct channel *channel = &exchange->channel;
@@ -76,7 +76,7 @@ static enum mcomp_status connect_to(struct exchange *exchange, const struct sock
 }
 
 /** Connect to one of the node's snapshot processes. On failure the channel is closed. */
-static enum mcomp_status open_one(struct exchange *exchange, struct context *context, uint64_t deadline_ns, struct err *err)
+static enum mcomp_status open_one(struct exchange *exchange, struct tls_context *context, uint64_t deadline_ns, struct err *err)
 {
     struct sockaddr_storage address[ADDRESSES_MAX];
     socklen_t length[ADDRESSES_MAX];
@@ -95,7 +95,7 @@ static enum mcomp_status open_one(struct exchange *exchange, struct context *con
 }
 
 /** Connect to one of two, and see whether it acts for the node: that is the one beside the server which serves it. *answered: it is there. */
-static enum mcomp_status open_acting(struct exchange *exchange, struct context *context, uint64_t deadline_ns, bool *answered, struct err *err)
+static enum mcomp_status open_acting(struct exchange *exchange, struct tls_context *context, uint64_t deadline_ns, bool *answered, struct err *err)
 {
     exchange_response *round = NULL;
     enum mcomp_status status = open_one(exchange, context, deadline_ns, err);
@@ -112,7 +112,7 @@ static enum mcomp_status open_acting(struct exchange *exchange, struct context *
 }
 
 /** Look for the one that acts, for a while also if none does: the node's servers may be changing places. If there is none: connect to any. */
-static enum mcomp_status open_either(struct exchange *exchange, struct context *context, uint64_t deadline_ns, struct err *err)
+static enum mcomp_status open_either(struct exchange *exchange, struct tls_context *context, uint64_t deadline_ns, struct err *err)
 {
     uint64_t begin_ns = clock_mono_ns(), left_ns = deadline_ns > begin_ns ? deadline_ns - begin_ns : 0;
     uint64_t patience_ns = left_ns / 2 < CHANGING_NS ? left_ns / 2 : CHANGING_NS, each_ns = patience_ns / 2;
@@ -132,18 +132,18 @@ static enum mcomp_status open_either(struct exchange *exchange, struct context *
 
 enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns, struct err *err)
 {
-    struct context *context = NULL;
+    struct tls_context *context = NULL;
     *exchange = (struct exchange){.config = config, .node = node, .channel.fd = -1};
     if (!config->node[node].snapshot_address.host[0])
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s: node %" PRIu32 " has no snapshot_address: give each node one, as in node %" PRIu32
                        " { address = \"HOST:PORT\" snapshot_address = \"HOST:PORT\" }",
                        config->path, node, node);
-    enum mcomp_status status = files_open_client(&context, config, NULL, err);
+    enum mcomp_status status = tls_files_open_client(&context, config, NULL, err);
     if (status != MCOMP_OK)
         return wrap(exchange, err);
     status = (config->node[node].second_snapshot_address.host[0] ? open_either : open_one)(exchange, context, deadline_ns, err);
-    context_close(context);
+    tls_context_close(context);
     return status;
 }
 

@@ -39,7 +39,7 @@ struct exchange {
 };
 
 /** Connect to a node's snapshot process until deadline_ns (monotonic).
- *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED naming node and address; FAILED_PRECONDITION the node has no snapshot_address; those of files_open_client();
+ *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED naming node and address; FAILED_PRECONDITION the node has no snapshot_address; those of tls_files_open_client();
  *  UNAUTHENTICATED. */
 MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns,
                                            struct err *err);

@@ -163,7 +163,7 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
     arena_reset(&restore->arena);
     if (restore->err.code != MCOMP_OK || !snapshot_view_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
         return false;
-    *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->end_ms > now_ms ? old->end_ms - now_ms : 0};
+    *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->expiry_ms > now_ms ? old->expiry_ms - now_ms : 0};
     entry->value.type = (enum mcomp_value_type)value.type; /* Both enums use the same values. */
     if (value.type == DICT_INTEGER) {
         memcpy(&entry->value.integer, value.data, DICT_NUMBER_BYTES);
@@ -177,7 +177,7 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
 }
 
 /** Calls `visit` for each unexpired entry in the region restore->at. */
-static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_visit *visit)
+static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_entry_visitor *visit)
 {
     const struct dict *dict = &restore->at->dict;
     enum cli_exit code = CLI_DONE;
@@ -195,7 +195,7 @@ static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *re
 }
 
 /** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. */
-static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restore *restore, dict_visit *visit)
+static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restore *restore, dict_entry_visitor *visit)
 {
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     enum cli_exit code = block ? CLI_DONE : cli_quit(cli, CLI_FAILED, "out of memory");
@@ -209,7 +209,7 @@ static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restor
 
 static bool needs_store(const struct dict_restore *restore, const struct item *present, const struct mcomp_dict_entry *entry, const struct dict_entry *old)
 {
-    return !present || (!present->is_limit && present->value != value_hash(restore, &entry->value, old->end_ms != 0));
+    return !present || (!present->is_limit && present->value != value_hash(restore, &entry->value, old->expiry_ms != 0));
 }
 
 static void index_old_entry(void *arg, uint64_t hash, const struct dict_entry *old)
@@ -234,7 +234,7 @@ static void send_old_entry(void *arg, uint64_t hash, const struct dict_entry *ol
     if (!convert_entry(restore, old, region_now_ms(restore->at), &entry))
         return;
     const struct item *present = find_item(&restore->present, hash);
-    if (old->end_ms != 0 && entry.left_ms == 0) /* The entry has expired since it was listed. */
+    if (old->expiry_ms != 0 && entry.left_ms == 0) /* The entry has expired since it was listed. */
         return;
     if (old->value.type == DICT_LIMIT && restore->was_dropped)
         restore_limit(restore, &entry, &old->value, present);

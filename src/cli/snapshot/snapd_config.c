@@ -17,7 +17,7 @@ static bool is_other_grid(const struct cli *cli, const struct config *file)
     char *text;
     if (cli->url.grid)
         return strcmp(cli->url.grid, file->grid) != 0;
-    if (discover(&cli->url, &options, &text, NULL) != MCOMP_OK)
+    if (discover_config(&cli->url, &options, &text, NULL) != MCOMP_OK)
         return false;
     bool differs = config_parse_client(&found, "the grid", text, strlen(text), &err) == MCOMP_OK && strcmp(found.grid, file->grid) != 0;
     config_free(&found);

@@ -108,7 +108,7 @@ static enum cli_exit finish_job(const struct cli *cli, struct mcomp *grid, struc
         errno = reason;
         return cli_finish_output(cli, code);
     }
-    enum mcomp_status status = mcomp_jobs_done(jobs, job, dict_add_wait(grid, cli_timeout_ms(cli), dict_wait_left_ms(until_ns)), &error);
+    enum mcomp_status status = mcomp_jobs_done(jobs, job, long_wait_extend_timeout(grid, cli_timeout_ms(cli), long_wait_remaining_ms(until_ns)), &error);
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "job %" PRIu64 " was given to another worker meanwhile", job->number);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, true);
@@ -119,7 +119,7 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
 {
     const struct settings *settings = opaque;
     const struct mcomp_jobs_options options = {.must_exist = 1};
-    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = dict_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = long_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;
@@ -127,8 +127,8 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
     do {
         status = jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, &jobs, cli_timeout_ms(cli), &error);
         if (status == MCOMP_OK)
-            status = mcomp_jobs_take(jobs, dict_wait_left_ms(until_ns), 0, &job, cli_timeout_ms(cli), &error);
-    } while ((status == MCOMP_NOT_FOUND || dict_is_outage(status)) && dict_pause_for_retry(until_ns));
+            status = mcomp_jobs_take(jobs, long_wait_remaining_ms(until_ns), 0, &job, cli_timeout_ms(cli), &error);
+    } while ((status == MCOMP_NOT_FOUND || long_wait_is_outage(status)) && long_wait_pause_for_retry(until_ns));
     enum cli_exit code;
     if (!jobs)
         code = report_open_error(cli, settings->name, &error);

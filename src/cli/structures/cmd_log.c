@@ -145,11 +145,11 @@ static struct mcomp_log *await_log(const struct cli *cli, struct mcomp *grid, co
     struct mcomp_error error;
     for (bool is_first = true;; is_first = false) {
         enum mcomp_status status = mcomp_log_open(grid, name, &options, &log, cli_timeout_ms(cli), &error);
-        if (status != MCOMP_NOT_FOUND && !dict_is_outage(status))
+        if (status != MCOMP_NOT_FOUND && !long_wait_is_outage(status))
             return log;
         if (is_first)
             cli_message(cli, "%s; waiting", error.text);
-        (void)dict_pause_for_retry(UINT64_MAX);
+        (void)long_wait_pause_for_retry(UINT64_MAX);
     }
 }
 

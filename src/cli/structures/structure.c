@@ -43,13 +43,13 @@ static enum mcomp_status count_blocks(struct mcomp *grid, uint64_t address, cons
         status = mcomp_multi(grid, ranges, count, timeout_ms, error);
         for (uint32_t i = 0; i < count && status == MCOMP_OK; i++) {
             struct dict_counts counts;
-            if (!dict_count(headers[i], &counts)) {
+            if (!dict_parse_counts(headers[i], &counts)) {
                 record_damage(info, ranges[i].address);
                 continue;
             }
             info->entries += counts.entries;
             info->used_bytes += counts.used_bytes;
-            info->dropped += counts.dropped;
+            info->dropped += counts.evicted;
         }
     }
     return status;
@@ -78,7 +78,7 @@ static enum mcomp_status count_log(struct mcomp *grid, uint64_t address, const s
     uint8_t headers[2][DICT_BLOCK_HEADER_BYTES];
     const uint32_t block[2] = {events_oldest_block(dict), dict->current};
     struct mcomp_range ranges[2];
-    struct events_block oldest, newest;
+    struct events_block_header oldest, newest;
     for (unsigned i = 0; i < 2; i++)
         ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + dict_block_offset(dict, block[i]), DICT_BLOCK_HEADER_BYTES, headers[i]};
     enum mcomp_status status = mcomp_multi(grid, ranges, 2, timeout_ms, error);

@@ -58,8 +58,8 @@ static void select_process(struct mcomp *grid, bool second)
             node->address = node->second_address;
         node->second_address = (struct config_endpoint){0};
     }
-    address_cache_close(grid->places);
-    grid->places = NULL;
+    address_cache_close(grid->address_cache);
+    grid->address_cache = NULL;
     grid->targets_processes = true;
     grid->unix_sockets = false;
 }
@@ -74,7 +74,7 @@ enum mcomp_status mcomp_open_processes(struct mcomp **grid, const char *config_p
     enum mcomp_status status = mcomp_open(&handle, config_path, &effective, error);
     if (status != MCOMP_OK)
         return status;
-    if (second && !handle->places) {
+    if (second && !handle->address_cache) {
         mcomp_close(handle);
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "nodes of this grid have one process each: none has a second_address");
     }

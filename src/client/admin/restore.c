@@ -89,12 +89,12 @@ enum mcomp_status restore_check(const struct mcomp *grid, struct submission *wan
         return status;
     status = error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
                        "%" PRIu64 " bytes of data and %" PRIu64 " zeros at 0x%" PRIx64 " must be on a single node", wanted->length, zeros, wanted->address);
-    return plan_refuse(wanted, status, error);
+    return plan_mark_not_done(wanted, status, error);
 }
 
 bool restore_plan(struct op *op, const struct submission *wanted)
 {
-    struct piece *piece = plan_piece(op, split_node(&op->queue->grid->segment, wanted->address));
+    struct piece *piece = plan_add_piece(op, split_node(&op->queue->grid->segment, wanted->address));
     if (!piece)
         return false;
     op->restore_id = wanted->operand;

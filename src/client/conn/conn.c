@@ -107,7 +107,7 @@ void conn_disconnect(struct conn *conn)
 void conn_end_probe(struct conn *conn)
 {
     conn->probe.check_ns = NEVER;
-    conn->probe.unguarded = conn->queue->grid->places && !conn->main;
+    conn->probe.unguarded = conn->queue->grid->address_cache && !conn->main;
     if (conn->probe.other)
         conn_disconnect(conn->probe.other);
 }

@@ -31,7 +31,7 @@ uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures)
 static uint64_t pause_ns(struct conn *conn)
 {
     uint64_t pause = conn_backoff_ns(conn, conn->connecting.attempts);
-    if (conn->queue->grid->places && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS)
+    if (conn->queue->grid->address_cache && conn->connecting.attempts <= TAKEOVER_ATTEMPTS && pause > TAKEOVER_PAUSE_NS)
         pause = TAKEOVER_PAUSE_NS / 2 + queue_random(conn->queue) % (TAKEOVER_PAUSE_NS / 2);
     return pause;
 }
@@ -72,7 +72,7 @@ static bool try_address(struct conn *conn)
         goto failed;
     conn->state = CONN_CONNECTING;
     conn_set_timer(conn, conn->queue->now_ns + attempt_ns(conn));
-    if (conn->queue->grid->places && !conn->main)
+    if (conn->queue->grid->address_cache && !conn->main)
         conn_schedule_probe(conn, conn->queue->now_ns + HEAD_START_NS);
     if (progress == SOCKET_CONNECTED && !conn->queue->grid->security) /* a handshake may end in a refusal, which calls back: that is for runs */
         conn_connected(conn);
@@ -139,7 +139,7 @@ static void refuse_handshake(struct conn *conn, const struct err *why)
 
 const char *conn_address(const struct conn *conn)
 {
-    return route_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
+    return route_address_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
 }
 
 void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *why)
@@ -194,10 +194,10 @@ void conn_advance_handshake(struct conn *conn)
 /** Certificates may have been renewed since the last connection. If the new files are of no use, the old ones still are. */
 static void begin_tls(struct conn *conn)
 {
-    struct context *context = conn->queue->grid->security;
+    struct tls_context *context = conn->queue->grid->security;
     struct err why;
-    (void)!context_refresh(context, &why);
-    if (context_check_dates(context, &why) != MCOMP_OK) {
+    (void)!tls_context_refresh(context, &why);
+    if (tls_context_check_dates(context, &why) != MCOMP_OK) {
         conn_refused(conn, &why);
         return;
     }
@@ -244,7 +244,7 @@ static void take_offers(struct conn *conn, const Mcomp__V1__HelloResult *result)
 {
     struct mcomp *grid = conn->queue->grid;
     route_record_success(grid, conn->node, (enum process)conn->connecting.process);
-    local_update_node(grid, conn->node, result->segment_id, result->local_reads);
+    direct_reads_update_node(grid, conn->node, result->segment_id, result->local_reads);
     atomic_store(&grid->region_epochs[conn->node], result->region_epoch ? result->region_epoch : REGION_EPOCH_NONE);
     atomic_store_explicit(&grid->by_unix[conn->node], conn->connecting.moving, memory_order_relaxed);
     bool offered = result->unix_socket && grid->unix_sockets && !conn->connecting.moving && result->client_port == socket_port(&conn->socket);
@@ -324,7 +324,7 @@ void conn_replace_socket(struct conn *conn, struct conn *from)
 /** The node may have executed it, and may do so again: that changes nothing, or the user has allowed it. */
 static bool may_repeat(const struct conn *conn, const struct piece *piece)
 {
-    bool writes = piece_is(piece, WIRE_OP_WRITE) || piece->kind == WIRE_OP_MULTI;
+    bool writes = piece_has_wire_op(piece, WIRE_OP_WRITE) || piece->kind == WIRE_OP_MULTI;
     return (operations[piece->kind].may_repeat && !piece->changes) || (writes && conn->queue->grid->retry_writes);
 }
 

@@ -36,7 +36,7 @@ void conn_replace_socket(struct conn *conn, struct conn *from);
 /** Returns "host:port" of the process that is being tried, or was tried last. */
 const char *conn_address(const struct conn *conn);
 
-/** Describes why a piece got no response within the operation's timeout. */
+/** Describes why a request got no response within the operation's timeout. */
 void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *reason);
 
 /** Returns the delay before the next attempt, given the number of consecutive failures. */
@@ -45,9 +45,9 @@ uint64_t conn_backoff_ns(struct conn *conn, uint32_t failures);
 /* ---- hello.c: checking that client and node agree on the grid ---- */
 
 enum hello_verdict {
-    HELLO_ACCEPTED, /* conn->max_message is set */
-    HELLO_RETRY_LATER,  /* try again later; for this and the following values, conn->fault has the reason */
-    HELLO_REFUSED,  /* permanent rejection; retrying would not help */
+    HELLO_ACCEPTED,    /* the node accepted the client, and conn->max_message is set */
+    HELLO_RETRY_LATER, /* try again later; for this and the following values, conn->fault has the reason */
+    HELLO_REFUSED,     /* permanent rejection; retrying would not help */
     HELLO_INVALID
 };
 
@@ -59,11 +59,11 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
 
 /* ---- disconnecting ---- */
 
-/** Closes the connection, and requeues or fails its pieces. Set `faulty` if the node sent an invalid response; nothing is resent then. If
- *  the connection was still being established, counts as a failed attempt. May run user callbacks. */
+/** Closes the connection, and requeues or fails its requests. Set `faulty` if the node sent an invalid response; nothing is resent then. If the
+ *  connection was still being established, counts as a failed attempt. May run user callbacks. */
 void conn_lost(struct conn *conn, const struct err *reason, bool faulty);
 
-/** Fails every piece queued for a node that permanently rejects this client. May run user callbacks. */
+/** Fails every request queued for a node that permanently rejects this client. May run user callbacks. */
 void conn_refused(struct conn *conn, const struct err *reason);
 
 /** Backs off because the node asked the client to retry later. */

@@ -21,20 +21,20 @@ struct owner_probe {
 };
 
 struct discovery {
-    struct mcomp *grid;        /* owned */
-    struct mcomp_queue *queue; /* owned */
+    struct mcomp *grid;         /* owned */
+    struct mcomp_queue *queue;  /* owned */
     Mcomp__V1__StatusQuery status_query;
     struct query greeting;
     struct owner_probe *probes; /* owned; indexed by node */
-    size_t pending;                /* probes still in flight */
-    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
-    enum mcomp_status status;  /* status of the first failure, which `error` describes */
+    size_t pending;             /* probes still in flight */
+    struct mcomp_error *error;  /* borrowed from the caller; may be NULL */
+    enum mcomp_status status;   /* status of the first failure, which `error` describes */
 
     char name[GRID_NAME_BYTES_MAX + 1];
     uint64_t segment_size, max_message;
-    uint32_t nodes; /* node count, or 0 until a node has answered */
-    uint32_t first; /* index of the address that answered first */
-    struct config_endpoint node[GRID_NODES_MAX]; /* port 0 if not yet known */
+    uint32_t nodes;                                /* node count, or 0 until a node has answered */
+    uint32_t first;                                /* index of the address that answered first */
+    struct config_endpoint node[GRID_NODES_MAX];   /* port 0 if not yet known */
     struct config_endpoint second[GRID_NODES_MAX]; /* addresses of the second processes; port 0 if there is none */
 };
 
@@ -66,7 +66,7 @@ static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t numb
     discovery->max_message = result->max_message;
     discovery->nodes = result->nodes;
     discovery->first = number;
-    if (has_two_processes) { /* use the node's own addresses, whichever one the user gave */
+    if (has_two_processes) { /* use the addresses that the node reports for its two processes, whichever of them the user gave */
         parse_address(&discovery->node[result->node], result->address);
         parse_address(&discovery->second[result->node], result->second_address);
         return MCOMP_OK;
@@ -86,7 +86,7 @@ static void record_owner(struct discovery *discovery, const Mcomp__V1__WrongNode
     parse_address(&discovery->second[owner->node], owner->second_address);
 }
 
-/** Handles a reply from address `number` that its process is not the primary: switches that address to the node's other process. */
+/** Handles a reply from address `number` that says that its process is not the primary. Replaces that address with that of the node's other process. */
 static void switch_to_partner(struct discovery *discovery, uint32_t number, const Mcomp__V1__WrongNode *processes)
 {
     struct config_endpoint *tried = &discovery->grid->config.node[number].address, other;
@@ -276,7 +276,7 @@ static enum mcomp_status open_bootstrap_handle(struct discovery *discovery, cons
         return status;
     discovery->grid->unix_sockets = false;
     discovery->grid->discovery = discovery;
-    discovery->grid->learn = handle_response;
+    discovery->grid->on_discovery_response = handle_response;
     return mcomp_queue_open(discovery->grid, &discovery->queue, discovery->error);
 }
 
@@ -302,7 +302,7 @@ static enum mcomp_status write_config(const struct discovery *discovery, char **
     return error_memory(discovery->error);
 }
 
-enum mcomp_status discover(const struct url *url, const struct mcomp_options *options, char **text, struct mcomp_error *error)
+enum mcomp_status discover_config(const struct url *url, const struct mcomp_options *options, char **text, struct mcomp_error *error)
 {
     struct discovery *discovery = calloc(1, sizeof *discovery);
     if (!discovery)

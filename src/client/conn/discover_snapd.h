@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Discovers the addresses of the snapshot processes, which discover() leaves out because most clients never need them. */
+/** Discovers the addresses of the snapshot processes, which discover_config() leaves out because most clients never need them. */
 #ifndef CLIENT_CONN_DISCOVER_SNAPD_H
 #define CLIENT_CONN_DISCOVER_SNAPD_H
 

@@ -79,7 +79,8 @@ uint64_t failover_probe_check(struct conn *conn)
     if (conn->state == CONN_READY && now < conn->touched_ns + PING_AFTER_NS)
         next = conn->touched_ns + PING_AFTER_NS;
     else if (conn->state == CONN_READY && !socket_is_idle(&conn->socket))
-        TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node); /* the queue was not run in time to read it */
+        /* The response has arrived, but the application has not run the queue to read it. */
+        TRACE(conn->queue, "node %u: an answer waits", (unsigned)conn->node);
     else if (conn->state == CONN_READY && !is_ping_unanswered(conn))
         send_ping(conn);
     else

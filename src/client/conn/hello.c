@@ -78,12 +78,12 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
     const struct mcomp *grid = conn->queue->grid;
     struct err *why = &conn->fault;
     if (response->id != ID_HELLO || (response->status == MCOMP_OK && response->result != WIRE_OP_HELLO)) {
-        (void)conn_fault(conn, "the first response does not match Hello");
+        (void)conn_set_fault(conn, "the first response does not match Hello");
         return HELLO_INVALID;
     }
     if (response->status != MCOMP_OK)
         conn_response_error(response, why);
-    if (grid->discovery && grid->learn(conn, response, why) != MCOMP_OK)
+    if (grid->discovery && grid->on_discovery_response(conn, response, why) != MCOMP_OK)
         return HELLO_REFUSED;
     if (response->status == MCOMP_RESOURCE_EXHAUSTED || response->status == MCOMP_UNAVAILABLE)
         return HELLO_RETRY_LATER;

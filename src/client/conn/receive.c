@@ -58,7 +58,7 @@ static __attribute__((noinline)) struct receive_buffers *make_buffers(_Atomic(st
 /** The buffer of this processor, until `taken` is false again. NULL: another thread has it, or there is no memory; the queue's own does as well. */
 static struct receive_buffers *take_buffers(struct mcomp *grid)
 {
-    _Atomic(struct receive_buffers *) *place = &grid->warm[(unsigned)sched_getcpu() % WARM_BUFFERS];
+    _Atomic(struct receive_buffers *) *place = &grid->receive_buffers[(unsigned)sched_getcpu() % RECEIVE_BUFFER_SETS];
     struct receive_buffers *warm = atomic_load_explicit(place, memory_order_acquire);
     if (!warm)
         warm = make_buffers(place);
@@ -67,8 +67,8 @@ static struct receive_buffers *take_buffers(struct mcomp *grid)
 
 void receive_buffers_close(struct mcomp *grid)
 {
-    for (unsigned i = 0; i < WARM_BUFFERS; i++)
-        free(atomic_load(&grid->warm[i]));
+    for (unsigned i = 0; i < RECEIVE_BUFFER_SETS; i++)
+        free(atomic_load(&grid->receive_buffers[i]));
 }
 
 /* ---- what a response means for its request ---- */
@@ -79,7 +79,7 @@ static struct piece *find(struct conn *conn, uint64_t id)
     struct piece *piece = slots_find(&conn->queue->slots, id);
     if (piece && piece->state >= PIECE_SENT && piece->conn == conn && !piece->unanswerable)
         return piece;
-    (void)conn_fault(conn, "response to unknown request %" PRIu64, id);
+    (void)conn_set_fault(conn, "response to unknown request %" PRIu64, id);
     return NULL;
 }
 
@@ -122,7 +122,7 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
     }
     conn_response_error(response, &why);
     if (conn->queue->grid->discovery)
-        (void)conn->queue->grid->learn(conn, response, &why);
+        (void)conn->queue->grid->on_discovery_response(conn, response, &why);
     bool is_old = response->status == MCOMP_ABORTED && response->full && response->full->result_case == MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH;
     if (is_old)
         atomic_store(&conn->queue->grid->region_epochs[conn->node], response->full->new_region_epoch->region_epoch);
@@ -155,8 +155,8 @@ static bool take_closing(struct conn *conn, const struct wire_response *response
 /** An OK response to a read or a write. */
 static bool take_range(struct conn *conn, struct piece *piece, enum wire_op op, const uint8_t *data, uint64_t data_bytes)
 {
-    if (!piece_is(piece, op) || (op == WIRE_OP_READ && piece->length != data_bytes))
-        return conn_fault(conn, "response does not match its request");
+    if (!piece_has_wire_op(piece, op) || (op == WIRE_OP_READ && piece->length != data_bytes))
+        return conn_set_fault(conn, "response does not match its request");
     if (op == WIRE_OP_READ && piece->state == PIECE_SENT)
         bytes_copy(piece->range.data, data, data_bytes);
     answered(conn, piece);
@@ -174,7 +174,7 @@ static bool answer_piece(struct conn *conn, struct piece *piece, const struct wi
         return take_range(conn, piece, response->result, response->data, response->data_bytes);
     bool fits = response->result == (enum wire_op)operation->answer;
     if (piece->state == PIECE_SENT && !(fits && (!operation->take || operation->take(piece, response))))
-        return conn_fault(conn, "response does not match its request");
+        return conn_set_fault(conn, "response does not match its request");
     answered(conn, piece);
     return true;
 }
@@ -201,7 +201,7 @@ static bool take_other(struct conn *conn, const uint8_t *body, size_t bytes)
 {
     struct wire_response response;
     if (!wire_response_decode(&response, body, bytes, &conn->queue->receive_arena))
-        return conn_fault(conn, "malformed message of %zu bytes", bytes);
+        return conn_set_fault(conn, "malformed message of %zu bytes", bytes);
     if (response.id == 0 && response.status != MCOMP_OK)
         return take_closing(conn, &response);
     if (conn->state == CONN_HELLO)
@@ -257,8 +257,8 @@ static bool begin_direct(struct conn *conn, uint64_t id, uint64_t data_bytes, co
     struct piece *piece = find(conn, id);
     if (!piece)
         return false;
-    if (!piece_is(piece, WIRE_OP_READ) || piece->length != data_bytes)
-        return conn_fault(conn, "response with %" PRIu64 " bytes of data, which is not what was requested", data_bytes);
+    if (!piece_has_wire_op(piece, WIRE_OP_READ) || piece->length != data_bytes)
+        return conn_set_fault(conn, "response with %" PRIu64 " bytes of data, which is not what was requested", data_bytes);
     conn->receiving.direct = piece;
     conn->receiving.direct_left = data_bytes - available;
     if (piece->state == PIECE_SENT)
@@ -365,8 +365,8 @@ static ALWAYS_INLINE bool take_all(struct conn *conn, const uint8_t *at, const u
             return begin(conn, at, (size_t)(end - at), header, body);
         case WIRE_FRAME_BAD:
             if (body)
-                return conn_fault(conn, "a message of %" PRIu64 " bytes exceeds the limit of %" PRIu64, body, frame_limit(conn));
-            return conn_fault(conn, "not a valid frame");
+                return conn_set_fault(conn, "a message of %" PRIu64 " bytes exceeds the limit of %" PRIu64, body, frame_limit(conn));
+            return conn_set_fault(conn, "not a valid frame");
         }
     }
     return true;
@@ -517,7 +517,7 @@ bool conn_wait_and_receive(struct conn *conn, uint64_t most_ns)
 {
     if (!conn->receiving.may_wait && !(conn->receiving.may_wait = socket_enable_blocking(&conn->socket, most_ns)))
         return false;
-    if (conn->socket.tls && !channel_tls_wait(&conn->socket))
+    if (conn->socket.tls && !channel_tls_allow_blocking(&conn->socket))
         return false;
     conn->receiving.waits = true;
     conn_receive(conn);

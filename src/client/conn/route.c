@@ -18,7 +18,7 @@ struct node_addresses {
     pthread_mutex_t lock; /* guards the fields below; never held while blocking */
     struct address_list process[2];
     bool known;           /* the cached addresses are valid */
-    enum process serving;  /* the process last known to serve the node */
+    enum process serving; /* the process last known to serve the node */
 };
 
 struct address_cache {
@@ -28,20 +28,20 @@ struct address_cache {
 
 struct address_cache *address_cache_open(uint32_t nodes)
 {
-    struct address_cache *places = calloc(1, sizeof *places + nodes * sizeof *places->entry);
-    if (!places)
+    struct address_cache *cache = calloc(1, sizeof *cache + nodes * sizeof *cache->entry);
+    if (!cache)
         return NULL;
-    places->nodes = nodes;
+    cache->nodes = nodes;
     for (uint32_t i = 0; i < nodes; i++)
-        pthread_mutex_init(&places->entry[i].lock, NULL);
-    return places;
+        pthread_mutex_init(&cache->entry[i].lock, NULL);
+    return cache;
 }
 
-void address_cache_close(struct address_cache *places)
+void address_cache_close(struct address_cache *cache)
 {
-    for (uint32_t i = 0; places && i < places->nodes; i++)
-        pthread_mutex_destroy(&places->entry[i].lock);
-    free(places);
+    for (uint32_t i = 0; cache && i < cache->nodes; i++)
+        pthread_mutex_destroy(&cache->entry[i].lock);
+    free(cache);
 }
 
 static const struct config_endpoint *process_endpoint(const struct mcomp *grid, uint32_t node, enum process process)
@@ -50,7 +50,7 @@ static const struct config_endpoint *process_endpoint(const struct mcomp *grid, 
     return process == PROCESS_SECOND ? &at->second_address : &at->address;
 }
 
-const char *route_text(const struct mcomp *grid, uint32_t node, enum process process)
+const char *route_address_text(const struct mcomp *grid, uint32_t node, enum process process)
 {
     return process_endpoint(grid, node, process)->text;
 }
@@ -92,7 +92,7 @@ static void append_addresses(struct route *route, const struct address_list *lis
 
 static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err)
 {
-    struct node_addresses *entry = &grid->places->entry[node];
+    struct node_addresses *entry = &grid->address_cache->entry[node];
     struct address_list found[2];
     enum mcomp_status status = MCOMP_OK;
     pthread_mutex_lock(&entry->lock);
@@ -111,13 +111,13 @@ static enum mcomp_status find_cached_route(const struct mcomp *grid, uint32_t no
     pthread_mutex_unlock(&entry->lock);
     if (route->count > 0)
         return MCOMP_OK;
-    return status != MCOMP_OK ? status : err_set(err, MCOMP_UNAVAILABLE, "no address of %s is known", route_text(grid, node, route->first));
+    return status != MCOMP_OK ? status : err_set(err, MCOMP_UNAVAILABLE, "no address of %s is known", route_address_text(grid, node, route->first));
 }
 
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err)
 {
     route->count = route->at = 0;
-    if (grid->places)
+    if (grid->address_cache)
         return find_cached_route(grid, node, only, route, err);
     enum mcomp_status status = config_resolve(&grid->config.node[node].address, false, route->address, route->bytes, ROUTE_ADDRESSES_MAX, &route->count, err);
     route->count = status == MCOMP_OK ? route->count : 0;
@@ -129,18 +129,18 @@ enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, 
 
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process)
 {
-    if (!grid->places)
+    if (!grid->address_cache)
         return;
-    struct node_addresses *entry = &grid->places->entry[node];
+    struct node_addresses *entry = &grid->address_cache->entry[node];
     LOCK_GUARD(&entry->lock);
     entry->serving = process;
 }
 
 void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered)
 {
-    if (!grid->places)
+    if (!grid->address_cache)
         return;
-    struct node_addresses *entry = &grid->places->entry[node];
+    struct node_addresses *entry = &grid->address_cache->entry[node];
     LOCK_GUARD(&entry->lock);
     bool complete =
         entry->process[PROCESS_HOME].count > 0 && (entry->process[PROCESS_SECOND].count > 0 || process_endpoint(grid, node, PROCESS_SECOND)->port == 0);

@@ -39,7 +39,7 @@ static inline enum process route_process(const struct route *route)
 enum mcomp_status route_find(const struct mcomp *grid, uint32_t node, int only, struct route *route, struct err *err);
 
 /** Returns the configured "host:port" of a process. */
-const char *route_text(const struct mcomp *grid, uint32_t node, enum process process);
+const char *route_address_text(const struct mcomp *grid, uint32_t node, enum process process);
 
 /** Records which process serves the node, so that other connections try it first. */
 void route_record_success(const struct mcomp *grid, uint32_t node, enum process process);
@@ -50,6 +50,6 @@ void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered
 
 /** Creates the handle's address cache, which is needed only with two copies. Returns NULL if out of memory. */
 struct address_cache *address_cache_open(uint32_t nodes);
-void address_cache_close(struct address_cache *places); /* accepts NULL */
+void address_cache_close(struct address_cache *cache); /* accepts NULL */
 
 #endif

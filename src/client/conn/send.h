@@ -4,7 +4,7 @@
 
 #include "client/conn/conn.h"
 
-/** Sends the remainder of a partial frame, then as many queued pieces as the window allows. */
+/** Sends the remainder of a partial frame, then as many queued requests as the limit on requests in flight allows. */
 void conn_send(struct conn *conn);
 
 /** Copies the piece's unsent data, so that the caller of the operation may reuse its buffer. */
@@ -25,7 +25,7 @@ static inline const struct piece *conn_partly_sent(const struct conn *conn)
     return conn->sending.partly;
 }
 
-/** Sends a short request ahead of all queued pieces. No frame may be partly sent. */
+/** Sends a short request ahead of all queued ones. No frame may be partly sent. */
 void conn_send_first(struct conn *conn, const Mcomp__V1__Request *request);
 
 #endif

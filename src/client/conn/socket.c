@@ -12,7 +12,7 @@
 static bool set_options(int fd, int family)
 {
     const int on = 1;
-    return family == AF_UNIX || (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && keep_alive(fd, KEEPALIVE_S));
+    return family == AF_UNIX || (setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0 && enable_tcp_keepalive(fd, KEEPALIVE_S));
 }
 
 enum socket_progress socket_connect(struct channel *to, const struct sockaddr *address, socklen_t address_bytes, const char **step)

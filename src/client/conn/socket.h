@@ -48,7 +48,7 @@ static inline ssize_t socket_receive(struct channel *socket, const struct iovec 
     return n;
 }
 
-/** Like socket_receive(), but blocks until data arrives. With TLS, call channel_tls_wait() first. A signal also results in EAGAIN. */
+/** Like socket_receive(), but blocks until data arrives. With TLS, call channel_tls_allow_blocking() first. A signal also results in EAGAIN. */
 static inline ssize_t socket_wait_and_receive(struct channel *socket, const struct iovec *iov, size_t iovs)
 {
     struct msghdr message = {.msg_iov = (struct iovec *)iov, .msg_iovlen = iovs};

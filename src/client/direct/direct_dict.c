@@ -5,15 +5,15 @@
 
 #include "core/structures/reader.h"
 
-#define TRIES 20u /* Retries when writers interfere. All of them together cost a tenth of a request. */
+#define TRIES 20u /* Attempts under concurrent writes. Together they cost a tenth of a request to the server. */
 
-enum outcome { GET_DONE, GET_RETRY, GET_USE_SERVER };
+enum get_outcome { GET_DONE, GET_RETRY, GET_USE_SERVER };
 
 /** Copies the entry's value, which may change during the copy. */
-static enum outcome copy_value(const struct dict_entry *found, struct direct_entry *entry)
+static enum get_outcome copy_value(const struct dict_entry *found, struct direct_entry *entry)
 {
     const struct dict_value *value = &found->value;
-    if (found->end_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
+    if (found->expiry_ms || value->type >= DICT_LIMIT || value->bytes > sizeof entry->bytes) /* Expiry and long values need the server. */
         return GET_USE_SERVER;
     memcpy(entry->bytes, value->data, value->bytes);
     entry->value = (struct wire_value){.type = (enum wire_value_type)value->type, .data = entry->bytes, .bytes = value->bytes};
@@ -40,7 +40,7 @@ static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t l
 }
 
 /** Makes one optimistic attempt to read the key. It fails if one of the ranges crosses a stripe boundary. */
-static enum outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
+static enum get_outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
                              struct direct_entry *entry)
 {
     struct reader_view glance;
@@ -57,7 +57,7 @@ static enum outcome try_get(const struct reader *reader, uint64_t offset, const 
     if (!reader_view_is_valid(reader, &glance))
         return GET_RETRY;
     if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
-        return GET_USE_SERVER; /* The server must see the reads of a cache, for eviction. */
+        return GET_USE_SERVER; /* The server must see all reads of a cache, to choose which entries to evict. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
     struct mapped_source source = {reader, &glance, offset};
     uint32_t block;
@@ -65,7 +65,7 @@ static enum outcome try_get(const struct reader *reader, uint64_t offset, const 
     if (!bytes)
         return GET_RETRY;
     enum dict_status status = dict_get(bytes, hash, key, key_bytes, 0, &found);
-    enum outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
+    enum get_outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
     entry->found = status == DICT_DONE;
     return reader_view_is_valid(reader, &glance) ? outcome : GET_RETRY;
 }
@@ -78,7 +78,7 @@ bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, con
     uint64_t offset = part->address - reader->first;
     if (reader == &reader_none || offset >= grid->segment.bytes || part->length > grid->segment.bytes - offset)
         return false;
-    enum outcome outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
+    enum get_outcome outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
     for (uint32_t i = 1; outcome == GET_RETRY && i < TRIES && reader_revalidate(reader); i++)
         outcome = try_get(reader, offset, part, key, (uint32_t)key_bytes, entry);
     return outcome == GET_DONE;

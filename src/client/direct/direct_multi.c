@@ -66,19 +66,19 @@ static size_t read_node_ranges(const struct reader *reader, struct mcomp *grid, 
 {
     struct range_group group;
     size_t done = 0;
-    group.reader = reader; /* no initializer: the rest is large, and is set before use */
+    group.reader = reader; /* not zero-initialized, because the array is large and is set before use */
     for (size_t next = 0; next < count; done += group.count) {
         if (!collect_ranges(&group, grid, ranges, count, &next))
             return 0;
         if (!copy_consistently(&group)) {
-            local_revalidate(grid, split_node(&grid->segment, reader->first));
+            direct_reads_revalidate(grid, split_node(&grid->segment, reader->first));
             return 0;
         }
     }
     return done;
 }
 
-bool local_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count)
+bool direct_multi_read(struct mcomp *grid, const struct mcomp_range *ranges, size_t count)
 {
     if (!grid->local || count == 0)
         return false;

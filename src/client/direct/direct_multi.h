@@ -11,6 +11,6 @@
 
 /** Performs mcomp_multi(), with the same guarantees, if every range is a read that needs no server. Returns false if the caller must send
  *  requests instead, which also covers invalid ranges; the buffer contents are then undefined. */
-bool local_multi(struct mcomp *grid, const struct mcomp_range *ranges, size_t count);
+bool direct_multi_read(struct mcomp *grid, const struct mcomp_range *ranges, size_t count);
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "mcomp_look.h"
 
-#define SHORT_TRIES 200              /* attempts under concurrent writes; together they cost a tenth of a request */
+#define SHORT_TRIES 200              /* attempts under concurrent writes; together they cost a tenth of a request to the server */
 #define LONG_TRIES 2
 #define SHORT_BYTES 8192u            /* longer copies are too likely to be invalidated by a writer */
 
@@ -28,7 +28,7 @@ enum mcomp_status parse_env_flag(const char *variable, bool otherwise, bool *ena
     return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the environment variable %s must be yes or no", variable);
 }
 
-enum mcomp_status local_open(struct mcomp *grid, bool remote_only, struct mcomp_error *error)
+enum mcomp_status direct_reads_open(struct mcomp *grid, bool remote_only, struct mcomp_error *error)
 {
     bool enabled;
     atomic_store(&grid->only_reader, &reader_none);
@@ -37,7 +37,7 @@ enum mcomp_status local_open(struct mcomp *grid, bool remote_only, struct mcomp_
     enum mcomp_status status = parse_env_flag("MCOMP_LOCAL", true, &enabled, error);
     if (status != MCOMP_OK || !enabled || remote_only)
         return status;
-    struct local *created = calloc(1, sizeof *created);
+    struct direct_reads *created = calloc(1, sizeof *created);
     if (!created)
         return error_memory(error);
     pthread_mutex_init(&created->lock, NULL);
@@ -45,7 +45,7 @@ enum mcomp_status local_open(struct mcomp *grid, bool remote_only, struct mcomp_
     return MCOMP_OK;
 }
 
-void local_close(struct local *local)
+void direct_reads_close(struct direct_reads *local)
 {
     if (!local)
         return;
@@ -67,7 +67,7 @@ static struct node_mapping *map_node(const struct mcomp *grid, uint32_t node, ui
     if (!created)
         return NULL;
     created->id = id;
-    if (reader_open(&created->reader, grid->config.grid, node, id, !grid->config.security.on) && reader_accept(&created->reader, allowed))
+    if (reader_open(&created->reader, grid->config.grid, node, id, !grid->config.security.on) && reader_accept_token(&created->reader, allowed))
         return created;
     reader_close(&created->reader);
     free(created);
@@ -102,9 +102,9 @@ static void release_mapping(struct mcomp *grid, uint32_t node, struct node_mappi
     reader_release(&mapping->reader);
 }
 
-void local_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
+void direct_reads_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed)
 {
-    struct local *local = grid->local;
+    struct direct_reads *local = grid->local;
     if (!local)
         return;
     LOCK_GUARD(&local->lock);
@@ -114,7 +114,7 @@ void local_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t 
         mapping = NULL;
     }
     if (mapping) {
-        (void)reader_accept(&mapping->reader, allowed); /* fails if another server has started, whose Hello response will follow */
+        (void)reader_accept_token(&mapping->reader, allowed); /* fails if another server has started meanwhile; its Hello response then updates the mapping */
     } else if (allowed != 0 && (mapping = map_node(grid, node, id, allowed))) {
         mapping->next = local->mappings;
         local->mappings = mapping;
@@ -122,11 +122,11 @@ void local_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t 
     }
 }
 
-void local_revalidate(struct mcomp *grid, uint32_t node)
+void direct_reads_revalidate(struct mcomp *grid, uint32_t node)
 {
     if (reader_revalidate(atomic_load(&grid->reader[node])))
         return;
-    struct local *local = grid->local;
+    struct direct_reads *local = grid->local;
     LOCK_GUARD(&local->lock);
     struct node_mapping *mapping = find_mapping(grid, node);
     if (mapping && !reader_revalidate(&mapping->reader) && reader_is_deleted(grid->config.grid, node, mapping->id))
@@ -157,7 +157,7 @@ static bool read_atomically(struct reader *reader, uint64_t offset, void *buffer
     return false;
 }
 
-bool local_read_with_retries(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length)
+bool direct_read_with_retries(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length)
 {
     uint64_t offset, max_atomic = grid->config.server.max_message; /* longer reads need not be atomic */
     if (!grid->local || length == 0 || !split_in_grid(grid->bytes, address, length))
@@ -169,7 +169,7 @@ bool local_read_with_retries(struct mcomp *grid, uint64_t address, void *buffer,
     for (uint64_t done = 0, part; done < length; done += part) {
         part = length - done < max_atomic ? length - done : max_atomic;
         if (!read_atomically(reader, offset + done, (uint8_t *)buffer + done, part)) {
-            local_revalidate(grid, node);
+            direct_reads_revalidate(grid, node);
             return false;
         }
     }

@@ -13,7 +13,7 @@
 #include "base/crc32c.h"
 
 #define NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
-#define SERVER_LOCK_BYTE 0 /* OBJECT_LOCK_SERVER of storage/segment/object.h */
+#define SERVER_LOCK_BYTE 0 /* must match OBJECT_LOCK_SERVER in storage/segment/object.h */
 
 static const struct layout_header no_header; /* all zero, so reads are never allowed */
 struct reader reader_none = {.header = &no_header, .allowed = READER_NEVER};
@@ -37,7 +37,7 @@ static bool is_supported_layout(const struct layout_header *header)
            atomic_load(&header->reading.needs) == 0;
 }
 
-/* Compares against the id that servers announce to clients, which for a copy is that of the original. */
+/* Returns true if the segment has the memory id that its server announces to clients. A backup copy has the id of the original. */
 static bool has_id(const struct layout_header *header, uint64_t id)
 {
     uint64_t original = atomic_load(&header->copy.bytes_id);
@@ -58,7 +58,7 @@ static bool map_segment(struct reader *reader, int fd, uint64_t id)
     if (!stripes || !data || fixed->size == 0 || data->bytes < fixed->size || stripes->bytes / sizeof(struct stripe) < (fixed->size - 1) / STRIPE_BYTES + 1)
         return false;
     uint64_t stripes_end = stripes->offset + stripes->bytes, data_end = data->offset + data->bytes;
-    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* the next server may truncate anything past this */
+    size_t bytes = (size_t)(stripes_end > data_end ? stripes_end : data_end); /* map no more, since the next server may truncate anything past this */
     uint8_t *map = mmap(NULL, bytes, PROT_READ, MAP_SHARED, fd, 0);
     if (map == MAP_FAILED)
         return false;
@@ -131,7 +131,7 @@ void reader_release(struct reader *reader)
 
 /* ---- validating the server ---- */
 
-uint64_t reader_allowed(const struct reader *reader)
+uint64_t reader_get_token(const struct reader *reader)
 {
     return is_supported_layout(reader->header) ? atomic_load(&reader->header->reading.allowed) | 1u : 0;
 }
@@ -141,11 +141,11 @@ static bool is_alive(uint32_t server)
     return server != 0 && !(server & FUTEX_OWNER_DIED);
 }
 
-bool reader_accept(struct reader *reader, uint64_t allowed)
+bool reader_accept_token(struct reader *reader, uint64_t allowed)
 {
     uint64_t attaches = atomic_load(&reader->header->attach_count); /* read this first: a new server changes `allowed` before the other fields */
     uint32_t server = atomic_load(&reader->header->reading.server);
-    if (allowed == 0 || !is_alive(server) || reader_allowed(reader) != allowed)
+    if (allowed == 0 || !is_alive(server) || reader_get_token(reader) != allowed)
         return false;
     atomic_store(&reader->attaches, attaches);
     atomic_store(&reader->server, server);
@@ -155,7 +155,7 @@ bool reader_accept(struct reader *reader, uint64_t allowed)
 
 bool reader_revalidate(struct reader *reader)
 {
-    uint64_t allowed = reader_allowed(reader), before = atomic_load(&reader->allowed);
+    uint64_t allowed = reader_get_token(reader), before = atomic_load(&reader->allowed);
     if (allowed == 0 || before == READER_NEVER || atomic_load(&reader->header->attach_count) != atomic_load(&reader->attaches) ||
         atomic_load(&reader->header->reading.server) != atomic_load(&reader->server))
         return false;

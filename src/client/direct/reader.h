@@ -26,16 +26,16 @@ enum reader_outcome {
 #define READER_SHORT_BYTES 64u
 
 struct reader {
-    uint64_t first;        /* grid address of the node's first byte */
-    uint64_t short_read_limit; /* a read of READER_SHORT_BYTES stays inside the segment at any offset below this */
+    uint64_t first;                     /* grid address of the node's first byte */
+    uint64_t short_read_limit;          /* a read of READER_SHORT_BYTES stays inside the segment at any offset below this */
     const struct layout_header *header; /* this and the next two point into the mapping */
     const struct stripe *stripes;
     const uint8_t *bytes;
-    _Atomic uint64_t allowed; /* expected value of header->reading.allowed, or READER_NEVER */
-    _Atomic uint32_t server;  /* expected value of header->reading.server */
+    _Atomic uint64_t allowed;           /* expected value of header->reading.allowed, or READER_NEVER */
+    _Atomic uint32_t server;            /* expected value of header->reading.server */
     /* The fields above are all that a short read needs, and share one cache line. */
-    _Atomic uint64_t attaches; /* the segment's attach count when the server was accepted */
-    void *map;                 /* owned */
+    _Atomic uint64_t attaches;          /* the segment's attach count when the server was accepted */
+    void *map;                          /* owned */
     size_t map_bytes;
 };
 
@@ -44,7 +44,7 @@ extern struct reader reader_none;
 
 /** Maps a node's segment if it is readable, has the given id, and is held by a server on this machine. Unless `any_owner` is set, it must
  *  belong to root or to this process's user, so that other users cannot substitute their own data. Returns false if direct reads are not
- *  possible. Reads fail until reader_accept() is called. */
+ *  possible. Reads fail until reader_accept_token() is called. */
 bool reader_open(struct reader *reader, const char *grid, uint32_t node, uint64_t id, bool any_owner);
 
 /** Unmaps the segment. No thread may be reading. */
@@ -58,13 +58,14 @@ void reader_release(struct reader *reader);
 
 /** Enables reads for as long as the header's token equals `allowed` (HelloResult.local_reads). Returns false if this is not the server's
  *  memory, or if another server has attached. */
-bool reader_accept(struct reader *reader, uint64_t allowed);
+bool reader_accept_token(struct reader *reader, uint64_t allowed);
 
 /** Returns true if reads are currently possible under the accepted server. Call after READER_CHANGED, since a restore may have finished. */
 bool reader_revalidate(struct reader *reader);
 
-/** Returns the value that the header's token has while reads are allowed, now or when they next are. Returns 0 if they never will be. */
-uint64_t reader_allowed(const struct reader *reader);
+/** Returns the header's direct-read token: its current value if reads are allowed, else the value that it will have once they are. Returns 0 if they
+ *  never will be. */
+uint64_t reader_get_token(const struct reader *reader);
 
 /** Returns true if the accepted server is still alive. Check this before accessing anything past the header: `mcompd --reset` frees that
  *  memory once the node has no server. Touching it then allocates new pages, which raises SIGBUS if /dev/shm is full. */

@@ -14,40 +14,40 @@
 
 #define WATCH_MS_MAX 60000u
 #define POLL_NS UINT64_C(250000000) /* background poll interval; a lost connection must be restored within a second */
-#define RECLAIM_POLL_NS UINT64_C(10000000) /* shorter interval while reclaiming locks, which takes several round trips */
+#define RECLAIM_POLL_NS UINT64_C(10000000) /* shorter poll interval while reclaiming locks, which takes several round trips */
 
 /** A thread that is waiting for a lock. */
-struct waiter {
-    TAILQ_ENTRY(waiter) link; /* in locker.waiters until done */
-    struct waiter *next;      /* in locker.requests */
-    pthread_cond_t woken;   /* signalled when done, or when this thread should become the leader */
+struct lock_waiter {
+    TAILQ_ENTRY(lock_waiter) link; /* link in lock_dispatcher.waiters, until the request is done */
+    struct lock_waiter *next;      /* link in lock_dispatcher.requests */
+    pthread_cond_t woken;          /* signalled when done, or when this thread should become the leader */
     uint64_t address;
     const struct mcomp_lock_options *options; /* may be NULL */
     struct mcomp_lock **lock;
     uint32_t timeout_ms;
-    struct locker *locker;
+    struct lock_dispatcher *locker;
     bool done;
     enum mcomp_status status;
-    struct mcomp_error *error; /* borrowed from the caller; may be NULL */
+    struct mcomp_error *error;     /* borrowed from the caller; may be NULL */
 };
 
-struct locker {
-    struct mcomp_queue *queue; /* owned; used only by the current leader */
-    int wake_fd;               /* eventfd that wakes the leader when there is new work */
+struct lock_dispatcher {
+    struct mcomp_queue *queue;   /* owned; used only by the current leader */
+    int wake_fd;                 /* eventfd that wakes the leader when there is new work */
     pthread_t thread;
-    pthread_mutex_t lock;      /* guards the fields below */
+    pthread_mutex_t lock;        /* guards the fields below */
     pthread_cond_t stop;
     bool has_leader, stopping;
-    bool idle;                /* the background thread sleeps until the next lock is taken */
-    TAILQ_HEAD(, waiter) waiters;
-    struct waiter *requests, **requests_end;  /* lock requests for the leader to submit, in order */
-    struct mcomp_lock *releases;    /* locks for the leader to release, in any order */
+    bool idle;                   /* the background thread sleeps until the next lock is taken */
+    TAILQ_HEAD(, lock_waiter) waiters;
+    struct lock_waiter *requests, **requests_end; /* lock requests for the leader to submit, in order */
+    struct mcomp_lock *releases; /* locks for the leader to release, in any order */
 };
 
 /* ---- running the queue ---- */
 
 /** Completes a waiter and wakes its thread. */
-static void complete_waiter_locked(struct waiter *waiter, enum mcomp_status status)
+static void complete_waiter_locked(struct lock_waiter *waiter, enum mcomp_status status)
 {
     waiter->status = status;
     waiter->done = true;
@@ -57,7 +57,7 @@ static void complete_waiter_locked(struct waiter *waiter, enum mcomp_status stat
 
 static void on_lock_taken(void *arg, const struct mcomp_completion *completion)
 {
-    struct waiter *waiter = arg;
+    struct lock_waiter *waiter = arg;
     if (completion->error && waiter->error)
         *waiter->error = *completion->error;
     LOCK_GUARD(&waiter->locker->lock);
@@ -65,19 +65,19 @@ static void on_lock_taken(void *arg, const struct mcomp_completion *completion)
 }
 
 /** Submits the pending lock requests and releases. The caller is the leader. Drops the mutex while it works. */
-static void submit_pending_locked(struct locker *locker)
+static void submit_pending_locked(struct lock_dispatcher *locker)
 {
-    struct waiter *waiter = locker->requests;
+    struct lock_waiter *waiter = locker->requests;
     struct mcomp_lock *lock = locker->releases;
     locker->requests = NULL;
     locker->requests_end = &locker->requests;
     locker->releases = NULL;
     pthread_mutex_unlock(&locker->lock);
     for (struct mcomp_lock *next; lock; lock = next) {
-        next = *lock_session_next(lock);
+        next = *lock_release_link(lock);
         lock_session_release(lock);
     }
-    for (struct waiter *next; waiter; waiter = next) {
+    for (struct lock_waiter *next; waiter; waiter = next) {
         next = waiter->next; /* the waiter may be freed once it is done */
         enum mcomp_status status =
             mcomp_queue_lock_take(locker->queue, waiter->address, waiter->options, waiter->lock, waiter->timeout_ms, on_lock_taken, waiter, waiter->error);
@@ -91,8 +91,9 @@ static void submit_pending_locked(struct locker *locker)
     pthread_mutex_lock(&locker->lock);
 }
 
-/** Becomes the leader, and runs the queue until `waiter` is done, or once without blocking if it is NULL. There must be no other leader. */
-static void run_as_leader_locked(struct locker *locker, const struct waiter *waiter)
+/** Becomes the leader (the thread that runs the shared queue), and runs the queue until `waiter` is done, or once without blocking if it is NULL. There
+ *  must be no other leader. */
+static void run_as_leader_locked(struct lock_dispatcher *locker, const struct lock_waiter *waiter)
 {
     struct pollfd polled[] = {{.fd = mcomp_queue_fd(locker->queue), .events = POLLIN}, {.fd = locker->wake_fd, .events = POLLIN}};
     uint64_t times;
@@ -115,16 +116,16 @@ static void run_as_leader_locked(struct locker *locker, const struct waiter *wai
 }
 
 /** Wakes the leader, if there is one, to pick up new work. */
-static void wake_leader_locked(struct locker *locker)
+static void wake_leader_locked(struct lock_dispatcher *locker)
 {
     uint64_t one = 1;
     if (locker->has_leader)
         (void)!write(locker->wake_fd, &one, sizeof one);
 }
 
-static void *locker_main(void *arg)
+static void *dispatcher_main(void *arg)
 {
-    struct locker *locker = arg;
+    struct lock_dispatcher *locker = arg;
     (void)pthread_setname_np(pthread_self(), "mcomp-locks");
     LOCK_GUARD(&locker->lock);
     while (!locker->stopping) {
@@ -140,7 +141,7 @@ static void *locker_main(void *arg)
 
 /* ---- setup and teardown ---- */
 
-void locker_close(struct locker *locker)
+void lock_dispatcher_close(struct lock_dispatcher *locker)
 {
     if (!locker)
         return;
@@ -156,10 +157,10 @@ void locker_close(struct locker *locker)
     free(locker);
 }
 
-static enum mcomp_status open_locker(struct mcomp *grid, struct locker **out, struct mcomp_error *error)
+static enum mcomp_status open_dispatcher(struct mcomp *grid, struct lock_dispatcher **out, struct mcomp_error *error)
 {
     struct err err;
-    struct locker *locker = calloc(1, sizeof *locker);
+    struct lock_dispatcher *locker = calloc(1, sizeof *locker);
     if (!locker)
         return error_memory(error);
     enum mcomp_status status = mcomp_queue_open(grid, &locker->queue, error);
@@ -172,7 +173,7 @@ static enum mcomp_status open_locker(struct mcomp *grid, struct locker **out, st
     locker->requests_end = &locker->requests;
     clock_cond_init(&locker->stop);
     locker->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    int rc = locker->wake_fd < 0 ? errno : pthread_create(&locker->thread, NULL, locker_main, locker);
+    int rc = locker->wake_fd < 0 ? errno : pthread_create(&locker->thread, NULL, dispatcher_main, locker);
     if (rc == 0) {
         *out = locker;
         return MCOMP_OK;
@@ -185,8 +186,8 @@ static enum mcomp_status open_locker(struct mcomp *grid, struct locker **out, st
     return error_from(error, MCOMP_NO_NODE, &err);
 }
 
-/** Returns the handle's locker, creating it on first use. */
-static enum mcomp_status get_locker(struct mcomp *grid, struct locker **locker, struct mcomp_error *error)
+/** Returns the handle's lock dispatcher, creating it on first use. */
+static enum mcomp_status get_dispatcher(struct mcomp *grid, struct lock_dispatcher **locker, struct mcomp_error *error)
 {
     enum mcomp_status status = MCOMP_OK;
     *locker = atomic_load(&grid->locker);
@@ -194,7 +195,7 @@ static enum mcomp_status get_locker(struct mcomp *grid, struct locker **locker, 
         return MCOMP_OK;
     LOCK_GUARD(&grid->lock);
     if (!atomic_load(&grid->locker)) {
-        status = open_locker(grid, locker, error);
+        status = open_dispatcher(grid, locker, error);
         if (status == MCOMP_OK)
             atomic_store(&grid->locker, *locker);
     }
@@ -207,11 +208,11 @@ static enum mcomp_status get_locker(struct mcomp *grid, struct locker **locker, 
 enum mcomp_status mcomp_lock_take(struct mcomp *grid, uint64_t address, const struct mcomp_lock_options *options, struct mcomp_lock **lock,
                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct waiter waiter = {.address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
-    enum mcomp_status status = get_locker(grid, &waiter.locker, error);
+    struct lock_waiter waiter = {.address = address, .options = options, .lock = lock, .timeout_ms = timeout_ms, .error = error};
+    enum mcomp_status status = get_dispatcher(grid, &waiter.locker, error);
     if (status != MCOMP_OK)
         return status;
-    struct locker *locker = waiter.locker;
+    struct lock_dispatcher *locker = waiter.locker;
     pthread_cond_init(&waiter.woken, NULL);
     pthread_mutex_lock(&locker->lock);
     TAILQ_INSERT_TAIL(&locker->waiters, &waiter, link);
@@ -238,13 +239,13 @@ void mcomp_lock_release(struct mcomp_lock *lock)
     if (!lock)
         return;
     struct mcomp_queue *queue = lock_session_queue(lock);
-    struct locker *locker = atomic_load(&queue->grid->locker);
+    struct lock_dispatcher *locker = atomic_load(&queue->grid->locker);
     if (!locker || locker->queue != queue) {
         lock_session_release(lock);
         return;
     }
     LOCK_GUARD(&locker->lock);
-    *lock_session_next(lock) = locker->releases;
+    *lock_release_link(lock) = locker->releases;
     locker->releases = lock;
     if (locker->has_leader)
         wake_leader_locked(locker);

@@ -23,8 +23,8 @@ enum lock_state { LOCK_REQUESTED, LOCK_HELD, LOCK_LOST, LOCK_RELEASING };
 
 /** A background request, which no caller waits for. */
 struct background_request {
-    struct query query; /* its `arg` points to this request */
-    struct op *op;      /* NULL unless the request is in flight */
+    struct query query;      /* its `arg` points to this request */
+    struct op *op;           /* NULL unless the request is in flight */
     /** Called when the request succeeds (OK) or fails permanently. */
     void (*done)(struct background_request *background, enum mcomp_status status);
     struct node_locks *node_state;
@@ -37,41 +37,41 @@ TAILQ_HEAD(lock_list, mcomp_lock);
 struct node_locks {
     struct lock_session *lock_session;
     struct conn *conn;
-    struct lock_list locks;            /* locks in state HELD or LOST */
-    uint32_t pending_takes;                 /* number of pending take operations */
-    uint32_t epoch;                /* epoch of the connection on which the node knows these locks */
+    struct lock_list locks;          /* locks in state HELD or LOST */
+    uint32_t pending_takes;          /* number of lock requests in flight */
+    uint32_t epoch;                  /* conn->epoch of the connection on which these locks were acquired or reclaimed */
     uint32_t lease_ms;
-    uint32_t requested_lease_ms;            /* lease most recently requested (by lease_ticket), or 0. Sent with each Take, in case the server is new */
+    uint32_t requested_lease_ms;     /* last requested lease length, or 0. Sent with each Take, in case the server has restarted */
     uint64_t lease_ticket;
-    uint64_t expiry_ns, renew_ns;     /* our estimate of the lease's expiry, and when to renew it */
-    _Atomic uint64_t expiry_boot_ns;  /* expiry on CLOCK_BOOTTIME, which also runs during suspend; read by any thread */
+    uint64_t expiry_ns, renew_ns;    /* our estimate of the lease's expiry, and when to renew it */
+    _Atomic uint64_t expiry_boot_ns; /* expiry on CLOCK_BOOTTIME, which also runs during suspend; read by any thread */
     struct background_request keep;
     Mcomp__V1__KeepOwner keep_message;
 };
 
 struct lock_session {
     struct mcomp_queue *queue;
-    struct query alarm; /* only links the alarm operation back to this session */
+    struct query alarm;               /* never sent; only lets the renewal timer's operation find this session */
     uint8_t owner[QUEUE_NAME_BYTES];
     uint64_t tickets;
-    struct lock_list others; /* locks in state REQUESTED or RELEASING */
+    struct lock_list others;          /* locks in state REQUESTED or RELEASING */
     char name[MCOMP_LOCK_NAME_BYTES];
     struct node_locks *node_states[]; /* owned; indexed by node, NULL until first used */
 };
 
 struct mcomp_lock {
     TAILQ_ENTRY(mcomp_lock) link;
-    struct mcomp_lock *next; /* see lock_session_next() */
+    struct mcomp_lock *next;          /* link in the list of locks to release; see lock_release_link() */
     struct node_locks *node_state;
     uint64_t address, value, memory, holder;
     uint8_t fence[ATOMIC_WORD_BYTES]; /* `value` in the grid's byte order */
-    bool take_pending;             /* the caller's take operation is in flight */
-    bool taken;            /* the node granted the lock */
-    _Atomic uint8_t state; /* enum lock_state; read by any thread */
+    bool take_pending;                /* the caller's take operation is in flight */
+    bool taken;                       /* the node granted the lock */
+    _Atomic uint8_t state;            /* enum lock_state; read by any thread */
     Mcomp__V1__Take take;
     Mcomp__V1__Release release;
-    struct query query;    /* query of the caller's take operation */
-    struct background_request background;  /* used to reclaim or release the lock */
+    struct query query;               /* query of the caller's take operation */
+    struct background_request background; /* used to reclaim or release the lock */
     mcomp_callback callback;
     void *arg;
     struct mcomp_lock_options options;
@@ -103,8 +103,7 @@ static void on_background_failed(struct piece *piece, enum mcomp_outcome outcome
 
 static const struct role role_background = {.done = on_background_done, .failed = on_background_failed};
 
-/** Sends a background request, which is resent after each reconnect. Does nothing if it is already in flight. If memory runs out, the alarm
- *  retries. */
+/** Sends a background request, which is resent after each reconnect. Does nothing if it is already in flight. If memory runs out, the renewal timer retries. */
 static void send_background(struct background_request *background, enum wire_op kind, void *message, query_taker *take,
                        void (*done)(struct background_request *background, enum mcomp_status status))
 {
@@ -124,7 +123,7 @@ static void send_background(struct background_request *background, enum wire_op 
 
 /* ---- the lease ---- */
 
-/** Moves the alarm forward to `at_ns`, unless it is due earlier. */
+/** Schedules the renewal timer for `at_ns`, unless it is due earlier. */
 static void set_alarm(struct lock_session *lock_session, uint64_t at_ns)
 {
     if (at_ns < lock_session->queue->alarm->deadline_ns)
@@ -139,7 +138,7 @@ static void set_expiry(struct node_locks *node_state, uint64_t expiry_ns)
     atomic_store_explicit(&node_state->expiry_boot_ns, expiry_ns + clock_ns(CLOCK_BOOTTIME) - clock_mono_ns(), memory_order_relaxed);
 }
 
-/** Adopts a lease length that the node may apply from now on. */
+/** Records the lease length that the node may apply from now on. */
 static void set_lease(struct node_locks *node_state, uint32_t lease_ms)
 {
     uint64_t now_ns = clock_mono_ns(), lease_ns = lease_ms * UINT64_C(1000000);
@@ -158,7 +157,7 @@ static void extend_lease(struct node_locks *node_state, uint64_t sent_ns)
     if (clock_mono_ns() >= node_state->expiry_ns)
         mark_all_lost(node_state);
     if (sent_ns + lease_ns <= node_state->expiry_ns)
-        return; /* the request waited for a lock, and later ones have already extended the lease */
+        return; /* this request waited for a lock, and later requests have extended the lease further */
     node_state->renew_ns = sent_ns + lease_ns / RENEWALS;
     set_expiry(node_state, sent_ns + lease_ns);
 }
@@ -277,7 +276,7 @@ static bool handle_renewal_result(const struct query *query, const Mcomp__V1__Re
     const Mcomp__V1__KeepOwnerResult *result = response->keep_owner;
     struct mcomp_lock *lock, *next;
     if (!result->known)
-        background->node_state->epoch--; /* makes the alarm reclaim all locks */
+        background->node_state->epoch--; /* a mismatched epoch makes the renewal timer reclaim all locks */
     for (lock = TAILQ_FIRST(&background->node_state->locks); lock; lock = next) {
         next = TAILQ_NEXT(lock, link);
         for (size_t i = 0; i < result->n_lost; i++)
@@ -403,7 +402,7 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-/** Reports a failed take to the caller, and withdraws the request from the node if it may have been received. */
+/** Reports a failed lock request to the caller, and withdraws it from the node if it may have been received. */
 static void fail_take(struct mcomp_lock *lock, const struct mcomp_completion *completion)
 {
     struct mcomp_error error;
@@ -487,7 +486,7 @@ enum mcomp_status mcomp_queue_lock_take(struct mcomp_queue *queue, uint64_t addr
     lock->take.owner = (ProtobufCBinaryData){QUEUE_NAME_BYTES, lock_session->owner};
     lock->take.ticket = ++lock_session->tickets;
     lock->take.shared = options->shared;
-    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the client enforces the timeout, by releasing the request */
+    lock->take.wait_ms = options->no_wait ? 0 : UINT32_MAX; /* the client enforces the timeout itself, by cancelling the request with Release */
     lock->take.lease_ms = options->lease_ms ? options->lease_ms : node_state->requested_lease_ms;
     lock->take.name = lock->name;
     lock->query = query_create(WIRE_OP_TAKE, &lock->take, handle_take_result, lock);
@@ -571,7 +570,7 @@ bool lock_session_is_reclaiming(const struct mcomp_queue *queue)
 
 /* ---- thread-safe accessors ---- */
 
-struct mcomp_lock **lock_session_next(struct mcomp_lock *lock)
+struct mcomp_lock **lock_release_link(struct mcomp_lock *lock)
 {
     return &lock->next;
 }
@@ -588,7 +587,7 @@ int mcomp_lock_is_held(const struct mcomp_lock *lock)
 
 enum mcomp_status mcomp_lock_fence(const struct mcomp_lock *lock, struct mcomp_txn *txn, struct mcomp_error *error)
 {
-    size_t skip = lock->take.shared ? 2 : 0; /* skip the count of sharers, which may change */
+    size_t skip = lock->take.shared ? 2 : 0; /* skip the count of shared holders, which may change */
     return txn_compare_address(txn, lock->address + skip, lock->fence + skip, sizeof lock->fence - skip, error);
 }
 

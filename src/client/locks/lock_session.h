@@ -20,7 +20,7 @@ void lock_session_release(struct mcomp_lock *lock);
 void lock_session_close(struct mcomp_queue *queue);
 
 /** Releases a handle's locks and stops its background thread (lock.c). No call may be in progress. Accepts NULL. */
-void locker_close(struct locker *locker);
+void lock_dispatcher_close(struct lock_dispatcher *locker);
 
 /** Returns true if the queue holds locks, or has lock requests in flight. */
 bool lock_session_is_busy(const struct mcomp_queue *queue);
@@ -29,7 +29,7 @@ bool lock_session_is_busy(const struct mcomp_queue *queue);
 bool lock_session_is_reclaiming(const struct mcomp_queue *queue);
 
 /** Returns the link field that lock.c uses for its list of locks to release. */
-struct mcomp_lock **lock_session_next(struct mcomp_lock *lock);
+struct mcomp_lock **lock_release_link(struct mcomp_lock *lock);
 
 struct mcomp_queue *lock_session_queue(const struct mcomp_lock *lock);
 

@@ -45,15 +45,15 @@ static enum mcomp_status relocate_region(const struct region_call *call, const s
 static enum mcomp_status relocate_regions(const struct region_call *call, const struct region_move *move)
 {
     uint64_t max_message = mcomp_max_message(call->grid), piece = max_message < PIECE_BYTES ? max_message : PIECE_BYTES;
-    uint8_t *buffer = move->shift_count ? malloc(piece) : NULL;
+    uint8_t *buffer = move->relocation_count ? malloc(piece) : NULL;
     enum mcomp_status status = MCOMP_OK;
     struct err err;
-    if (move->shift_count && !buffer) {
+    if (move->relocation_count && !buffer) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_set_error(call, &err);
     }
-    for (size_t i = 0; i < move->shift_count && status == MCOMP_OK; i++)
-        status = relocate_region(call, &move->shifts[i], buffer, piece);
+    for (size_t i = 0; i < move->relocation_count && status == MCOMP_OK; i++)
+        status = relocate_region(call, &move->relocations[i], buffer, piece);
     free(buffer);
     return status;
 }
@@ -102,9 +102,9 @@ enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_
         return region_set_error(call, &err);
     if (move.end && bytes < grid_bytes)
         status = region_load_directory(call, &existing);
-    else if (move.end) /* same size: the directory at the end is the one that was loaded */
+    else if (move.end) /* The grids have the same size, so the loaded directory is already in place. */
         status = MCOMP_NOT_FOUND;
-    if (status == MCOMP_OK && move.end) /* the grid has its own regions, so the loaded directory is just data */
+    if (status == MCOMP_OK && move.end) /* This grid has its own regions, so the loaded directory is treated as plain data. */
         region_directory_free(&existing);
     else if (status == MCOMP_NOT_FOUND)
         status = check_target_is_free(call, &move) == MCOMP_OK ? apply_plan(call, &move) : call->error->status;

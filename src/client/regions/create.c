@@ -15,11 +15,11 @@
 
 struct create_context {
     struct region_call call;
-    struct region_entry entry;    /* the entry being created */
+    struct region_entry entry;             /* the entry being created */
     struct region_spec spec;
     bool or_open;
-    const struct mcomp_region_info *first; /* a region that must still exist, or NULL */
-    struct region_span *used;     /* owned; nonzero ranges found outside any region */
+    const struct mcomp_region_info *first; /* for an additional part of a dictionary: part 0, which must still exist; otherwise NULL */
+    struct region_span *used;              /* owned; nonzero ranges found outside any region */
     size_t used_count;
     /* The range last verified to be zero, and the directory's next_id at that time. `to` is 0 if nothing was checked. */
     struct region_span checked;
@@ -81,8 +81,8 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
 
 /* ---- choosing an address ---- */
 
-/** Returns true if the earlier zero check of `address` still holds. It does not if a region has been created and dropped since, because its
- *  range is unknown. */
+/** Returns true if the earlier check that the range at `address` is zero still holds. It does not if any region was created and dropped since, because
+ *  that region may have written there. */
 static bool is_still_zero(const struct create_context *context, const struct region_directory *directory, uint64_t address)
 {
     uint64_t created = directory->header.next_id - context->checked_next_id, surviving = 0;
@@ -135,7 +135,7 @@ static enum mcomp_status choose_address(struct create_context *context, const st
     return MCOMP_OK;
 }
 
-/** Checks that the range of an in-place region is valid and overlaps no live region. */
+/** Checks that the range of an in-place region, which names existing data, is valid and overlaps no live region. */
 static enum mcomp_status check_in_place_range(const struct create_context *context, const struct region_directory *directory, struct err *err)
 {
     const struct mcomp_region_info *info = &context->entry.info;
@@ -205,19 +205,19 @@ static enum mcomp_status try_create(struct create_context *context, const struct
     bool found = true, has_dropped = false;
     for (size_t i = 0; i < directory->count; i++)
         has_dropped |= directory->entries[i].state == REGION_DROPPED;
-    entry->place = region_find_free_slot(directory);
+    entry->slot = region_find_free_slot(directory);
     if (entry->info.in_place) {
         if (check_in_place_range(context, directory, &err) != MCOMP_OK)
             return region_set_error(&context->call, &err);
         found = !region_find_overlap(directory, entry->info.address, entry->info.address + entry->info.bytes, NULL);
-    } else if (entry->place < directory->header.places) {
+    } else if (entry->slot < directory->header.slots) {
         status = choose_address(context, directory, &found);
     }
     if (status == MCOMP_OK && found && entry->info.in_place)
         status = region_renew_epochs(&context->call, entry->info.address, entry->info.bytes);
     if (status != MCOMP_OK)
         return status;
-    if (!found || entry->place == directory->header.places) {
+    if (!found || entry->slot == directory->header.slots) {
         *again = has_dropped;
         return has_dropped ? region_clear_dropped(&context->call, directory, 0) : report_no_space(context, found);
     }

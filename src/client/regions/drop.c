@@ -32,7 +32,7 @@ static enum mcomp_status clear_range(const struct region_call *call, const uint8
 static enum mcomp_status clear_region(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry, bool *removed)
 {
     uint8_t bytes[REGION_ENTRY_BYTES];
-    uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->place), segment = directory->segment_bytes;
+    uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->slot), segment = directory->segment_bytes;
     uint64_t at = entry->info.address, end = at + entry->info.bytes, chunk = mcomp_max_message(call->grid) / 2;
     chunk = chunk < CLEAR_BYTES ? chunk : CLEAR_BYTES;
     void *zeros = calloc(1, chunk);
@@ -124,7 +124,7 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     return *count ? MCOMP_OK : region_lookup(directory, name, &found, err);
 }
 
-/** Zeroes the memory of the dropped regions. For in-place regions, only renews the epochs. */
+/** Zeroes the memory of the dropped regions. In-place regions keep their data, so for them it only starts new epochs, which invalidates open handles. */
 static enum mcomp_status finish_drop(const struct region_call *call, const struct region_directory *directory, const struct region_entry *const *dropped,
                                 size_t count)
 {

@@ -10,7 +10,7 @@
 #include "client/regions/range.h"
 #include "mcomp_txn.h"
 
-/* ---- for clients that change the directory ---- */
+/* ---- invalidating handles ---- */
 
 enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes)
 {
@@ -21,7 +21,7 @@ enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t a
     return status;
 }
 
-/* ---- for clients that use a region ---- */
+/* ---- validating handles ---- */
 
 bool region_is_same(const struct mcomp_region_info *a, const struct mcomp_region_info *b)
 {
@@ -40,14 +40,14 @@ static void shrink_known_size(struct mcomp_region *region, uint64_t bytes)
 static enum mcomp_status check_entry(struct mcomp_region *region, const struct region_call *call, bool *exists)
 {
     uint8_t header[REGION_HEADER_BYTES], bytes[REGION_ENTRY_BYTES];
-    uint64_t size = mcomp_size(call->grid), segment = mcomp_segment_size(call->grid), entry_address = region_entry_address(size, region->place);
+    uint64_t size = mcomp_size(call->grid), segment = mcomp_segment_size(call->grid), entry_address = region_entry_address(size, region->slot);
     struct mcomp_range ranges[] = {{MCOMP_RANGE_READ, region_header_address(size), sizeof header, header},
                                    {MCOMP_RANGE_READ, entry_address, sizeof bytes, bytes}};
     struct region_header found;
     struct region_entry entry;
     struct err err;
     enum mcomp_status status = mcomp_multi(call->grid, ranges, sizeof ranges / sizeof *ranges, call->timeout_ms, call->error);
-    *exists = status == MCOMP_OK && region_header_decode(header, segment, &found, &err) == MCOMP_OK && region->place < found.used &&
+    *exists = status == MCOMP_OK && region_header_decode(header, segment, &found, &err) == MCOMP_OK && region->slot < found.used &&
              region_entry_decode(bytes, entry_address, &entry, &err) == MCOMP_OK && entry.state == REGION_IN_USE && region_is_same(&entry.info, &region->info);
     if (*exists)
         shrink_known_size(region, entry.info.bytes);
@@ -223,8 +223,8 @@ void region_guard(const struct mcomp_region *region, struct mcomp_txn *txn)
 
 enum mcomp_status mcomp_region_fence(const struct mcomp_region *region, struct mcomp_txn *txn, struct mcomp_error *error)
 {
-    uint64_t address = region_entry_address(mcomp_size(region->grid), region->place);
-    enum mcomp_status status = txn_compare_address(txn, address, region->entry, REGION_PLACE_BYTES, error);
+    uint64_t address = region_entry_address(mcomp_size(region->grid), region->slot);
+    enum mcomp_status status = txn_compare_address(txn, address, region->entry, REGION_ADDRESS_PREFIX_BYTES, error);
     /* Also compare the creation time, since ids may be reused after a restore. */
     return status == MCOMP_OK ? txn_compare_address(txn, address + REGION_CREATED_AT, region->entry + REGION_CREATED_AT, sizeof(uint64_t), error) : status;
 }

@@ -67,7 +67,8 @@ enum mcomp_status region_find_limit(const struct region_call *call, const struct
     return status;
 }
 
-/** Completes a resize. An event log is never full, so its clients would not notice the new size; a new epoch makes them look it up again. */
+/** Completes a resize. An event log never reports that it is full, so its clients would not notice the new size. Starting a new region epoch makes them
+ *  look it up again. */
 static enum mcomp_status finish_grow(const struct region_call *call, const struct mcomp_region_info *info)
 {
     bool is_log = strncmp(info->name, REGION_LOG_PREFIX, sizeof REGION_LOG_PREFIX - 1) == 0;

@@ -8,14 +8,14 @@
 struct region_range;
 
 struct mcomp_region {
-    struct mcomp *grid; /* borrowed */
-    struct region_range *range; /* owned; set only for an unnamed range (range.h), which has no directory entry */
+    struct mcomp *grid;                /* borrowed */
+    struct region_range *range;        /* owned; set only for an unnamed range (range.h), which has no directory entry */
     struct mcomp_region_info info;
-    _Atomic uint64_t bytes;      /* current size; less than info.bytes if an older snapshot was restored */
-    uint32_t place;              /* index of its directory slot */
-    uint8_t entry[REGION_ENTRY_BYTES]; /* encoded entry at the time of opening; fences point into it, so it must not change */
+    _Atomic uint64_t bytes;            /* current size; less than info.bytes if an older snapshot was restored */
+    uint32_t slot;                     /* index of its directory slot */
+    uint8_t entry[REGION_ENTRY_BYTES]; /* encoded directory entry at the time of opening; transactions compare against it by pointer, so it must not change */
     struct region_txn_context items;   /* context for transactions that use offsets */
-    struct region_epoch epochs[]; /* per node: the epoch in which the region was last verified */
+    struct region_epoch epochs[];      /* per node: the epoch in which the region was last verified */
 };
 
 /** Allocates a handle for a directory entry. Does nothing if `region` is NULL. Errors: RESOURCE_EXHAUSTED. */

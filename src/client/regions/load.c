@@ -90,7 +90,7 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
     if (status == MCOMP_OK)
         status = mcomp_txn_write(txn, header_address, header, REGION_HEADER_BYTES, error);
     for (size_t i = 0; i < count && status == MCOMP_OK; i++)
-        status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->place), bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES,
+        status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->slot), bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES,
                                  error);
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, call->timeout_ms, &result, error);
@@ -109,7 +109,7 @@ enum mcomp_status region_store_entries(const struct region_call *call, const str
     header.generation++;
     for (size_t i = 0; i < count; i++) {
         const struct region_entry *entry = entries[i];
-        header.used = entry->place < header.used ? header.used : entry->place + 1;
+        header.used = entry->slot < header.used ? header.used : entry->slot + 1;
         header.next_id = entry->info.id < header.next_id ? header.next_id : entry->info.id + 1;
     }
     region_header_encode(&header, after);
@@ -137,11 +137,11 @@ static enum mcomp_status create_directory(const struct region_call *call)
 {
     uint64_t segment_bytes = mcomp_segment_size(call->grid), grid_bytes = mcomp_size(call->grid), used;
     struct region_directory directory = {.grid_bytes = grid_bytes, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_default_slots(segment_bytes), .generation = 1, .next_id = 1}};
+                                         .header = {.slots = region_default_slots(segment_bytes), .generation = 1, .next_id = 1}};
     uint8_t zeros[REGION_HEADER_BYTES] = {0}, header[REGION_HEADER_BYTES];
     bool raced;
     struct err err;
-    if (directory.header.places == 0) {
+    if (directory.header.slots == 0) {
         (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
         return region_set_error(call, &err);
     }

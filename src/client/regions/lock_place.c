@@ -8,7 +8,7 @@
 #include "client/regions/directory_access.h"
 #include "mcomp_lock.h"
 
-#define LOCK_BYTES 64u /* size of a lock's region: a full line, so that unrelated transactions never conflict with it */
+#define LOCK_BYTES 64u /* size of a lock's region: one unit of transaction locking, so that unrelated transactions never conflict with it */
 #define WORD_BYTES 8u
 
 /** Opens a lock's region, or creates it on the node that holds the directory. If that node loses its memory, the lock and its name then

@@ -12,7 +12,7 @@
 struct region_range {
     pthread_mutex_t lock;
     bool has_known;
-    struct region_directory known; /* owned; the directory as first read, whose regions are tolerated */
+    struct region_directory known; /* owned; the directory as first read. Regions in it may overlap the range */
 };
 
 enum mcomp_status region_open_range(struct mcomp *grid, uint64_t address, uint64_t bytes, struct mcomp_region **region, struct mcomp_error *error)
@@ -56,7 +56,7 @@ static bool covers_range(const struct region_directory *directory, const struct 
     return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
 }
 
-static bool is_known(const struct region_directory *known, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
+static bool is_tolerated(const struct region_directory *known, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
 {
     for (size_t i = 0; i < known->count; i++) {
         const struct mcomp_region_info *other = &known->entries[i].info;
@@ -66,13 +66,13 @@ static bool is_known(const struct region_directory *known, const struct mcomp_re
     return false;
 }
 
-/** Returns the first region that overlaps the range and is not tolerated, or NULL. */
-static const struct mcomp_region_info *find_intruder(const struct region_directory *known, const struct region_directory *now,
-                                                     const struct mcomp_region_info *range)
+/** Returns the first region that overlaps the range and was created after the range's first use, or NULL. */
+static const struct mcomp_region_info *find_conflicting_region(const struct region_directory *known, const struct region_directory *now,
+                                                               const struct mcomp_region_info *range)
 {
     for (size_t i = 0; i < now->count; i++) {
         const struct mcomp_region_info *region = &now->entries[i].info;
-        if (now->entries[i].state == REGION_IN_USE && overlaps(region, range) && !covers_range(now, region, range) && !is_known(known, region, range))
+        if (now->entries[i].state == REGION_IN_USE && overlaps(region, range) && !covers_range(now, region, range) && !is_tolerated(known, region, range))
             return region;
     }
     return NULL;
@@ -98,7 +98,7 @@ enum mcomp_status region_range_check(struct region_range *range, const struct re
         now = (struct region_directory){0};
         status = MCOMP_OK;
     } else {
-        const struct mcomp_region_info *intruder = find_intruder(&range->known, &now, info);
+        const struct mcomp_region_info *intruder = find_conflicting_region(&range->known, &now, info);
         status = MCOMP_OK;
         if (intruder) {
             (void)err_set(&err, MCOMP_NOT_FOUND, "region %s has some of these bytes now: it was created there, or a snapshot was restored", intruder->name);

@@ -28,7 +28,7 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     (*region)->grid = call->grid;
     (*region)->info = entry->info;
     (*region)->bytes = entry->info.bytes;
-    (*region)->place = entry->place;
+    (*region)->slot = entry->slot;
     region_entry_encode(entry, (*region)->entry);
     init_txn_context(*region);
     return MCOMP_OK;

@@ -38,7 +38,7 @@ static bool handle_new_epoch(const struct query *query, const Mcomp__V1__Respons
 enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, bool renew, uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__NewRegionEpoch request = MCOMP__V1__NEW_REGION_EPOCH__INIT;
-    if (!renew) /* the Hello response carries the epoch */
+    if (!renew) /* a plain query is enough, since the Hello response carries the epoch */
         return node_status_query(grid, node, NULL, NULL, timeout_ms, error);
     enum mcomp_status status = call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch, &grid->region_epochs[node], timeout_ms, error);
     return status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status; /* older nodes have no epochs */
@@ -72,10 +72,10 @@ bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, u
 {
     uint64_t allowed = atomic_load_explicit(&epoch->local, memory_order_relaxed);
     if (allowed == 0 ||
-        !(length == sizeof(uint64_t) ? local_read(grid, address, buffer, sizeof(uint64_t)) : local_read_with_retries(grid, address, buffer, length)))
+        !(length == sizeof(uint64_t) ? direct_read(grid, address, buffer, sizeof(uint64_t)) : direct_read_with_retries(grid, address, buffer, length)))
         return false;
     const struct reader *reader = atomic_load(&grid->reader[split_node(&grid->segment, address)]);
-    return atomic_load(&reader->header->reading.allowed) == allowed; /* tokens are never reused, so it was also valid during the read */
+    return atomic_load(&reader->header->reading.allowed) == allowed; /* tokens are never reused, so an unchanged token was also valid during the read */
 }
 
 static struct submission build_submission(bool write, uint64_t address, void *data, uint64_t length, const struct region_epoch *epochs)

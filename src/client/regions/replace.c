@@ -6,14 +6,14 @@
 
 #include "client/regions/epochs.h"
 
-/** The entries that a replacement changes. */
-struct renaming {
+/** The directory entries that region_replace() changes. */
+struct renamed_entries {
     const struct region_entry *entry[2 * REGION_DICT_PARTS_MAX];
     size_t count;
 };
 
-/** Renames the region `from` and its later parts in the directory's copy in memory. */
-static enum mcomp_status rename_entries(struct region_directory *directory, const char *from, const char *to, struct renaming *renaming, struct err *err)
+/** Renames the region `from`, and any additional parts of its dictionary, in the local copy of the directory. */
+static enum mcomp_status rename_entries(struct region_directory *directory, const char *from, const char *to, struct renamed_entries *renaming, struct err *err)
 {
     char base_name[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
     for (size_t i = 0, found = 0; i < directory->count && found < REGION_DICT_PARTS_MAX; i++) {
@@ -39,7 +39,7 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
     enum mcomp_status status = MCOMP_OK;
     for (bool raced = true; raced && status == MCOMP_OK;) {
         struct region_directory directory;
-        struct renaming renaming = {0};
+        struct renamed_entries renaming = {0};
         const struct region_entry *entry;
         struct err err;
         status = region_load_directory(&call, &directory);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Gives a name to another region atomically, so that no client ever finds the name unused and creates a region for it. */
+/** Replaces a named region atomically, so that no client finds the name unused in between and creates a new region for it. */
 #ifndef CLIENT_REGIONS_REPLACE_H
 #define CLIENT_REGIONS_REPLACE_H
 

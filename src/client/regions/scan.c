@@ -22,8 +22,8 @@ static bool is_zero(const uint8_t *bytes, size_t length)
     return length == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, length - 1) == 0);
 }
 
-/** Narrows the search to the next run of written cells in [*at, to): sets *at to its start and *until to its end. If the map is unavailable
- *  or not permitted, the run is the rest of the node. */
+/** Narrows the search to the next written range in [*at, to), according to the node's map of written pages. Sets *at to its start and *until to its end.
+ *  If the map is unavailable or not permitted, the range is the rest of the node. */
 static enum mcomp_status find_written(const struct region_call *call, uint64_t *at, uint64_t to, uint64_t *until)
 {
     struct mcomp_map_cell cells[CELLS];

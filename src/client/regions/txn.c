@@ -53,7 +53,7 @@ enum mcomp_status mcomp_region_compare_and_swap(struct mcomp_region *region, uin
         return status;
     le64_put(words[0], expected);
     le64_put(words[1], desired);
-    status = mcomp_txn_add(txn, offset, 0, NULL, error); /* only checks that the word is on a single node */
+    status = mcomp_txn_add(txn, offset, 0, NULL, error); /* adding 0 only checks that the word is on a single node */
     mcomp_txn_reset(txn);
     if (status == MCOMP_OK)
         status = mcomp_txn_compare(txn, offset, words[0], sizeof words[0], error);

@@ -15,7 +15,7 @@
 
 /* ---- values ---- */
 
-struct wire_value dict_wire_value(const struct mcomp_value *value)
+struct wire_value dict_value_to_wire(const struct mcomp_value *value)
 {
     bool has_bytes = value->type == MCOMP_VALUE_DATA || value->type == MCOMP_VALUE_TEXT || value->type == MCOMP_VALUE_JSON;
     return (struct wire_value){(enum wire_value_type)value->type, has_bytes ? value->data : NULL, has_bytes ? value->bytes : 0, value->integer, value->real};
@@ -69,7 +69,7 @@ static struct wire_step put_step(const void *key, size_t key_bytes, const struct
                                const struct mcomp_value *before)
 {
     struct wire_step step = key_step(WIRE_STEP_PUT, key, key_bytes);
-    step.value = dict_wire_value(value);
+    step.value = dict_value_to_wire(value);
     step.expire_ms = expire_ms;
     step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
     step.if_present = condition == MCOMP_PUT_IF_PRESENT;
@@ -80,7 +80,7 @@ static struct wire_step put_step(const void *key, size_t key_bytes, const struct
 static struct wire_step add_step(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
 {
     struct wire_step step = key_step(WIRE_STEP_ADD, key, key_bytes);
-    step.value = dict_wire_value(delta);
+    step.value = dict_value_to_wire(delta);
     step.expire_ms = expire_ms;
     return step;
 }
@@ -282,7 +282,7 @@ static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uin
                                    struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
-    struct open_part_args opening = {0};
+    struct open_part_args args = {0};
     for (;;) {
         const struct wire_part part = location_get_part(&dict->location, number);
         *page = NULL;
@@ -290,7 +290,7 @@ static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uin
             return MCOMP_OK;
         enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(dict, &opening, region_io_remaining_ms(deadline_ns), error);
+            status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }
@@ -308,7 +308,7 @@ enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_
         if (status != MCOMP_OK || !page)
             return status;
         from = page->next;
-        number += from == 0; /* the next part */
+        number += from == 0; /* a cursor of 0 ends this part, so continue with the next */
         for (size_t i = 0; i < page->count && !stop; i++)
             stop = visitor(arg, &page->entries[i]) != 0;
         free(page);

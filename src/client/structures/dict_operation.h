@@ -11,19 +11,19 @@ struct piece;
 struct submission;
 
 struct dict_request {
-    struct mcomp_txn txn; /* used for steps, but not for gets */
+    struct mcomp_txn txn;    /* used for steps, but not for gets */
     struct structure_location *location;
     struct wire_part part;
     struct dict_outputs outputs;
     bool found;
-    bool out_of_memory;       /* the request succeeded, but there was no memory for the value */
+    bool out_of_memory;      /* the request succeeded, but there was no memory for the value */
     bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
     struct jobs_results jobs;
     int refusal;             /* Mcomp__V1__Refusal, or 0 if the step was not refused */
     mcomp_callback callback; /* NULL for a blocking call */
     void *arg;
     size_t bytes;
-    uint8_t message[]; /* encoded Step or DictGet */
+    uint8_t message[];       /* encoded Step or DictGet */
 };
 
 /** Encodes an Execute request with the step, following the contract of operation.encode. */
@@ -49,9 +49,9 @@ bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to);
 struct wire_value dict_value_from_message(const Mcomp__V1__Value *value);
 
 /** Fills *to, copying the value's bytes and a NUL to *at, which must have space for them. Advances *at. */
-void dict_put_value(struct mcomp_value *to, const struct wire_value *value, char **at);
+void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *value, char **at);
 
 /** Converts a part to its protobuf message. */
-Mcomp__V1__Part dict_part_message(const struct wire_part *part);
+Mcomp__V1__Part dict_part_to_message(const struct wire_part *part);
 
 #endif

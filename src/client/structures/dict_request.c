@@ -43,7 +43,7 @@ static void store_result(struct dict_request *request, const struct wire_dict_re
     if (outputs->value)
         request->out_of_memory = !dict_copy_value(&decoded->value, outputs->value);
     if (outputs->allowance)
-        *outputs->allowance = (struct mcomp_allowance){decoded->allowed, decoded->left, decoded->retry_after_ms};
+        *outputs->allowance = (struct mcomp_allowance){decoded->allowed, decoded->remaining, decoded->retry_after_ms};
     if (outputs->number)
         *outputs->number = decoded->number;
 }
@@ -57,7 +57,7 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
         request->refusal = result->refusal;
         return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
     }
-    if (!message) { /* the response to a Resolve */
+    if (!message) { /* the result came in a Resolve response, which has a different layout */
         message = result->answer.data;
         bytes = result->answer.bytes;
         if (!wire_step_result_find(&message, &bytes))
@@ -119,7 +119,7 @@ uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 
 bool dict_plan_get(struct op *op, const struct submission *submission)
 {
-    struct piece *piece = plan_piece(op, submission->node);
+    struct piece *piece = plan_add_piece(op, submission->node);
     if (!piece)
         return false;
     op->dict = submission->dict;
@@ -201,7 +201,7 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
 }
 
 /** Translates the outcome of a request into the status and error for the user. */
-static enum mcomp_status final_status(const struct dict_request *request, enum mcomp_status status, struct mcomp_error *error)
+static enum mcomp_status translate_status(const struct dict_request *request, enum mcomp_status status, struct mcomp_error *error)
 {
     if (status == MCOMP_OK && request->outputs.must_find && !request->found)
         return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
@@ -215,14 +215,14 @@ static enum mcomp_status final_status(const struct dict_request *request, enum m
 enum mcomp_status dict_send_sync(struct mcomp *grid, struct dict_request *request, struct submission *submission, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    enum mcomp_status status = final_status(request, call_sync(grid, submission, timeout_ms, NULL, error), error);
+    enum mcomp_status status = translate_status(request, call_sync(grid, submission, timeout_ms, NULL, error), error);
     free(request);
     return status;
 }
 
 /** Tries a get by direct read. Returns false if a request is needed. */
-static bool get_local(struct mcomp *grid, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
-                      enum mcomp_status *status, struct mcomp_error *error)
+static bool try_direct_get(struct mcomp *grid, struct structure_location *location, const struct wire_step *step, const struct dict_outputs *outputs,
+                           enum mcomp_status *status, struct mcomp_error *error)
 {
     const struct wire_part part = location_part_for_key(location, step->key, step->key_bytes);
     struct direct_entry entry;
@@ -236,7 +236,7 @@ enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_locatio
                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status;
-    if (step->kind == WIRE_STEP_GET && grid->local && get_local(grid, location, step, outputs, &status, error))
+    if (step->kind == WIRE_STEP_GET && grid->local && try_direct_get(grid, location, step, outputs, &status, error))
         return status;
     struct dict_request *request = build_request(grid, location, step, outputs);
     if (!request)
@@ -252,7 +252,7 @@ static void on_request_done(void *arg, const struct mcomp_completion *completion
     struct mcomp_error error;
     if (completion->error)
         error = *completion->error;
-    result.status = final_status(request, completion->status, &error);
+    result.status = translate_status(request, completion->status, &error);
     result.error = result.status == MCOMP_OK ? NULL : &error;
     mcomp_callback callback = request->callback;
     arg = request->arg;
@@ -308,7 +308,7 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-Mcomp__V1__Part dict_part_message(const struct wire_part *part)
+Mcomp__V1__Part dict_part_to_message(const struct wire_part *part)
 {
     Mcomp__V1__Part message = MCOMP__V1__PART__INIT;
     message.address = part->address;
@@ -317,24 +317,24 @@ Mcomp__V1__Part dict_part_message(const struct wire_part *part)
     return message;
 }
 
-enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__DictOptions options = MCOMP__V1__DICT_OPTIONS__INIT;
     Mcomp__V1__JobOptions jobs = MCOMP__V1__JOB_OPTIONS__INIT;
     Mcomp__V1__LogOptions log = MCOMP__V1__LOG_OPTIONS__INIT;
-    struct open_result opened = {.opening = opening};
-    Mcomp__V1__Part message = dict_part_message(part);
-    options.cache = opening->cache;
-    options.parts = opening->parts;
-    jobs.attempts = opening->attempts;
+    struct open_result opened = {.opening = args};
+    Mcomp__V1__Part message = dict_part_to_message(part);
+    options.cache = args->cache;
+    options.parts = args->parts;
+    jobs.attempts = args->attempts;
     open.part = &message;
-    open.dict = opening->create && opening->kind == LOCATION_DICT ? &options : NULL;
-    open.jobs = opening->create && opening->kind == LOCATION_JOBS ? &jobs : NULL;
-    open.log = opening->create && opening->kind == LOCATION_LOG ? &log : NULL;
-    open.count = opening->count;
+    open.dict = args->create && args->kind == LOCATION_DICT ? &options : NULL;
+    open.jobs = args->create && args->kind == LOCATION_JOBS ? &jobs : NULL;
+    open.log = args->create && args->kind == LOCATION_LOG ? &log : NULL;
+    open.count = args->count;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
-    query.request.region_epoch = opening->region_epoch;
+    query.request.region_epoch = args->region_epoch;
     struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
     enum mcomp_status status = call_sync(grid, &submission, timeout_ms, NULL, error);
     part->id = opened.id;
@@ -371,7 +371,7 @@ struct wire_value dict_value_from_message(const Mcomp__V1__Value *value)
     return found;
 }
 
-void dict_put_value(struct mcomp_value *to, const struct wire_value *value, char **at)
+void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *value, char **at)
 {
     *to = (struct mcomp_value){.type = (enum mcomp_value_type)value->type, .integer = value->integer, .real = value->real, .bytes = value->bytes};
     if (has_bytes(value->type))
@@ -398,7 +398,7 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
         const struct wire_value value = dict_value_from_message(entry->value);
         struct mcomp_dict_entry *to = &(*page)->entries[i];
         *to = (struct mcomp_dict_entry){.key = append_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
-        dict_put_value(&to->value, &value, &at);
+        dict_copy_value_to_buffer(&to->value, &value, &at);
     }
     return true;
 }
@@ -407,7 +407,7 @@ enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *par
                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__DictScan scan = MCOMP__V1__DICT_SCAN__INIT;
-    Mcomp__V1__Part message = dict_part_message(part);
+    Mcomp__V1__Part message = dict_part_to_message(part);
     scan.part = &message;
     scan.from = from;
     scan.only_keys = only_keys;

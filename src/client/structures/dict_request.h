@@ -20,13 +20,13 @@ struct part_location {
 
 /** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and the constants is zero. */
 struct structure_location {
-    enum location_kind kind;      /* constant */
-    const struct mcomp *grid; /* constant; the handle that opened it */
-    /* constant; looks the location up again if it is stale */
+    enum location_kind kind;              /* never changes */
+    const struct mcomp *grid;             /* the handle that opened the structure; never changes */
+    /* Looks the location up again if it is stale. Never changes. */
     enum mcomp_status (*refresh)(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error);
-    pthread_mutex_t lock;     /* guards the fields below */
+    pthread_mutex_t lock;                 /* guards the fields below */
     struct part_location first;
-    struct part_location *later;  /* owned; parts 1 and up of a multi-node dictionary */
+    struct part_location *later;          /* owned; parts 1 and up of a multi-node dictionary */
     uint32_t later_count;
     uint32_t stale_count, resolved_count; /* how often a part was reported full or missing, and that count at the start of the last lookup */
 };
@@ -61,8 +61,8 @@ void location_update(struct structure_location *location, const struct wire_part
 struct dict_outputs {
     struct mcomp_value *value; /* the entry's value or the new sum; NULL if not needed */
     struct mcomp_allowance *allowance;
-    uint64_t *number; /* number of the appended log entry */
-    bool must_find; /* fail with NOT_FOUND if the key does not exist */
+    uint64_t *number;          /* number of the appended log entry */
+    bool must_find;            /* fail with NOT_FOUND if the key does not exist */
 };
 
 struct dict_request;
@@ -82,14 +82,14 @@ MUST_CHECK enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct struc
                                              const struct dict_outputs *outputs, struct mcomp_error *error);
 
 struct open_part_args {
-    bool create;       /* initialize the structure if the region is empty */
+    bool create;                /* initialize the structure if the region is empty */
     enum location_kind kind;
-    bool cache;        /* for a new dictionary: evict entries when full */
-    uint32_t parts;    /* for a new dictionary: number of parts; 0 means 1 */
-    uint32_t attempts; /* for a new job queue: attempts per job */
-    bool count;        /* count the entries, to fill all of `state` or `jobs` */
-    uint64_t region_epoch; /* region epoch that the node must have, or 0 for any */
-    enum location_kind found; /* output: the kind of structure in the region */
+    bool cache;                 /* for a new dictionary: evict entries when full */
+    uint32_t parts;             /* for a new dictionary: number of parts; 0 means 1 */
+    uint32_t attempts;          /* for a new job queue: attempts per job */
+    bool count;                 /* count the entries, to fill all of `state` or `jobs` */
+    uint64_t region_epoch;      /* region epoch that the node must have, or 0 for any */
+    enum location_kind found;   /* output: the kind of structure in the region */
     struct mcomp_dict_state state;
     struct mcomp_jobs_counts jobs;
     struct mcomp_log_state log; /* output; complete even without `count` */
@@ -97,7 +97,7 @@ struct open_part_args {
 
 /** Opens one part on its node, and sets part->id. On entry, the id is 0 for part 0, and that of part 0 for the others.
  *  Errors: NOT_FOUND if the region is empty; FAILED_PRECONDITION if it holds other data; ABORTED if the node's epoch has changed. */
-MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *opening, uint32_t timeout_ms,
+MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args, uint32_t timeout_ms,
                                             struct mcomp_error *error);
 
 /** Returns the new length of a full region: 50% more, rounded up to 64 KiB. All clients use this formula. */
@@ -108,25 +108,25 @@ static inline uint64_t dict_grown_length(uint64_t length)
 }
 
 struct dict_page {
-    uint64_t next; /* cursor for the next page, or 0 if this is the last */
+    uint64_t next;                     /* cursor for the next page, or 0 if this is the last */
     size_t count;
-    struct mcomp_dict_entry entries[]; /* their keys and values refresh the array, in the same allocation */
+    struct mcomp_dict_entry entries[]; /* their keys and values follow the array, in the same allocation */
 };
 
 /** Reads one page of a scan. Owns: on OK the caller frees *page; otherwise it is NULL. Errors: NOT_FOUND if the dictionary has moved. */
 MUST_CHECK enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, bool only_keys, struct dict_page **page,
                                             uint32_t timeout_ms, struct mcomp_error *error);
 
-/** The entry that a reader has seen last. The node compares its time, to detect a log that was replaced or restored. */
+/** The last log entry that a reader has seen. The node compares its timestamp, to detect a log that was replaced or restored. */
 struct log_position {
     uint64_t number;
     uint64_t time_ms; /* 0 if unknown */
 };
 
 struct log_page {
-    uint64_t after_time_ms; /* for an empty page from a request that did not wait: the time of the entry at the position, or 0 */
+    uint64_t after_time_ms;           /* time of the entry at the requested position, or 0; set only in an empty page from a request that did not wait */
     size_t count;
-    struct mcomp_log_entry entries[]; /* their values refresh the array, in the same allocation */
+    struct mcomp_log_entry entries[]; /* their values follow the array, in the same allocation */
 };
 
 /** Reads the log entries after a position. If there are none, the node waits up to `wait_ms`, which `timeout_ms` must include. Otherwise

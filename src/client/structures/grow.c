@@ -36,7 +36,7 @@ static enum mcomp_status grow_part(const struct mcomp_dict *dict, uint32_t numbe
 enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms), length;
-    struct open_part_args opening = {0};
+    struct open_part_args args = {0};
     struct mcomp_error local_error;
     uint32_t number;
     error = error ? error : &local_error;
@@ -45,5 +45,5 @@ enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_m
     enum mcomp_status status = MCOMP_OK;
     while (status == MCOMP_OK && location_pop_full_part(&dict->location, &number, &length))
         status = grow_part(dict, number, length, deadline_ns, error);
-    return status == MCOMP_OK ? structure_locate(dict, &opening, region_io_remaining_ms(deadline_ns), error) : status;
+    return status == MCOMP_OK ? structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error) : status;
 }

@@ -70,18 +70,18 @@ enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_m
 enum mcomp_status jobs_relocate(struct mcomp_jobs *jobs, uint32_t timeout_ms)
 {
     struct mcomp_dict probe = {.grid = jobs->structure.grid, .location = {.kind = LOCATION_JOBS, .lock = PTHREAD_MUTEX_INITIALIZER}, .must_exist = true};
-    struct open_part_args opening = {0};
+    struct open_part_args args = {0};
     struct mcomp_error error;
     memcpy(probe.region, jobs->structure.region, sizeof probe.region);
-    enum mcomp_status status = structure_locate(&probe, &opening, timeout_ms, &error);
+    enum mcomp_status status = structure_locate(&probe, &args, timeout_ms, &error);
     return status == MCOMP_OK ? mcomp_jobs_refresh(jobs, timeout_ms, &error) : status;
 }
 
 enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_counts *counts, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct open_part_args opening = {.count = true};
-    enum mcomp_status status = structure_locate(&jobs->structure, &opening, timeout_ms, error);
-    *counts = opening.jobs;
+    struct open_part_args args = {.count = true};
+    enum mcomp_status status = structure_locate(&jobs->structure, &args, timeout_ms, error);
+    *counts = args.jobs;
     return status;
 }
 
@@ -89,7 +89,7 @@ enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_co
 
 static struct jobs_step put_step(const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number)
 {
-    return (struct jobs_step){.kind = JOBS_PUT, .value = dict_wire_value(value), .delay_ms = delay_ms, .results.number = number};
+    return (struct jobs_step){.kind = JOBS_PUT, .value = dict_value_to_wire(value), .delay_ms = delay_ms, .results.number = number};
 }
 
 static struct jobs_step take_step(uint32_t lease_ms, struct mcomp_job *job)
@@ -113,7 +113,7 @@ static struct jobs_step retry_step(const struct mcomp_job *job, uint64_t delay_m
 {
     struct jobs_step step = job_step(JOBS_RETRY, job);
     step.delay_ms = delay_ms;
-    step.unused = unused;
+    step.refund_attempt = unused;
     return step;
 }
 
@@ -128,9 +128,8 @@ static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct 
     return step->kind != JOBS_PUT || dict_check_value(&jobs->structure, &step->value, &err) == MCOMP_OK ? MCOMP_OK : set_error(error, &err);
 }
 
-/** Executes a step and waits for it, following the queue if it has moved. Until `until_ns`, which may be 0, it keeps waiting for a job or
- *  for an unavailable node. The request timeout extends that far too, because a take that timed out during an outage might have obtained a
- *  job. */
+/** Executes a step and waits for it, looking the queue up again if it has moved. Waits for a job, or for an unavailable node, until `until_ns`, which
+ *  may be 0. The request timeout also extends that far, because a take that timed out during an outage might have obtained a job. */
 static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step step, uint64_t until_ns, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp *grid = jobs->structure.grid;
@@ -141,16 +140,16 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
     for (;;) {
         bool none = false;
         step.results.none = &none;
-        step.wait_ms = step.kind == JOBS_TAKE ? dict_next_wait_ms(until_ns) : 0;
+        step.wait_ms = step.kind == JOBS_TAKE ? long_wait_next_request_ms(until_ns) : 0;
         if (until_ns > 0)
-            deadline_ns = region_io_deadline_ns(grid, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)));
+            deadline_ns = region_io_deadline_ns(grid, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
         status = jobs_execute_sync(grid, &jobs->structure.location, &step, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_ABORTED && dict_has_moved(&jobs->structure, &step.part)) {
             status = mcomp_jobs_refresh(jobs, region_io_remaining_ms(deadline_ns), error);
             if (status == MCOMP_OK)
                 continue;
         }
-        bool is_repeated = none ? clock_mono_ns() < until_ns : dict_is_outage(status) && dict_pause_for_retry(until_ns);
+        bool is_repeated = none ? clock_mono_ns() < until_ns : long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns);
         if (!is_repeated)
             return status;
     }
@@ -188,7 +187,7 @@ enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct err err;
     enum mcomp_status status = lease_renewer_prepare(&jobs->renewer, job, error);
     if (status == MCOMP_OK)
-        status = execute_sync(jobs, take_step(lease_ms, job), dict_wait_deadline_ns(wait_ms), timeout_ms, error);
+        status = execute_sync(jobs, take_step(lease_ms, job), long_wait_deadline_ns(wait_ms), timeout_ms, error);
     if (status != MCOMP_OK || lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
         return status;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
@@ -203,7 +202,7 @@ enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_jo
     return status;
 }
 
-/** Completes or retries a job. If the outcome is unknown, the job stays with the lease renewer. */
+/** Completes or retries a job. If the outcome is unknown, its lease keeps being renewed. */
 static enum mcomp_status finish_job(struct mcomp_jobs *jobs, const struct mcomp_job *job, struct jobs_step step, uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status = execute_sync(jobs, step, 0, timeout_ms, error);
@@ -248,14 +247,14 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     if (job->number == 0)
         return mcomp_jobs_take(jobs, wait_ms, lease_ms, job, timeout_ms, error);
     bool none = false;
-    uint64_t until_ns = dict_wait_deadline_ns(wait_ms);
+    uint64_t until_ns = long_wait_deadline_ns(wait_ms);
     struct jobs_step steps[2] = {job_step(JOBS_DONE, job), take_step(lease_ms, &next)};
     steps[1].results.none = &none;
-    steps[1].wait_ms = dict_next_wait_ms(until_ns);
-    jobs_execute_pair(grid, &jobs->structure.location, steps, dict_add_wait(grid, timeout_ms, dict_wait_left_ms(until_ns)), status, errors);
-    if (status[0] == MCOMP_ABORTED || (dict_is_outage(status[0]) && dict_pause_for_retry(until_ns))) /* ABORTED means that the queue has moved */
+    steps[1].wait_ms = long_wait_next_request_ms(until_ns);
+    jobs_execute_pair(grid, &jobs->structure.location, steps, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)), status, errors);
+    if (status[0] == MCOMP_ABORTED || (long_wait_is_outage(status[0]) && long_wait_pause_for_retry(until_ns))) /* ABORTED means that the queue has moved */
         status[0] = execute_sync(jobs, steps[0], until_ns, timeout_ms, &errors[0]);
-    if (status[0] != MCOMP_OK && status[0] != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so return the new one */
+    if (status[0] != MCOMP_OK && status[0] != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so put the new one back into the queue */
         lease_renewer_set_done(&jobs->renewer, job, true);
         if (status[1] == MCOMP_OK)
             (void)execute_sync(jobs, retry_step(&next, 0, 1), 0, timeout_ms, NULL);
@@ -268,8 +267,8 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     job->number = 0;
     if (status[1] == MCOMP_OK)
         return adopt_next_job(jobs, &next, lease_ms, job, error);
-    uint32_t left_ms = dict_wait_left_ms(until_ns);
-    if (status[1] == MCOMP_ABORTED || ((none || dict_is_outage(status[1])) && left_ms > 0))
+    uint32_t left_ms = long_wait_remaining_ms(until_ns);
+    if (status[1] == MCOMP_ABORTED || ((none || long_wait_is_outage(status[1])) && left_ms > 0))
         return mcomp_jobs_take(jobs, left_ms, lease_ms, job, timeout_ms, error);
     if (error)
         *error = errors[1];
@@ -289,7 +288,7 @@ enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_
 {
     struct jobs_step step = take_step(lease_ms, job);
     step.wait_ms = wait_ms < WAIT_MS_MAX ? wait_ms : WAIT_MS_MAX;
-    return execute_async(queue, jobs, step, dict_add_wait(jobs->structure.grid, timeout_ms, step.wait_ms), callback, arg, error);
+    return execute_async(queue, jobs, step, long_wait_extend_timeout(jobs->structure.grid, timeout_ms, step.wait_ms), callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_jobs_keep(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
@@ -341,12 +340,12 @@ enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs 
 static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, struct jobs_page **page, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(jobs->structure.grid, timeout_ms);
-    struct open_part_args opening = {0};
+    struct open_part_args args = {0};
     for (;;) {
-        const struct wire_part part = dict_part(&jobs->structure);
+        const struct wire_part part = dict_first_part(&jobs->structure);
         enum mcomp_status status = jobs_read_page(jobs->structure.grid, &part, from, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&jobs->structure, &opening, region_io_remaining_ms(deadline_ns), error);
+            status = structure_locate(&jobs->structure, &args, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }

@@ -84,7 +84,7 @@ static void build_value(Mcomp__V1__Value *to, const struct wire_value *value)
 static void build_step_message(struct step_message *message, const struct jobs_step *step)
 {
     message->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
-    message->part = dict_part_message(&step->part);
+    message->part = dict_part_to_message(&step->part);
     message->step.part = &message->part;
     message->step.step_case = (Mcomp__V1__Step__StepCase)step->kind;
     message->step.job_put = &message->put; /* all step kinds share a union, in both structs */
@@ -115,7 +115,7 @@ static void build_step_message(struct step_message *message, const struct jobs_s
         message->retry.number = step->number;
         message->retry.token = step->token;
         message->retry.delay_ms = step->delay_ms;
-        message->retry.unused = step->unused;
+        message->retry.unused = step->refund_attempt;
     }
 }
 _Static_assert((int)JOBS_PUT == (int)MCOMP__V1__STEP__STEP_JOB_PUT && (int)JOBS_TAKE == (int)MCOMP__V1__STEP__STEP_JOB_TAKE &&
@@ -228,7 +228,7 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
     for (size_t i = 0; i < result->n_jobs; i++) {
         const struct wire_value value = dict_value_from_message(result->jobs[i]->value);
         copy_job_fields(&(*page)->jobs[i], result->jobs[i]);
-        dict_put_value(&(*page)->jobs[i].value, &value, &at);
+        dict_copy_value_to_buffer(&(*page)->jobs[i].value, &value, &at);
     }
     return true;
 }
@@ -237,7 +237,7 @@ enum mcomp_status jobs_read_page(struct mcomp *grid, const struct wire_part *par
                                  struct mcomp_error *error)
 {
     Mcomp__V1__JobScan scan = MCOMP__V1__JOB_SCAN__INIT;
-    Mcomp__V1__Part message = dict_part_message(part);
+    Mcomp__V1__Part message = dict_part_to_message(part);
     scan.part = &message;
     scan.from = from;
     *page = NULL;

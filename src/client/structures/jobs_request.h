@@ -16,8 +16,8 @@ enum jobs_step_kind { /* field numbers in message Step */
 
 /** Where to store the results of a step. Each pointer may be NULL. */
 struct jobs_results {
-    uint64_t *number;      /* PUT */
-    struct mcomp_job *job; /* TAKE */
+    uint64_t *number;      /* receives the number of the job that a PUT created */
+    struct mcomp_job *job; /* receives the job that a TAKE returned */
     bool *none;            /* TAKE: set if no job was available */
 };
 
@@ -29,7 +29,7 @@ struct jobs_step {
     uint64_t number, token;  /* KEEP, DONE, RETRY: identify the job */
     uint64_t delay_ms;       /* PUT, RETRY */
     uint32_t lease_ms;       /* TAKE, KEEP */
-    bool unused;             /* RETRY */
+    bool refund_attempt;     /* RETRY: do not count this attempt */
     uint32_t wait_ms;        /* TAKE: how long the node waits for a job */
     struct jobs_results results;
 };
@@ -53,7 +53,7 @@ MUST_CHECK enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct struc
                                              struct mcomp_error *error);
 
 struct jobs_page {
-    uint64_t next; /* cursor for the next page, or 0 if this is the last */
+    uint64_t next;           /* cursor for the next page, or 0 if this is the last */
     size_t count;
     struct mcomp_job jobs[]; /* their values follow the array, in the same allocation */
 };

@@ -10,7 +10,7 @@
 #define NEVER UINT64_MAX
 #define NS_PER_MS UINT64_C(1000000)
 #define RENEWALS 3u           /* renewals per lease period */
-#define RENEWAL_MS_MAX 10000u /* longest renewal interval: 15 s after a restart, a node reassigns jobs that were not renewed */
+#define RENEWAL_MS_MAX 10000u /* longest renewal interval; a node reassigns jobs that are not renewed within 15 s of its restart */
 #define RETRY_MS 1000u        /* delay before a failed renewal is retried */
 #define RELEASE_MS 2000u      /* timeout for returning a job on close */
 #define POLL_MS 100           /* how often the thread checks for new work while renewals are in flight */
@@ -19,12 +19,12 @@ struct held_job {
     struct held_job *next;
     struct lease_renewer *renewer;
     const struct mcomp_job *user_job; /* address of the program's struct; only compared, never dereferenced */
-    struct mcomp_job job;          /* only number and token are set */
+    struct mcomp_job job; /* only number and token are set */
     uint32_t lease_ms;
     uint64_t renew_ns;
-    bool in_flight;                /* a renewal is in flight */
-    bool is_done;                  /* the program has finished the job, but the node may not know yet */
-    bool released;                    /* no longer renewed; freed once no renewal is in flight */
+    bool in_flight;       /* a renewal is in flight */
+    bool is_done;         /* the program has finished the job, but the node may not know yet */
+    bool released;        /* no longer renewed; freed once no renewal is in flight */
 };
 
 static uint64_t next_renewal_ns(const struct held_job *held)
@@ -34,7 +34,7 @@ static uint64_t next_renewal_ns(const struct held_job *held)
 }
 
 /** Frees the jobs that are no longer renewed and have no renewal in flight. */
-static void sweep_locked(struct lease_renewer *renewer)
+static void free_released_jobs_locked(struct lease_renewer *renewer)
 {
     for (struct held_job **link = &renewer->first; *link;) {
         struct held_job *held = *link;
@@ -95,7 +95,7 @@ static void *renewer_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "mcomp-jobs");
     pthread_mutex_lock(&renewer->lock);
     while (!renewer->stopping) {
-        sweep_locked(renewer);
+        free_released_jobs_locked(renewer);
         bool has_moved = renewer->has_moved;
         if (!has_moved)
             renew_locked(renewer);
@@ -139,7 +139,7 @@ void lease_renewer_close(struct lease_renewer *renewer)
             status = jobs_release(renewer->jobs, &held->job, held->is_done, RELEASE_MS);
         held->released = true;
     }
-    sweep_locked(renewer);
+    free_released_jobs_locked(renewer);
     pthread_cond_destroy(&renewer->woken);
     pthread_mutex_destroy(&renewer->lock);
 }
@@ -152,7 +152,7 @@ enum mcomp_status lease_renewer_prepare(struct lease_renewer *renewer, const str
     LOCK_GUARD(&renewer->lock);
     for (struct held_job *held = renewer->first; held; held = held->next)
         held->released |= held->user_job == job;
-    sweep_locked(renewer);
+    free_released_jobs_locked(renewer);
     if (renewer->queue)
         return MCOMP_OK;
     enum mcomp_status status = mcomp_queue_open(renewer->grid, &renewer->queue, error);
@@ -200,5 +200,5 @@ void lease_renewer_update(struct lease_renewer *renewer, const struct mcomp_job 
         if (held->renew_ns < renewer->next_check_ns)
             pthread_cond_signal(&renewer->woken);
     }
-    sweep_locked(renewer);
+    free_released_jobs_locked(renewer);
 }

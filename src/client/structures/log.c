@@ -66,9 +66,9 @@ enum mcomp_status mcomp_log_refresh(struct mcomp_log *log, uint32_t timeout_ms, 
 
 enum mcomp_status mcomp_log_status(struct mcomp_log *log, struct mcomp_log_state *state, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct open_part_args opening = {0};
-    enum mcomp_status status = structure_locate(&log->structure, &opening, timeout_ms, error);
-    *state = opening.log;
+    struct open_part_args args = {0};
+    enum mcomp_status status = structure_locate(&log->structure, &args, timeout_ms, error);
+    *state = args.log;
     return status;
 }
 
@@ -83,7 +83,7 @@ void log_allow_malformed(struct mcomp_log *log)
 static enum mcomp_status build_append_step(const struct mcomp_log *log, struct wire_step *step, const struct mcomp_value *value, struct mcomp_error *error)
 {
     struct err err;
-    *step = (struct wire_step){.kind = WIRE_STEP_APPEND, .value = dict_wire_value(value)};
+    *step = (struct wire_step){.kind = WIRE_STEP_APPEND, .value = dict_value_to_wire(value)};
     if (step->value.bytes > ENTRY_BYTES_MAX)
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the entry has %zu bytes: use up to %u, and put longer ones into a dictionary", step->value.bytes,
                       ENTRY_BYTES_MAX);
@@ -132,19 +132,19 @@ static enum mcomp_status read_page(struct mcomp_log *log, struct log_position af
                                    struct mcomp_error *error)
 {
     struct mcomp *grid = log->structure.grid;
-    uint64_t deadline_ns = region_io_deadline_ns(grid, dict_add_wait(grid, timeout_ms, wait_ms));
-    struct open_part_args opening = {0};
+    uint64_t deadline_ns = region_io_deadline_ns(grid, long_wait_extend_timeout(grid, timeout_ms, wait_ms));
+    struct open_part_args args = {0};
     for (;;) {
-        const struct wire_part part = dict_part(&log->structure);
+        const struct wire_part part = dict_first_part(&log->structure);
         enum mcomp_status status = log_read_page(grid, &part, after, wait_ms, page, region_io_remaining_ms(deadline_ns), error);
         if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&log->structure, &opening, region_io_remaining_ms(deadline_ns), error);
+            status = structure_locate(&log->structure, &args, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_OK || *page)
             return status;
     }
 }
 
-static struct log_position recall_position(struct mcomp_log *log, uint64_t number)
+static struct log_position load_saved_position(struct mcomp_log *log, uint64_t number)
 {
     LOCK_GUARD(&log->lock);
     return log->last.number == number ? log->last : (struct log_position){.number = number};
@@ -159,14 +159,14 @@ static void save_position(struct mcomp_log *log, struct log_position position)
 enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t wait_ms, mcomp_log_visitor visitor, void *arg, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    uint64_t until_ns = dict_wait_deadline_ns(wait_ms);
-    struct log_position at = recall_position(log, after);
+    uint64_t until_ns = long_wait_deadline_ns(wait_ms);
+    struct log_position at = load_saved_position(log, after);
     bool needs_time = after > 0 && at.time_ms == 0; /* only a request that does not wait returns the entry's time */
     bool stop = false, is_end = false;
     while (!stop && !is_end) {
         struct log_page *page;
-        enum mcomp_status status = read_page(log, at, needs_time ? 0 : dict_next_wait_ms(until_ns), &page, timeout_ms, error);
-        if (dict_is_outage(status) && dict_pause_for_retry(until_ns))
+        enum mcomp_status status = read_page(log, at, needs_time ? 0 : long_wait_next_request_ms(until_ns), &page, timeout_ms, error);
+        if (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns))
             continue;
         if (status == MCOMP_OUT_OF_RANGE) /* after this error, the program may read the new log from any position */
             save_position(log, (struct log_position){0});
@@ -180,7 +180,7 @@ enum mcomp_status mcomp_log_read(struct mcomp_log *log, uint64_t after, uint32_t
         }
         save_position(log, at);
         is_end = page->count == 0 && clock_mono_ns() >= until_ns;
-        until_ns = page->count > 0 ? dict_wait_deadline_ns(wait_ms) : until_ns;
+        until_ns = page->count > 0 ? long_wait_deadline_ns(wait_ms) : until_ns;
         free(page);
     }
     return MCOMP_OK;

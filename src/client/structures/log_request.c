@@ -24,7 +24,7 @@ static bool handle_page(const struct query *query, const Mcomp__V1__Response *re
         const struct wire_value value = dict_value_from_message(entry->value);
         struct mcomp_log_entry *to = &(*page)->entries[i];
         *to = (struct mcomp_log_entry){.number = entry->number, .time_ms = entry->time_ms};
-        dict_put_value(&to->value, &value, &at);
+        dict_copy_value_to_buffer(&to->value, &value, &at);
     }
     return true;
 }
@@ -33,7 +33,7 @@ enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part
                                 uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__LogRead read = MCOMP__V1__LOG_READ__INIT;
-    Mcomp__V1__Part message = dict_part_message(part);
+    Mcomp__V1__Part message = dict_part_to_message(part);
     read.part = &message;
     read.after = after.number;
     read.after_time_ms = after.time_ms;

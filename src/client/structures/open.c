@@ -17,7 +17,7 @@
 #define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* bounds of a default length */
 #define DEFAULT_BYTES_MAX ((uint64_t)256 << 20)
 #define FREE_DIVISOR 16u                        /* by default, a structure gets 1/16 of its node's free memory */
-#define GROWTH_FACTOR 4u                          /* and is aligned so that it can grow to 4 times that length */
+#define GROWTH_FACTOR 4u                          /* a structure of default size is aligned so that it can grow by this factor */
 
 static const struct {
     const char *name, *prefix; /* name for messages, and prefix of the region name */
@@ -63,8 +63,8 @@ static uint32_t hash_name(const char *region)
     return crc32_compute(name, strlen(name));
 }
 
-/** Returns an alignment that leaves a new region space to grow, since its neighbours are aligned likewise. An explicitly sized region needs
- *  no such gap. */
+/** Returns the alignment of a new region. Other structures are aligned likewise, which leaves a gap for each to grow into. A region with an explicit
+ *  size needs no gap. */
 static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 {
     uint64_t alignment = ALIGNMENT;
@@ -78,7 +78,7 @@ struct part_lookup {
     uint32_t number;
     struct mcomp_region_info region;
     struct wire_part part;
-    uint64_t region_epoch; /* epoch of its node in which the region was verified */
+    uint64_t region_epoch; /* the node's region epoch at the time when the region was verified */
 };
 
 /** Returns the length of a new part if the program specified a size, otherwise 0. */
@@ -101,8 +101,8 @@ static enum mcomp_status report_old_server(struct mcomp_error *error, uint64_t n
 static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node, uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct wire_part none = {.address = node * mcomp_segment_size(grid)};
-    struct open_part_args opening = {0};
-    enum mcomp_status status = dict_open_part(grid, &none, &opening, region_io_remaining_ms(deadline_ns), error);
+    struct open_part_args args = {0};
+    enum mcomp_status status = dict_open_part(grid, &none, &args, region_io_remaining_ms(deadline_ns), error);
     return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(error, node) : status;
 }
 
@@ -166,9 +166,9 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     return MCOMP_OK;
 }
 
-/** Handles an empty part 0, whose node may have lost its memory. Parts whose regions are newer than part 0's still belong to the
- *  dictionary, so this copies their id, options and part count for recreating part 0. */
-static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *opening, uint64_t deadline_ns,
+/** Recovers the metadata of an empty part 0, whose node may have lost its memory. Parts whose regions are newer than that of part 0 still belong to the
+ *  dictionary, so this copies their id, options and part count. */
+static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
                                    struct mcomp_error *error)
 {
     const struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
@@ -189,30 +189,30 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
         parts = number >= parts ? number + 1 : parts;
         struct wire_part part = {.address = info->address, .length = info->bytes};
         status = first->part.id ? MCOMP_OK : dict_open_part(dict->grid, &part, &survivor, region_io_remaining_ms(deadline_ns), error);
-        opening->cache = part.id ? survivor.state.cache : opening->cache;
+        args->cache = part.id ? survivor.state.cache : args->cache;
         first->part.id = part.id ? part.id : first->part.id;
         status = status == MCOMP_NOT_FOUND ? MCOMP_OK : status; /* this part was lost too */
     }
     region_directory_free(&directory);
-    opening->parts = parts > 1 ? parts : opening->parts;
+    args->parts = parts > 1 ? parts : args->parts;
     return status;
 }
 
 /** Opens a part on its node, initializing it if it is empty and `may_create` is set. Errors: ABORTED if its memory may now belong to
  *  another region. */
-static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct open_part_args *opening,
+static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found, struct open_part_args *args,
                                    uint64_t deadline_ns, struct mcomp_error *error)
 {
-    opening->create = false;
-    opening->region_epoch = found->region_epoch;
-    opening->kind = dict->location.kind;
-    opening->cache = dict->cache;
-    opening->parts = found->number ? 1 : dict->nodes;
-    opening->attempts = dict->attempts;
+    args->create = false;
+    args->region_epoch = found->region_epoch;
+    args->kind = dict->location.kind;
+    args->cache = dict->cache;
+    args->parts = found->number ? 1 : dict->nodes;
+    args->attempts = dict->attempts;
     uint64_t id = found->part.id;
-    enum mcomp_status status = dict_open_part(dict->grid, &found->part, opening, region_io_remaining_ms(deadline_ns), error);
+    enum mcomp_status status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && found->number == 0 && dict->location.kind == LOCATION_DICT) {
-        status = adopt_surviving_parts(dict, found, opening, deadline_ns, error);
+        status = adopt_surviving_parts(dict, found, args, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
         status = MCOMP_NOT_FOUND;
@@ -220,9 +220,9 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
         may_create |= id != 0;
     }
     if (status == MCOMP_NOT_FOUND && may_create) {
-        opening->create = true;
+        args->create = true;
         found->part.id = id;
-        status = dict_open_part(dict->grid, &found->part, opening, region_io_remaining_ms(deadline_ns), error);
+        status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     }
     if (status == MCOMP_UNIMPLEMENTED)
         return report_old_server(error, found->part.address / mcomp_segment_size(dict->grid));
@@ -259,59 +259,59 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
 {
     for (uint32_t number = 1; number < all->state.parts; number++) {
         struct part_lookup found = {.number = number};
-        struct open_part_args opening = {.count = all->count};
+        struct open_part_args args = {.count = all->count};
         enum mcomp_status status = find_region(dict, first, &found, deadline_ns, error);
         if (status == MCOMP_OK)
-            status = open_part(dict, true, &found, &opening, deadline_ns, error);
+            status = open_part(dict, true, &found, &args, deadline_ns, error);
         if (status == MCOMP_NOT_FOUND)
             return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
         later[number - 1] = (struct part_location){.part = found.part};
-        all->state.entries += opening.state.entries;
-        all->state.used_bytes += opening.state.used_bytes;
-        all->state.room_bytes += opening.state.room_bytes;
-        all->state.dropped += opening.state.dropped;
+        all->state.entries += args.state.entries;
+        all->state.used_bytes += args.state.used_bytes;
+        all->state.room_bytes += args.state.room_bytes;
+        all->state.dropped += args.state.dropped;
     }
     return MCOMP_OK;
 }
 
-static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *opening, uint64_t deadline_ns,
+static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
                                     struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
     struct err err;
     enum mcomp_status status = find_region(dict, NULL, first, deadline_ns, error);
     if (status == MCOMP_OK)
-        status = open_part(dict, !dict->must_exist, first, opening, deadline_ns, error);
+        status = open_part(dict, !dict->must_exist, first, args, deadline_ns, error);
     if (status == MCOMP_NOT_FOUND)
         return FAIL(error, MCOMP_NOT_FOUND, "there is no %s %s", kind, name);
     if (status != MCOMP_OK)
         return status;
-    if (opening->found != dict->location.kind)
+    if (args->found != dict->location.kind)
         return FAIL(error, MCOMP_FAILED_PRECONDITION, "the region %s holds a %s, not a %s: drop it, or use another name", dict->region,
-                      kinds[opening->found].name, kind);
-    if (dict->location.kind == LOCATION_DICT && opening->state.cache != dict->cache)
+                      kinds[args->found].name, kind);
+    if (dict->location.kind == LOCATION_DICT && args->state.cache != dict->cache)
         return FAIL(error, MCOMP_FAILED_PRECONDITION, "%s is a %s: open it with%s the option `cache`", name, dict->cache ? "dictionary" : "cache",
                       dict->cache ? "out" : "");
     return MCOMP_OK;
 }
 
 /** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
-static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *opening, uint64_t deadline_ns, struct mcomp_error *error)
+static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns, struct mcomp_error *error)
 {
     uint32_t stale_count = location_stale_count(&dict->location);
     struct part_lookup first = {0};
     struct err err;
-    *opening = (struct open_part_args){.count = opening->count};
-    enum mcomp_status status = find_first_part(dict, &first, opening, deadline_ns, error);
+    *args = (struct open_part_args){.count = args->count};
+    enum mcomp_status status = find_first_part(dict, &first, args, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
-    uint32_t others = opening->state.parts > 1 ? opening->state.parts - 1 : 0;
+    uint32_t others = args->state.parts > 1 ? args->state.parts - 1 : 0;
     struct part_location *later = others ? calloc(others, sizeof *later) : NULL;
     if (others && !later)
         return FAIL(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    status = find_other_parts(dict, &first, opening, later, deadline_ns, error);
+    status = find_other_parts(dict, &first, args, later, deadline_ns, error);
     if (status == MCOMP_OK)
         location_update(&dict->location, &first.part, later, others, stale_count);
     else
@@ -319,14 +319,14 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
     return status;
 }
 
-enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     struct mcomp_error local_error;
     struct err err;
     error = error ? error : &local_error;
     do {
-        enum mcomp_status status = find_all_parts(dict, opening, deadline_ns, error);
+        enum mcomp_status status = find_all_parts(dict, args, deadline_ns, error);
         if (status != MCOMP_ABORTED)
             return status;
     } while (clock_mono_ns() < deadline_ns);
@@ -338,7 +338,7 @@ bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part)
     return location_is_stale(&dict->location, part);
 }
 
-struct wire_part dict_part(struct mcomp_dict *dict)
+struct wire_part dict_first_part(struct mcomp_dict *dict)
 {
     return location_get_part(&dict->location, 0);
 }
@@ -352,7 +352,7 @@ static enum mcomp_status refresh_location(struct structure_location *location, u
 
 enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct open_part_args opening = {0};
+    struct open_part_args args = {0};
     struct mcomp_error local_error;
     struct err err;
     error = error ? error : &local_error;
@@ -368,7 +368,7 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
     if (dict->bytes && dict->bytes < STRUCTURE_BYTES_MIN)
         return FAIL(error, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are too few for %s: use 1 MiB or more", dict->bytes, name);
     (void)snprintf(dict->region, sizeof dict->region, "%s%s", kinds[dict->location.kind].prefix, name);
-    return structure_locate(dict, &opening, timeout_ms, error);
+    return structure_locate(dict, &args, timeout_ms, error);
 }
 
 void structure_handle_close(struct mcomp_dict *dict)
@@ -409,8 +409,8 @@ void mcomp_dict_close(struct mcomp_dict *dict)
 
 enum mcomp_status mcomp_dict_status(struct mcomp_dict *dict, struct mcomp_dict_state *state, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct open_part_args opening = {.count = true};
-    enum mcomp_status status = structure_locate(dict, &opening, timeout_ms, error);
-    *state = opening.state;
+    struct open_part_args args = {.count = true};
+    enum mcomp_status status = structure_locate(dict, &args, timeout_ms, error);
+    *state = args.state;
     return status;
 }

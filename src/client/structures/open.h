@@ -8,14 +8,14 @@
 
 /** Handle of a dictionary. Job queue and event log handles embed one. */
 struct mcomp_dict {
-    struct mcomp *grid; /* borrowed */
+    struct mcomp *grid;    /* borrowed */
     struct structure_location location; /* its `kind` must be set before structure_handle_open() */
-    bool cache;         /* the dictionary is a cache */
-    uint32_t nodes;     /* node count of a new dictionary; 0 means 1 */
-    uint32_t attempts;  /* attempts per job for a new job queue; 0 for the node's default */
+    bool cache;            /* the dictionary is a cache */
+    uint32_t nodes;        /* node count of a new dictionary; 0 means 1 */
+    uint32_t attempts;     /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;
     bool allows_malformed; /* see dict_allow_malformed() */
-    uint64_t bytes;     /* total size of a new structure; 0 to choose it from the free memory */
+    uint64_t bytes;        /* total size of a new structure; 0 to choose it from the free memory */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
 };
 
@@ -24,17 +24,17 @@ struct mcomp_dict {
 MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *name, uint32_t timeout_ms, struct mcomp_error *error);
 void structure_handle_close(struct mcomp_dict *dict);
 
-/** Finds or creates the structure, and updates its cached location. Only `count` of *opening is an input. Errors: those of mcomp_dict_open(). */
-MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *opening, uint32_t timeout_ms, struct mcomp_error *error);
+/** Finds or creates the structure, and updates its cached location. Only `count` of *args is an input. Errors: those of mcomp_dict_open(). */
+MUST_CHECK enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Returns true if `part` is outdated, or if the structure must be looked up again. */
 bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part);
 
 /** Returns the cached location of a job queue, an event log, or part 0 of a dictionary. */
-struct wire_part dict_part(struct mcomp_dict *dict);
+struct wire_part dict_first_part(struct mcomp_dict *dict);
 
-/** dict_wire_value() converts a value for sending, borrowing its data. dict_check_value() checks that it may be stored. */
-struct wire_value dict_wire_value(const struct mcomp_value *value);
+/** dict_value_to_wire() converts a value for sending, borrowing its data. dict_check_value() checks that it may be stored. */
+struct wire_value dict_value_to_wire(const struct mcomp_value *value);
 MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
 
 /** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or restoring a dictionary must not lose them.

@@ -9,14 +9,14 @@
 #define NS_PER_MS UINT64_C(1000000)
 #define REQUEST_WAIT_MS 20000u /* longest time that a node waits in one request */
 #define RETRY_PAUSE_MS 200u
-#define OUTCOME_MS 250u /* must exceed the final part of a timeout, which a call reserves for resolving its outcome (txn_run.c) */
+#define OUTCOME_MS 250u /* extra timeout for a waiting request; must exceed the time that a call reserves for resolving its outcome (txn_run.c) */
 
-uint64_t dict_wait_deadline_ns(uint32_t wait_ms)
+uint64_t long_wait_deadline_ns(uint32_t wait_ms)
 {
     return wait_ms == MCOMP_NO_TIMEOUT ? UINT64_MAX : wait_ms > 0 ? clock_mono_ns() + wait_ms * NS_PER_MS : 0;
 }
 
-uint32_t dict_wait_left_ms(uint64_t until_ns)
+uint32_t long_wait_remaining_ms(uint64_t until_ns)
 {
     if (until_ns == 0 || until_ns == UINT64_MAX)
         return until_ns ? MCOMP_NO_TIMEOUT : 0;
@@ -24,13 +24,13 @@ uint32_t dict_wait_left_ms(uint64_t until_ns)
     return until_ns > now_ns ? (uint32_t)((until_ns - now_ns - 1) / NS_PER_MS + 1) : 0;
 }
 
-uint32_t dict_next_wait_ms(uint64_t until_ns)
+uint32_t long_wait_next_request_ms(uint64_t until_ns)
 {
-    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    uint32_t left_ms = long_wait_remaining_ms(until_ns);
     return left_ms < REQUEST_WAIT_MS ? left_ms : REQUEST_WAIT_MS;
 }
 
-uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms)
+uint32_t long_wait_extend_timeout(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms)
 {
     if (wait_ms == 0)
         return timeout_ms;
@@ -38,9 +38,9 @@ uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t w
     return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
 }
 
-bool dict_pause_for_retry(uint64_t until_ns)
+bool long_wait_pause_for_retry(uint64_t until_ns)
 {
-    uint32_t left_ms = dict_wait_left_ms(until_ns);
+    uint32_t left_ms = long_wait_remaining_ms(until_ns);
     if (left_ms == 0)
         return false;
     (void)poll(NULL, 0, (int)(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS));

@@ -10,24 +10,24 @@
 #include "mcomp.h"
 
 /** Returns the deadline of a wait that starts now: 0 if wait_ms is 0, and UINT64_MAX if it is MCOMP_NO_TIMEOUT. */
-uint64_t dict_wait_deadline_ns(uint32_t wait_ms);
+uint64_t long_wait_deadline_ns(uint32_t wait_ms);
 
 /** Returns the remaining time of a wait, rounded up, or MCOMP_NO_TIMEOUT. */
-uint32_t dict_wait_left_ms(uint64_t until_ns);
+uint32_t long_wait_remaining_ms(uint64_t until_ns);
 
 /** Returns how long the node should wait in the next request. */
-uint32_t dict_next_wait_ms(uint64_t until_ns);
+uint32_t long_wait_next_request_ms(uint64_t until_ns);
 
 /** Returns `timeout_ms` extended by `wait_ms`, for a request that waits on the node. */
-uint32_t dict_add_wait(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms);
+uint32_t long_wait_extend_timeout(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms);
 
 /** Returns true for errors that go away once the node is reachable again. */
-static inline bool dict_is_outage(enum mcomp_status status)
+static inline bool long_wait_is_outage(enum mcomp_status status)
 {
     return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
 }
 
 /** Sleeps briefly before a failed request is retried. Returns false immediately if the deadline has passed. */
-bool dict_pause_for_retry(uint64_t until_ns);
+bool long_wait_pause_for_retry(uint64_t until_ns);
 
 #endif

@@ -72,10 +72,10 @@ static bool may_have_expired(const struct session *session)
     return idle_ns > COLLECTOR_REOPEN_NS || (idle_ns > SESSION_LOST_NS && (session->epoch != conn->epoch || conn->state != CONN_READY));
 }
 
-/** Returns a session with a free lane, or NULL. Sets *opening if one is being opened. Reopens idle sessions that may have expired. */
-static struct session *find_usable_session(struct conn *conn, bool *opening)
+/** Returns a session with a free lane, or NULL. Sets *args if one is being opened. Reopens idle sessions that may have expired. */
+static struct session *find_usable_session(struct conn *conn, bool *args)
 {
-    *opening = false;
+    *args = false;
     for (struct session *session = conn->sessions.first; session; session = session->next) {
         bool usable = session->state == SESSION_OPEN && session->free_lanes;
         if (usable && !may_have_expired(session))
@@ -83,16 +83,16 @@ static struct session *find_usable_session(struct conn *conn, bool *opening)
         if (usable && session->busy == 0)
             (void)send_open_session(session);
         if (session->state == SESSION_OPENING)
-            *opening = true;
+            *args = true;
     }
     return NULL;
 }
 
-bool lane_is_free(struct conn *conn)
+bool conn_has_free_lane(struct conn *conn)
 {
-    bool opening;
-    conn->sessions.next = find_usable_session(conn, &opening);
-    if (!conn->sessions.next && !opening && conn->queue->now_ns >= conn->sessions.retry_ns)
+    bool args;
+    conn->sessions.next = find_usable_session(conn, &args);
+    if (!conn->sessions.next && !args && conn->queue->now_ns >= conn->sessions.retry_ns)
         open_new_session(conn);
     return conn->sessions.next;
 }
@@ -169,7 +169,7 @@ static void on_session_failed(struct piece *piece, enum mcomp_outcome outcome, c
     conn->queue->on_session(conn, false);
 }
 
-/** OpenSession never pauses the connection: a node that is out of sessions can still serve other requests. */
+/** Keeps a rejected OpenSession from pausing the connection: a node that is out of sessions can still serve other requests. */
 static bool session_may_wait(const struct piece *piece UNUSED)
 {
     return false;

@@ -26,25 +26,25 @@ struct lane {
 };
 
 struct session {
-    struct session *next; /* in the connection's list */
+    struct session *next;    /* in the connection's list */
     struct conn *conn;
-    struct lane *free_lanes; /* valid when OPEN */
-    uint64_t generation;     /* valid when OPEN */
+    struct lane *free_lanes; /* lanes without a transaction; valid in state SESSION_OPEN */
+    uint64_t generation;     /* assigned by the node; valid in state SESSION_OPEN */
     uint64_t contact_ns;     /* time of the node's last response about this session */
-    uint32_t epoch;          /* the connection's epoch at that time */
-    uint32_t number;         /* valid when OPEN */
+    uint32_t epoch;          /* conn->epoch at contact_ns */
+    uint32_t number;         /* assigned by the node; valid in state SESSION_OPEN */
     uint32_t busy;           /* lanes in use */
     uint8_t state;           /* enum session_state */
-    struct op *op;           /* while OPENING: the OpenSession operation, with one piece */
+    struct op *op;           /* the OpenSession operation, in state SESSION_OPENING */
     uint8_t client[QUEUE_NAME_BYTES];
     struct lane lanes[LANES];
 };
 
-/** Returns true if the next lane_acquire() will succeed. Otherwise tries to open a session; if sessions_pending_request() is then not NULL,
- *  queue->on_session() will be called. */
-bool lane_is_free(struct conn *conn);
+/** Returns true if the next lane_acquire() will succeed. Otherwise tries to open another session. If sessions_pending_request() then returns a request,
+ *  queue->on_session() is called when that completes. */
+bool conn_has_free_lane(struct conn *conn);
 
-/** Acquires the lane that lane_is_free() has just found, and advances its sequence number. */
+/** Acquires the lane that conn_has_free_lane() has just found, and advances its sequence number. */
 struct lane *lane_acquire(struct conn *conn);
 
 /** Returns the id under which the node knows the lane's transaction. */
@@ -53,7 +53,7 @@ static inline struct lane_id lane_id(const struct lane *lane)
     return (struct lane_id){lane->session->number, lane->number, lane->session->generation, lane->sequence};
 }
 
-/** Releases a lane. Set `finished` only if nobody can query its transaction any more; otherwise the session is abandoned. */
+/** Releases a lane. Set `finished` only if no node can query its transaction any more; otherwise the session is abandoned. */
 void lane_release(struct lane *lane, bool finished);
 
 /** Records that the node has responded about this lane's session. */

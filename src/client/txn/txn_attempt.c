@@ -11,9 +11,9 @@
 
 /* ---- beginning and end ---- */
 
-static struct attempt *take_attempt(struct mcomp_queue *queue)
+static struct txn_attempt *take_attempt(struct mcomp_queue *queue)
 {
-    struct attempt *attempt = queue->free_attempts;
+    struct txn_attempt *attempt = queue->free_attempts;
     if (attempt)
         queue->free_attempts = attempt->next_free;
     else
@@ -21,38 +21,38 @@ static struct attempt *take_attempt(struct mcomp_queue *queue)
     return attempt;
 }
 
-static void give_attempt(struct mcomp_queue *queue, struct attempt *attempt)
+static void give_attempt(struct mcomp_queue *queue, struct txn_attempt *attempt)
 {
     if (attempt->part != attempt->part_inline)
         free(attempt->part);
-    if (attempt->mine != attempt->mine_inline)
-        free(attempt->mine);
+    if (attempt->participants != attempt->participants_inline)
+        free(attempt->participants);
     attempt->next_free = queue->free_attempts;
     queue->free_attempts = attempt;
 }
 
-static bool take_parts(struct attempt *attempt, uint32_t count)
+static bool take_parts(struct txn_attempt *attempt, uint32_t count)
 {
     attempt->count = count;
     attempt->part = attempt->part_inline;
-    attempt->mine = attempt->mine_inline;
+    attempt->participants = attempt->participants_inline;
     if (count <= ATTEMPT_INLINE) {
-        memset(attempt->mine, 0, count * sizeof *attempt->mine);
+        memset(attempt->participants, 0, count * sizeof *attempt->participants);
         return true;
     }
     attempt->part = malloc(count * sizeof *attempt->part);
-    attempt->mine = calloc(count, sizeof *attempt->mine);
-    return attempt->part && attempt->mine;
+    attempt->participants = calloc(count, sizeof *attempt->participants);
+    return attempt->part && attempt->participants;
 }
 
-static void pump(struct attempt *attempt);
+static void pump(struct txn_attempt *attempt);
 
 /** An attempt with nothing sent yet and no lanes. NULL: no memory. */
-static struct attempt *new_attempt(struct run *run)
+static struct txn_attempt *new_attempt(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     struct mcomp_txn *txn = run->txn;
-    struct attempt *attempt = take_attempt(queue);
+    struct txn_attempt *attempt = take_attempt(queue);
     if (!attempt)
         return NULL;
     struct op *op = take_parts(attempt, txn->share_count) ? op_internal(queue, &role_attempt) : NULL;
@@ -65,33 +65,33 @@ static struct attempt *new_attempt(struct run *run)
     attempt->turn = NULL;
     op->attempt = attempt;
     for (uint32_t i = 0; i < attempt->count; i++)
-        attempt->mine[i].conn = queue->conns[txn->shares[i].node];
+        attempt->participants[i].conn = queue->conns[txn->shares[i].node];
     return attempt;
 }
 
-static void use_lane(struct attempt *attempt, uint32_t index, struct lane *lane)
+static void use_lane(struct txn_attempt *attempt, uint32_t index, struct lane *lane)
 {
-    attempt->mine[index].lane = lane;
-    attempt->part[index].who = (struct lane_participant){attempt->mine[index].conn->node, lane_id(lane)};
+    attempt->participants[index].lane = lane;
+    attempt->part[index].who = (struct lane_participant){attempt->participants[index].conn->node, lane_id(lane)};
 }
 
-bool attempt_start(struct run *run)
+bool attempt_start(struct txn_run *run)
 {
-    struct attempt *attempt = new_attempt(run);
+    struct txn_attempt *attempt = new_attempt(run);
     if (!attempt)
         return false;
     for (uint32_t i = 0; i < attempt->count; i++)
-        use_lane(attempt, i, lane_acquire(attempt->mine[i].conn));
+        use_lane(attempt, i, lane_acquire(attempt->participants[i].conn));
     coordinator_start(&attempt->coordinator, attempt->part, attempt->count, run_vote_end_ns(run), run->deadline_ns);
     run->attempt = attempt;
-    run->state = RUN_TRIES;
+    run->state = RUN_ATTEMPTING;
     pump(attempt);
     return true;
 }
 
-bool attempt_adopt(struct run *run, struct piece *piece)
+bool attempt_adopt(struct txn_run *run, struct piece *piece)
 {
-    struct attempt *attempt = new_attempt(run);
+    struct txn_attempt *attempt = new_attempt(run);
     uint32_t index;
     if (!attempt)
         return false;
@@ -102,23 +102,23 @@ bool attempt_adopt(struct run *run, struct piece *piece)
     TAILQ_REMOVE(&run->op->pieces, piece, of_op);
     TAILQ_INSERT_TAIL(&attempt->op->pieces, piece, of_op);
     piece->op = attempt->op;
-    attempt->mine[0].vote = piece;
+    attempt->participants[0].vote = piece;
     run->attempt = attempt;
-    run->state = RUN_TRIES;
+    run->state = RUN_ATTEMPTING;
     run->op->deadline_ns = NEVER; /* the attempt keeps it */
     op_set_deadline(attempt->op, coordinator_next_ns(&attempt->coordinator));
     return true;
 }
 
-static void end_turn(struct attempt *attempt)
+static void end_turn(struct txn_attempt *attempt)
 {
     struct mcomp_queue *queue = attempt->op->queue;
     if (attempt->turn)
-        slice_end(&queue->grid->turns, attempt->turn, queue);
+        turn_end(&queue->grid->turns, attempt->turn, queue);
     attempt->turn = NULL;
 }
 
-static void end_attempt(struct attempt *attempt, bool finished)
+static void end_attempt(struct txn_attempt *attempt, bool finished)
 {
     struct mcomp_queue *queue = attempt->op->queue;
     MC_ASSERT(!attempt->run);
@@ -127,9 +127,9 @@ static void end_attempt(struct attempt *attempt, bool finished)
     end_turn(attempt);
     op_end_internal(attempt->op);
     for (uint32_t i = 0; i < attempt->count; i++) {
-        lane_release(attempt->mine[i].lane, finished);
+        lane_release(attempt->participants[i].lane, finished);
         if (finished)
-            transact_lane_free(attempt->mine[i].conn);
+            transact_lane_free(attempt->participants[i].conn);
     }
     give_attempt(queue, attempt);
 }
@@ -137,7 +137,7 @@ static void end_attempt(struct attempt *attempt, bool finished)
 /* ---- all of a queue ---- */
 
 /** The next attempt from operation *i on, or NULL. */
-static struct attempt *next_attempt(const struct mcomp_queue *queue, size_t *i)
+static struct txn_attempt *next_attempt(const struct mcomp_queue *queue, size_t *i)
 {
     struct op *op;
     while ((op = op_at(queue, (*i)++)))
@@ -148,12 +148,12 @@ static struct attempt *next_attempt(const struct mcomp_queue *queue, size_t *i)
 
 void attempts_release_lines(struct mcomp_queue *queue)
 {
-    struct attempt *attempt;
+    struct txn_attempt *attempt;
     for (size_t i = 0; queue->wake_fd >= 0 && (attempt = next_attempt(queue, &i));)
         end_turn(attempt);
 }
 
-static void hurry(struct attempt *attempt)
+static void hurry(struct txn_attempt *attempt)
 {
     attempt->coordinator.vote_end_ns = 0; /* what is not sent will never be */
     op_set_deadline(attempt->op, 0);
@@ -161,14 +161,14 @@ static void hurry(struct attempt *attempt)
 
 void attempts_expedite(struct mcomp_queue *queue)
 {
-    struct attempt *attempt;
+    struct txn_attempt *attempt;
     for (size_t i = 0; (attempt = next_attempt(queue, &i));)
         hurry(attempt);
 }
 
 void attempts_close(struct mcomp_queue *queue)
 {
-    struct attempt *attempt;
+    struct txn_attempt *attempt;
     for (size_t i = 0; (attempt = next_attempt(queue, &i));)
         end_attempt(attempt, coordinator_abandon(&attempt->coordinator));
 }
@@ -176,9 +176,9 @@ void attempts_close(struct mcomp_queue *queue)
 /* ---- sending ---- */
 
 /** A vote that waits to be sent is not asked for after all. */
-static void withdraw_vote(struct attempt *attempt, uint32_t index)
+static void withdraw_vote(struct txn_attempt *attempt, uint32_t index)
 {
-    struct attempt_part *mine = &attempt->mine[index];
+    struct attempt_participant *mine = &attempt->participants[index];
     if (!mine->vote || mine->vote->state != PIECE_WAITING)
         return;
     if (attempt->run && !attempt->run->refused) {
@@ -194,7 +194,7 @@ static void withdraw_vote(struct attempt *attempt, uint32_t index)
 /** There was no memory to send a vote: the next run of the queue gives the attempt up. */
 static void out_of_memory(struct op *op)
 {
-    struct attempt *attempt = op->attempt;
+    struct txn_attempt *attempt = op->attempt;
     if (!attempt->run)
         return; /* what is sent now is sent again */
     run_set_error(attempt->run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory while sending");
@@ -202,9 +202,9 @@ static void out_of_memory(struct op *op)
     hurry(attempt);
 }
 
-static void send_vote(struct attempt *attempt, uint32_t index, enum txn_message message)
+static void send_vote(struct txn_attempt *attempt, uint32_t index, enum txn_message message)
 {
-    struct attempt_part *mine = &attempt->mine[index];
+    struct attempt_participant *mine = &attempt->participants[index];
     bool wanted = attempt->run && !mine->vote; /* without the user there are no items to send any more */
     struct piece *piece = !wanted ? NULL : piece_new(attempt->op, mine->conn, message == TXN_EXECUTE ? WIRE_OP_EXECUTE : WIRE_OP_PREPARE);
     if (!piece) {
@@ -220,14 +220,14 @@ static void send_vote(struct attempt *attempt, uint32_t index, enum txn_message 
 }
 
 /** To ask twice would bring it twice, over a way that may be slow. */
-static bool has_long_answer(const struct attempt *attempt, uint32_t index, enum txn_message message)
+static bool has_long_answer(const struct txn_attempt *attempt, uint32_t index, enum txn_message message)
 {
     return message == TXN_RESOLVE && attempt->run && attempt->run->txn->shares[index].answer_bytes > LONG_ANSWER_BYTES;
 }
 
-static void send_other(struct attempt *attempt, uint32_t index, enum txn_message message)
+static void send_other(struct txn_attempt *attempt, uint32_t index, enum txn_message message)
 {
-    struct attempt_part *mine = &attempt->mine[index];
+    struct attempt_participant *mine = &attempt->participants[index];
     enum wire_op kind = message == TXN_RESOLVE ? WIRE_OP_RESOLVE : WIRE_OP_DECIDE;
     bool commit = message == TXN_COMMIT;
     withdraw_vote(attempt, index);
@@ -256,7 +256,7 @@ static void send_other(struct attempt *attempt, uint32_t index, enum txn_message
 }
 
 /** Send what is to be sent, tell what is to be told. The attempt may be freed. */
-static void pump(struct attempt *attempt)
+static void pump(struct txn_attempt *attempt)
 {
     struct coordinator *coordinator = &attempt->coordinator;
     struct op *op = attempt->op;
@@ -269,7 +269,7 @@ static void pump(struct attempt *attempt)
         else
             send_other(attempt, index, message);
     }
-    struct run *run = coordinator->outcome != COORDINATOR_RUNS ? attempt->run : NULL;
+    struct txn_run *run = coordinator->outcome != COORDINATOR_RUNS ? attempt->run : NULL;
     bool finished = coordinator->finished;
     if (run)
         run_detach(run, attempt);
@@ -281,22 +281,22 @@ static void pump(struct attempt *attempt)
         run_conclude(run); /* calls back, and may begin others */
 }
 
-void attempt_detach(struct attempt *attempt)
+void attempt_detach(struct txn_attempt *attempt)
 {
     attempt->run = NULL;
     attempt->op->queue->orphans++;
     for (uint32_t i = 0; i < attempt->count; i++) {
-        struct attempt_part *mine = &attempt->mine[i];
+        struct attempt_participant *mine = &attempt->participants[i];
         withdraw_vote(attempt, i);
         if (mine->vote)
             conn_copy_unsent(mine->conn, mine->vote);
     }
 }
 
-bool attempt_is_unsent(const struct attempt *attempt)
+bool attempt_is_unsent(const struct txn_attempt *attempt)
 {
     for (uint32_t i = 0; i < attempt->count; i++) {
-        const struct piece *vote = attempt->mine[i].vote;
+        const struct piece *vote = attempt->participants[i].vote;
         if (attempt->part[i].sends > (vote && vote->state == PIECE_WAITING ? 1u : 0u))
             return false;
     }
@@ -306,7 +306,7 @@ bool attempt_is_unsent(const struct attempt *attempt)
 void attempt_on_deadline(struct op *op, bool cancelled)
 {
     (void)cancelled; /* it has no caller */
-    struct attempt *attempt = op->attempt;
+    struct txn_attempt *attempt = op->attempt;
     uint64_t now_ns = op->queue->now_ns;
     if (attempt->coordinator.phase == COORDINATOR_VOTING && now_ns >= attempt->coordinator.vote_end_ns) {
         for (uint32_t i = 0; i < attempt->count; i++)
@@ -325,9 +325,9 @@ static enum txn_message message_of(const struct piece *piece)
     return piece->kind == WIRE_OP_EXECUTE ? TXN_EXECUTE : piece->kind == WIRE_OP_PREPARE ? TXN_PREPARE : TXN_RESOLVE;
 }
 
-static void drop(struct attempt *attempt, struct piece *piece)
+static void drop(struct txn_attempt *attempt, struct piece *piece)
 {
-    struct attempt_part *mine = &attempt->mine[piece->txn.part];
+    struct attempt_participant *mine = &attempt->participants[piece->txn.part];
     if (mine->vote == piece)
         mine->vote = NULL;
     if (mine->other == piece)
@@ -337,10 +337,10 @@ static void drop(struct attempt *attempt, struct piece *piece)
 
 void attempt_done(struct piece *piece)
 {
-    struct attempt *attempt = piece->op->attempt;
+    struct txn_attempt *attempt = piece->op->attempt;
     enum txn_message message = message_of(piece);
     uint32_t index = piece->txn.part;
-    struct attempt_part *mine = &attempt->mine[index];
+    struct attempt_participant *mine = &attempt->participants[index];
     drop(attempt, piece);
     if (mine->answer.says == TXN_NO_SESSION)
         mine->lane->session->state = SESSION_DEAD;
@@ -350,13 +350,13 @@ void attempt_done(struct piece *piece)
 
 void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why)
 {
-    struct attempt *attempt = piece->op->attempt;
+    struct txn_attempt *attempt = piece->op->attempt;
     enum txn_message message = message_of(piece);
     uint32_t index = piece->txn.part;
     bool is_vote = message == TXN_PREPARE || message == TXN_EXECUTE;
     bool sent = piece->state != PIECE_WAITING;
     if (attempt->run)
-        run_record_error(attempt->run, attempt->mine[index].conn->node, why);
+        run_record_error(attempt->run, attempt->participants[index].conn->node, why);
     drop(attempt, piece);
     const struct mcomp_txn *txn = attempt->run ? attempt->run->txn : NULL;
     bool moved = why->code == MCOMP_NOT_FOUND && txn && (txn->step || txn->steps); /* the dictionary; the node has done nothing */
@@ -379,11 +379,11 @@ void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struc
 
 void attempt_lost(struct piece *piece, bool unbegun, const struct err *why)
 {
-    struct attempt *attempt = piece->op->attempt;
+    struct txn_attempt *attempt = piece->op->attempt;
     uint32_t index = piece->txn.part;
-    bool is_vote = attempt->mine[index].vote == piece;
+    bool is_vote = attempt->participants[index].vote == piece;
     if (attempt->run)
-        run_record_error(attempt->run, attempt->mine[index].conn->node, why);
+        run_record_error(attempt->run, attempt->participants[index].conn->node, why);
     drop(attempt, piece);
     if (is_vote && unbegun)
         coordinator_on_unsent(&attempt->coordinator, index);

@@ -2,7 +2,7 @@
 /** A transaction on one node: one request and its answer, like a read. What else may happen to it is what attempts are for. */
 #include "client/txn/txn_internal.h"
 
-bool execute_start(struct run *run)
+bool execute_start(struct txn_run *run)
 {
     const struct txn_share *share = &run->txn->shares[0];
     struct op *op = run->op;
@@ -12,7 +12,7 @@ bool execute_start(struct run *run)
         return false;
     piece->length = share->bytes;
     run->lane = lane_acquire(conn);
-    run->state = RUN_EXECUTES;
+    run->state = RUN_FAST_PATH;
     op_set_deadline(op, run_vote_end_ns(run));
     conn_append(conn, piece);
     return true;
@@ -20,7 +20,7 @@ bool execute_start(struct run *run)
 
 /** There is no memory to find out what became of it. The node holds nothing for a transaction that it executes, so nobody else needs to know.
  *  ended: the request is neither waiting nor under way any more. */
-static void give_up(struct run *run, bool ended)
+static void give_up(struct txn_run *run, bool ended)
 {
     struct piece *piece = TAILQ_FIRST(&run->op->pieces);
     bool sent = piece->state != PIECE_WAITING;
@@ -37,7 +37,7 @@ static void give_up(struct run *run, bool ended)
     run_conclude(run);
 }
 
-bool execute_become_attempt(struct run *run, bool ended)
+bool execute_become_attempt(struct txn_run *run, bool ended)
 {
     if (attempt_adopt(run, TAILQ_FIRST(&run->op->pieces)))
         return true;
@@ -54,12 +54,12 @@ static void out_of_memory(struct op *op)
 
 static void done(struct piece *piece)
 {
-    struct run *run = piece->op->run;
+    struct txn_run *run = piece->op->run;
     bool committed = run->answer.says == TXN_COMMITTED;
     if (!committed && run->answer.says != TXN_ABORTED) {
         const struct txn_answer answer = run->answer;
         if (execute_become_attempt(run, true)) {
-            run->attempt->mine[0].answer = answer;
+            run->attempt->participants[0].answer = answer;
             attempt_done(piece);
         }
         return;
@@ -68,7 +68,7 @@ static void done(struct piece *piece)
     run->outcome = committed ? COORDINATOR_COMMITTED : COORDINATOR_ABORTED;
     run->reason = (uint8_t)run->answer.reason;
     run->may_retry = run->answer.reason != LANE_COMPARE;
-    run->blamed = conn->node;
+    run->aborting_node = conn->node;
     piece_drop(piece);
     lane_release(run->lane, true);
     transact_lane_free(conn);

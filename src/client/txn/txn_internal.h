@@ -28,53 +28,53 @@
 #define ATTEMPT_INLINE 2u /* participants stored inline, without an allocation */
 
 /** Client-side state of a participant, parallel to the coordinator_part with the same index. */
-struct attempt_part {
+struct attempt_participant {
     struct conn *conn;
     struct lane *lane;
-    struct piece *vote;  /* PREPARE or EXECUTE in flight, or NULL */
-    struct piece *other; /* latest RESOLVE or DECIDE in flight, or NULL; older ones may exist */
+    struct piece *vote;       /* PREPARE or EXECUTE in flight, or NULL */
+    struct piece *other;      /* latest RESOLVE or DECIDE in flight, or NULL; older ones may exist */
     struct txn_answer answer; /* received, but not yet passed to the coordinator */
 };
 
-struct attempt {
-    struct attempt *next_free;
+struct txn_attempt {
+    struct txn_attempt *next_free;
     struct op *op;
-    struct run *run; /* NULL once the user has the result */
-    struct turn *turn; /* owned, after the run has handed it over; or NULL */
+    struct txn_run *run;           /* NULL once the user has the result */
+    struct txn_turn *turn;         /* position in the conflict queue, owned once the run has handed it over; or NULL */
     struct coordinator coordinator;
-    struct coordinator_part *part; /* this and `mine` have `count` elements; owned unless they point to the inline arrays */
-    struct attempt_part *mine;
+    struct coordinator_part *part; /* this and `participants` have `count` elements; owned unless they point to the inline arrays */
+    struct attempt_participant *participants;
     uint32_t count;
     struct coordinator_part part_inline[ATTEMPT_INLINE];
-    struct attempt_part mine_inline[ATTEMPT_INLINE];
+    struct attempt_participant participants_inline[ATTEMPT_INLINE];
 };
 
-enum run_state { RUN_WAITS, RUN_EXECUTES, RUN_TRIES, RUN_PAUSES, RUN_QUEUES };
+enum run_state { RUN_WAITING_FOR_LANES, RUN_FAST_PATH, RUN_ATTEMPTING, RUN_BACKING_OFF, RUN_QUEUED };
 
-struct run {
+struct txn_run {
     struct op *op;
-    TAILQ_ENTRY(run) waiting; /* WAITS: link in the queue's list of runs that need lanes */
-    struct run *next_free;
+    TAILQ_ENTRY(txn_run) waiting;    /* link in the queue's list of runs that are waiting for lanes */
+    struct txn_run *next_free;
     struct mcomp_txn *txn;
     union {
-        struct lane *lane;       /* EXECUTES */
-        struct attempt *attempt; /* TRIES */
+        struct lane *lane;           /* in state RUN_FAST_PATH */
+        struct txn_attempt *attempt; /* in state RUN_ATTEMPTING */
     };
-    uint64_t deadline_ns; /* the user's deadline */
-    uint64_t pause_ns;    /* PAUSES: end of the backoff. QUEUES: when to stop waiting if no turn has ended */
-    struct turn *turn;    /* owned; NULL if the run need not queue */
-    uint64_t turns_ended; /* QUEUES: number of ended turns at the last check */
+    uint64_t deadline_ns;            /* the user's deadline */
+    uint64_t pause_ns;               /* end of the backoff; in RUN_QUEUED, when to stop waiting if the conflict queue has not advanced */
+    struct txn_turn *turn;           /* owned; position in the conflict queue, or NULL if the run need not queue */
+    uint64_t turns_ended;            /* value of txn_queueing.ended at the last check, in state RUN_QUEUED */
     uint32_t attempts;
-    uint8_t state;        /* enum run_state */
-    bool refused;         /* a node rejected the transaction permanently */
-    bool explained;       /* `why` and `why_node` are set, to the last failure or a node's rejection */
-    bool may_retry;       /* this and the next three fields describe the last attempt */
-    uint8_t outcome;      /* enum coordinator_outcome */
-    uint8_t reason;       /* enum lane_reason */
-    uint32_t blamed;      /* node that aborted */
-    struct txn_answer answer; /* EXECUTES: received, but not yet processed */
-    uint32_t why_node;
-    struct err why;
+    uint8_t state;                   /* enum run_state */
+    bool refused;                    /* a node rejected the transaction permanently */
+    bool has_error;                  /* `error` and `error_node` hold the last failure, or a node's rejection */
+    bool may_retry;                  /* this and the next three fields describe the last attempt */
+    uint8_t outcome;                 /* enum coordinator_outcome */
+    uint8_t reason;                  /* enum lane_reason */
+    uint32_t aborting_node;          /* node that aborted the transaction */
+    struct txn_answer answer;        /* fast path: the response, received but not yet processed */
+    uint32_t error_node;
+    struct err error;
 
     /* Inline storage for the transaction of a fetch-and-add or compare-and-swap, which avoids an allocation. */
     struct mcomp_txn own;
@@ -85,15 +85,16 @@ struct run {
 
 /* ---- txn_run.c ---- */
 
-/** Call when a lane on a node becomes free: starts the first run that is waiting for one. */
+/** Call when a lane on a node becomes free: starts the first transaction that is waiting for one. */
 void transact_lane_free(struct conn *conn);
 
-/** Returns the deadline for a node's vote. For a single node, which may wait for a lock, it is close to the run's deadline. */
-uint64_t run_vote_end_ns(const struct run *run);
+/** Returns the deadline for a node's vote. A single-node transaction may wait for a lock on the node, so its vote may take until shortly before the
+ *  user's deadline. */
+uint64_t run_vote_end_ns(const struct txn_run *run);
 
 /** Records why the run failed. `node` is the node at fault, or MCOMP_NO_NODE. */
-void run_record_error(struct run *run, uint32_t node, const struct err *why);
-#define run_set_error(run, node, ...) ((run)->why_node = (node), (run)->explained = true, (void)err_set(&(run)->why, __VA_ARGS__))
+void run_record_error(struct txn_run *run, uint32_t node, const struct err *reason);
+#define run_set_error(run, node, ...) ((run)->error_node = (node), (run)->has_error = true, (void)err_set(&(run)->error, __VA_ARGS__))
 
 /** Deadline handler of role_run. */
 void run_on_deadline(struct op *op, bool cancelled);
@@ -101,41 +102,41 @@ void run_on_deadline(struct op *op, bool cancelled);
 /* ---- txn_execute.c: fast path for single-node transactions ---- */
 
 /** Sends the transaction. The node must have a free lane. Returns false if out of memory. */
-bool execute_start(struct run *run);
+bool execute_start(struct txn_run *run);
 
 /** Leaves the fast path: hands the request over to a new run->attempt. Set `ended` if the request is no longer queued or in flight. Returns
  *  false if out of memory; the run has then completed and called back. */
-bool execute_become_attempt(struct run *run, bool ended);
+bool execute_become_attempt(struct txn_run *run, bool ended);
 
 /* ---- txn_attempt.c ---- */
 
-/** Starts an attempt of a run. Each of its nodes must have a free lane. Returns false if out of memory. */
-bool attempt_start(struct run *run);
+/** Starts one attempt to commit the transaction. Each of its nodes must have a free lane. Returns false if out of memory. */
+bool attempt_start(struct txn_run *run);
 
-/** Starts an attempt from a request that is already queued or sent in the run's lane. The run must be in state EXECUTES. Returns false,
- *  having changed nothing, if out of memory. */
-bool attempt_adopt(struct run *run, struct piece *piece);
+/** Starts an attempt from a fast-path request that is already queued or sent. The run must be in state RUN_FAST_PATH. Returns false, having changed
+ *  nothing, if out of memory. */
+bool attempt_adopt(struct txn_run *run, struct piece *piece);
 
-/** Lets the attempt continue without the user's memory, after the user has the result. */
-void attempt_detach(struct attempt *attempt);
+/** Drops the attempt's references to the user's buffers, so that it can continue after the user has the result. */
+void attempt_detach(struct txn_attempt *attempt);
 
 /** Abandons all attempts of a queue. */
 void attempts_close(struct mcomp_queue *queue);
 
-/** Returns true if no byte of any vote request has been sent yet. */
-bool attempt_is_unsent(const struct attempt *attempt);
+/** Returns true if no byte of the attempt's Prepare or Execute requests has been sent yet. */
+bool attempt_is_unsent(const struct txn_attempt *attempt);
 
 /** Separates a run from its attempt, once the outcome is known or will not be reported to the user. */
-void run_detach(struct run *run, struct attempt *attempt);
+void run_detach(struct txn_run *run, struct txn_attempt *attempt);
 
 /** Call after run_detach(): completes the run, or schedules another attempt. */
-void run_conclude(struct run *run);
+void run_conclude(struct txn_run *run);
 
-/* Handlers of role_attempt, also used for pieces taken over from a run. In attempt_failed(), NOT_DONE means that the node rejected the
- * request, and MAYBE that its response was inconclusive. */
+/* Callbacks for the requests of an attempt, including those taken over from the fast path. In attempt_failed(), NOT_DONE means that the node rejected
+ * the request, and MAYBE that its response was inconclusive. */
 void attempt_done(struct piece *piece);
-void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *why);
-void attempt_lost(struct piece *piece, bool unbegun, const struct err *why);
+void attempt_failed(struct piece *piece, enum mcomp_outcome outcome, const struct err *reason);
+void attempt_lost(struct piece *piece, bool unsent, const struct err *reason);
 void attempt_on_deadline(struct op *op, bool cancelled);
 
 #endif

@@ -10,7 +10,7 @@
 #include "client/txn/txn_steps.h"
 
 /** NULL: its caller has been told. */
-static struct run *run_of(const struct op *op)
+static struct txn_run *run_of(const struct op *op)
 {
     return op->role == &role_run ? op->run : op->attempt->run;
 }
@@ -23,7 +23,7 @@ static struct lane_id id_of(const struct piece *piece)
 
 /* ---- requests ---- */
 
-static bool fill_participants(struct wire_txn *to, const struct attempt *attempt, struct arena *arena)
+static bool fill_participants(struct wire_txn *to, const struct txn_attempt *attempt, struct arena *arena)
 {
     to->participant_count = attempt->count;
     to->participants = arena_alloc(arena, attempt->count * sizeof *to->participants);
@@ -93,7 +93,7 @@ static uint8_t *encode_steps(uint8_t *out, struct piece *piece, const struct mco
 uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 {
     const struct op *op = piece->op;
-    const struct run *run = run_of(op);
+    const struct txn_run *run = run_of(op);
     struct arena *arena = &op->queue->send_arena;
     struct txn_share *share = &run->txn->shares[piece->txn.part];
     struct lane_id id = id_of(piece);
@@ -114,7 +114,7 @@ uint8_t *txn_encode_vote(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 /** Is this RESOLVE or DECIDE to bring the read data? */
 static bool wants_answer(const struct piece *piece)
 {
-    const struct attempt *attempt = piece->op->attempt;
+    const struct txn_attempt *attempt = piece->op->attempt;
     return attempt->run && !attempt->part[piece->txn.part].answered && (piece->txn.commit || piece->kind != WIRE_OP_DECIDE);
 }
 
@@ -199,12 +199,12 @@ bool txn_handle_response(struct piece *piece, const struct wire_response *respon
 {
     const struct op *op = piece->op;
     const struct wire_txn_result *result = response->txn;
-    struct run *run = run_of(op);
-    struct attempt *attempt = op->role == &role_run ? NULL : op->attempt;
-    struct txn_answer *answer = attempt ? &attempt->mine[piece->txn.part].answer : &run->answer;
+    struct txn_run *run = run_of(op);
+    struct txn_attempt *attempt = op->role == &role_run ? NULL : op->attempt;
+    struct txn_answer *answer = attempt ? &attempt->participants[piece->txn.part].answer : &run->answer;
     if (!answer_of(result, answer))
         return false;
-    lane_record_contact(attempt ? attempt->mine[piece->txn.part].lane : run->lane);
+    lane_record_contact(attempt ? attempt->participants[piece->txn.part].lane : run->lane);
     if (!run || (attempt && attempt->part[piece->txn.part].answered))
         return true;
     struct txn_share *share = &run->txn->shares[piece->txn.part];

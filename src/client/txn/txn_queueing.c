@@ -11,7 +11,7 @@
 #include "client/txn/txn_steps.h"
 
 #define LINE_SHIFT 6u
-#define LINES_MAX 64u /* an item with more lines than this counts as touching all lines */
+#define LINES_MAX 64u /* an item that touches more 64-byte lines than this counts as touching all lines */
 
 /* ---- lines ---- */
 
@@ -30,7 +30,7 @@ static void add_item(struct line_set *lines, const struct txn_item *item)
 }
 _Static_assert(TURN_WORDS * 64 == 1u << 10, "the upper 10 bits of a product choose one");
 
-/** Adds one pseudo-line per step, derived from its key, so that steps on the same key take turns. */
+/** Adds one synthetic line per dictionary or queue step, derived from its key, so that steps on the same key are serialized. */
 static void add_steps(struct line_set *all, struct line_set *changed, const struct txn_steps *steps, const struct txn_share *share)
 {
     for (uint32_t i = 0; steps && i < steps->count; i++) {
@@ -107,7 +107,7 @@ static bool ensure_wake_fd(struct mcomp_queue *queue)
     return fd >= 0;
 }
 
-/** Wakes a queue so that it checks for granted turns. Thread-safe. */
+/** Wakes a queue so that it checks which of its waiting transactions may proceed. Thread-safe. */
 static void wake_queue(const struct mcomp_queue *queue)
 {
     const uint64_t one = 1;
@@ -116,13 +116,13 @@ static void wake_queue(const struct mcomp_queue *queue)
 
 /* ---- turns ---- */
 
-/** Grants and wakes every turn that conflicts with no earlier one, that is, neither changes a line that the other touches. */
+/** Unblocks every waiting transaction that conflicts with no earlier one. Two transactions conflict if one changes a line that the other touches. */
 static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *queue)
 {
     struct line_set all = {0}, changed = {0};
-    for (struct turn *turn = turns->first; turn; turn = turn->next) {
-        if (!atomic_load_explicit(&turn->has_come, memory_order_relaxed) && !lines_overlap(&turn->all, &changed) && !lines_overlap(&turn->changed, &all)) {
-            atomic_store_explicit(&turn->has_come, true, memory_order_release);
+    for (struct txn_turn *turn = turns->first; turn; turn = turn->next) {
+        if (!atomic_load_explicit(&turn->granted, memory_order_relaxed) && !lines_overlap(&turn->all, &changed) && !lines_overlap(&turn->changed, &all)) {
+            atomic_store_explicit(&turn->granted, true, memory_order_release);
             if (turn->queue == queue)
                 op_set_deadline(turn->op, 0);
             else
@@ -133,9 +133,9 @@ static void grant_turns(struct txn_queueing *turns, const struct mcomp_queue *qu
     }
 }
 
-struct turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
+struct txn_turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op)
 {
-    struct turn *turn = calloc(1, sizeof *turn);
+    struct txn_turn *turn = calloc(1, sizeof *turn);
     if (!turn || !ensure_wake_fd(op->queue)) {
         free(turn);
         return NULL;
@@ -161,13 +161,13 @@ struct turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *tx
     return NULL;
 }
 
-void turn_force(struct txn_queueing *turns, struct turn *turn)
+void turn_force(struct txn_queueing *turns, struct txn_turn *turn)
 {
     LOCK_GUARD(&turns->lock);
-    atomic_store_explicit(&turn->has_come, true, memory_order_relaxed);
+    atomic_store_explicit(&turn->granted, true, memory_order_relaxed);
 }
 
-void slice_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue)
+void turn_end(struct txn_queueing *turns, struct txn_turn *turn, struct mcomp_queue *queue)
 {
     pthread_mutex_lock(&turns->lock);
     *(turn->prev ? &turn->prev->next : &turns->first) = turn->next;

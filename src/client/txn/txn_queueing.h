@@ -16,7 +16,8 @@
 
 #define TURN_WORDS 16u                  /* size of a line set, in 64-bit words; lines that hash to the same bit are not distinguished */
 #define TURNS_HOT_NS 1000000000u        /* queueing stops this long after the last conflict */
-#define TURNS_STALL_NS 200000000u  /* a waiter proceeds anyway if no turn ends for this long, since the holder's queue may not be running */
+/* A waiter proceeds anyway if no transaction ahead of it finishes for this long, since that one's queue may not be running. */
+#define TURNS_STALL_NS 200000000u
 
 struct mcomp_queue;
 struct mcomp_txn;
@@ -28,21 +29,21 @@ struct line_set {
 };
 
 /** A transaction's position in the FIFO, from when it starts waiting until all nodes have finished with it. */
-struct turn {
-    struct turn *next, *prev; /* in order of arrival */
+struct txn_turn {
+    struct txn_turn *next, *prev; /* in order of arrival */
     struct mcomp_queue *queue;
-    struct op *op;            /* valid while it waits */
+    struct op *op;                /* valid while the transaction waits */
     struct line_set all, changed;
-    _Atomic bool has_come;
+    _Atomic bool granted;
 };
 
 /** Queueing state of one handle. Thread-safe. */
 struct txn_queueing {
     _Atomic uint64_t until_ns; /* monotonic time at which queueing stops, or 0 if there has been no conflict */
-    _Atomic uint64_t ended;    /* number of turns that have ended */
+    _Atomic uint64_t ended;    /* number of queued transactions that have finished */
     pthread_mutex_t lock;      /* guards the fields below; held for one pass over the waiters */
-    struct turn *first, *last;
-    struct line_set hot;     /* lines on which conflicts have occurred */
+    struct txn_turn *first, *last;
+    struct line_set hot;       /* lines on which conflicts have occurred */
 };
 
 /** Records that the transaction had a conflict on `node`. */
@@ -50,13 +51,13 @@ void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp
 
 /** Queues a transaction behind all others that touch the same contended lines. Returns NULL if it need not queue, or if out of memory. When
  *  its turn is granted, the operation's deadline fires if its own queue granted it; otherwise the queue's wake_fd becomes readable. */
-struct turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op);
+struct txn_turn *turn_enqueue(struct txn_queueing *turns, const struct mcomp_txn *txn, struct op *op);
 
-/** Grants a turn although others are ahead of it. */
-void turn_force(struct txn_queueing *turns, struct turn *turn);
+/** Lets a queued transaction proceed although others are ahead of it. */
+void turn_force(struct txn_queueing *turns, struct txn_turn *turn);
 
-/** Ends and frees a turn, and grants the next ones. `queue` is the queue that the caller is running. */
-void slice_end(struct txn_queueing *turns, struct turn *turn, struct mcomp_queue *queue);
+/** Removes a transaction from the FIFO, frees `turn`, and unblocks the next ones. `queue` is the queue that the caller is running. */
+void turn_end(struct txn_queueing *turns, struct txn_turn *turn, struct mcomp_queue *queue);
 
 static inline bool txn_queueing_is_active(const struct txn_queueing *turns, uint64_t now_ns)
 {

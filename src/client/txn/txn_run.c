@@ -12,9 +12,9 @@
 
 /* ---- memory ---- */
 
-static struct run *take_run(struct mcomp_queue *queue)
+static struct txn_run *take_run(struct mcomp_queue *queue)
 {
-    struct run *run = queue->free_runs;
+    struct txn_run *run = queue->free_runs;
     if (run)
         queue->free_runs = run->next_free;
     else
@@ -22,7 +22,7 @@ static struct run *take_run(struct mcomp_queue *queue)
     return run;
 }
 
-static void give_run(struct run *run)
+static void give_run(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     run->txn->under_way = false;
@@ -35,11 +35,11 @@ void transact_close(struct mcomp_queue *queue)
     attempts_close(queue);
     for (uint32_t i = 0; i < queue->used_count; i++)
         sessions_close(queue->conns[queue->used_nodes[i]]);
-    for (struct run *run = queue->free_runs, *next; run; run = next) {
+    for (struct txn_run *run = queue->free_runs, *next; run; run = next) {
         next = run->next_free;
         free(run);
     }
-    for (struct attempt *attempt = queue->free_attempts, *next; attempt; attempt = next) {
+    for (struct txn_attempt *attempt = queue->free_attempts, *next; attempt; attempt = next) {
         next = attempt->next_free;
         free(attempt);
     }
@@ -47,7 +47,7 @@ void transact_close(struct mcomp_queue *queue)
 
 /* ---- waiting for lanes ---- */
 
-static bool uses(const struct run *run, uint32_t node)
+static bool uses(const struct txn_run *run, uint32_t node)
 {
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         if (run->txn->shares[i].node == node)
@@ -57,31 +57,31 @@ static bool uses(const struct run *run, uint32_t node)
 }
 
 /** All nodes have a free lane for it. Otherwise sessions are being opened, at all nodes at once. */
-static inline bool has_lanes(struct mcomp_queue *queue, const struct run *run)
+static inline bool has_lanes(struct mcomp_queue *queue, const struct txn_run *run)
 {
     bool all = true;
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = conn_get(queue, run->txn->shares[i].node);
-        all = conn && lane_is_free(conn) && all;
+        all = conn && conn_has_free_lane(conn) && all;
     }
     return all;
 }
 
 /** After has_lanes(): when to try again of ourselves, because at some node no session is being opened; NEVER: a session will come; 0: memory is
  *  too short to open one. */
-static uint64_t retry_ns(const struct mcomp_queue *queue, const struct run *run)
+static uint64_t retry_ns(const struct mcomp_queue *queue, const struct txn_run *run)
 {
     uint64_t at_ns = NEVER;
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = queue->conns[run->txn->shares[i].node];
-        if (conn && (sessions_pending_request(conn) || lane_is_free(conn)))
+        if (conn && (sessions_pending_request(conn) || conn_has_free_lane(conn)))
             continue;
         at_ns = earlier(at_ns, conn ? sessions_retry_ns(conn) : 0);
     }
     return at_ns;
 }
 
-uint64_t run_vote_end_ns(const struct run *run)
+uint64_t run_vote_end_ns(const struct txn_run *run)
 {
     uint64_t now_ns = run->op->queue->now_ns;
     if (run->txn->share_count > 1)
@@ -92,23 +92,23 @@ uint64_t run_vote_end_ns(const struct run *run)
     return run->deadline_ns - (left_ns / 4 < VOTE_MARGIN_NS ? left_ns / 4 : VOTE_MARGIN_NS);
 }
 
-void run_record_error(struct run *run, uint32_t node, const struct err *why)
+void run_record_error(struct txn_run *run, uint32_t node, const struct err *why)
 {
-    run->why = *why;
-    run->why_node = node;
-    run->explained = true;
+    run->error = *why;
+    run->error_node = node;
+    run->has_error = true;
 }
 
 /** Fails the run with the error that run_set_error() has set. Nothing may be in flight. */
-static void fail_soon(struct run *run)
+static void fail_soon(struct txn_run *run)
 {
     run->refused = true;
-    run->state = RUN_PAUSES;
+    run->state = RUN_BACKING_OFF;
     run->pause_ns = 0;
     op_set_deadline(run->op, 0); /* the next run of the queue ends it */
 }
 
-static void out_of_memory(struct run *run)
+static void out_of_memory(struct txn_run *run)
 {
     run_set_error(run, MCOMP_NO_NODE, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     fail_soon(run);
@@ -116,7 +116,7 @@ static void out_of_memory(struct run *run)
 
 /** Fails the run and returns false if it exceeds the max_message of a node, which may be less than ours. That node would close the connection at each
  *  attempt. */
-static bool fits_nodes(struct run *run)
+static bool fits_nodes(struct txn_run *run)
 {
     const struct mcomp_txn *txn = run->txn;
     for (const struct txn_share *share = txn->shares; share < txn->shares + txn->share_count; share++) {
@@ -134,7 +134,7 @@ static bool fits_nodes(struct run *run)
 }
 
 /** A node has just refused a session, and will not be asked for one yet. */
-static void explain_pause(struct run *run)
+static void explain_pause(struct txn_run *run)
 {
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         const struct conn *conn = run->op->queue->conns[run->txn->shares[i].node];
@@ -147,36 +147,36 @@ void transact_resume_unblocked(struct mcomp_queue *queue)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (op->used && op->role == &role_run && op->run->state == RUN_QUEUES && atomic_load_explicit(&op->run->turn->has_come, memory_order_acquire))
+        if (op->used && op->role == &role_run && op->run->state == RUN_QUEUED && atomic_load_explicit(&op->run->turn->granted, memory_order_acquire))
             op_set_deadline(op, 0);
     }
 }
 
 /** False: it waits until those of the handle that touch the same words are through. */
-static bool may_go(struct run *run)
+static bool may_go(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     struct txn_queueing *turns = &queue->grid->turns;
     if (!run->turn && txn_queueing_is_active(turns, queue->now_ns) && run->txn->attempts == 0)
         run->turn = turn_enqueue(turns, run->txn, run->op);
-    if (!run->turn || atomic_load_explicit(&run->turn->has_come, memory_order_acquire))
+    if (!run->turn || atomic_load_explicit(&run->turn->granted, memory_order_acquire))
         return true;
     uint64_t ended = atomic_load_explicit(&turns->ended, memory_order_relaxed);
-    if (run->state != RUN_QUEUES || ended != run->turns_ended) {
+    if (run->state != RUN_QUEUED || ended != run->turns_ended) {
         run->turns_ended = ended;
         run->pause_ns = queue->now_ns + TURNS_STALL_NS;
     } else if (queue->now_ns >= run->pause_ns) {
         turn_force(turns, run->turn);
         return true;
     }
-    run->state = RUN_QUEUES;
+    run->state = RUN_QUEUED;
     run->reason = LANE_BUSY; /* should its time be over first */
     TRACE(queue, "transaction: waits for earlier ones on the same bytes");
     op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
     return false;
 }
 
-static void try(struct run *run)
+static void try(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     if (run->txn->share_count > 1 && !may_go(run))
@@ -187,9 +187,9 @@ static void try(struct run *run)
             out_of_memory(run);
             return;
         }
-        run->state = run->pause_ns == NEVER ? RUN_WAITS : RUN_PAUSES;
+        run->state = run->pause_ns == NEVER ? RUN_WAITING_FOR_LANES : RUN_BACKING_OFF;
         TRACE(queue, "transaction: waits for a session");
-        if (run->state == RUN_WAITS)
+        if (run->state == RUN_WAITING_FOR_LANES)
             TAILQ_INSERT_TAIL(&queue->waiting, run, waiting);
         else
             explain_pause(run);
@@ -206,7 +206,7 @@ static void try(struct run *run)
 }
 
 /** Try a run that waits, unless it still does so with reason: a session is coming. Else nobody would ever wake it. Returns whether it has begun. */
-static bool try_waiting(struct mcomp_queue *queue, struct run *run)
+static bool try_waiting(struct mcomp_queue *queue, struct txn_run *run)
 {
     bool has_all = has_lanes(queue, run);
     if (!has_all && retry_ns(queue, run) == NEVER)
@@ -218,7 +218,7 @@ static bool try_waiting(struct mcomp_queue *queue, struct run *run)
 
 static void lanes_came(struct mcomp_queue *queue)
 {
-    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+    for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
         next = TAILQ_NEXT(run, waiting);
         (void)try_waiting(queue, run);
     }
@@ -227,29 +227,29 @@ static void lanes_came(struct mcomp_queue *queue)
 void transact_lane_free(struct conn *conn)
 {
     struct mcomp_queue *queue = conn->queue;
-    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+    for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
         next = TAILQ_NEXT(run, waiting);
         if (uses(run, conn->node) && try_waiting(queue, run))
             return;
     }
 }
 
-static void pause_run(struct run *run)
+static void pause_run(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
-    run->state = RUN_PAUSES;
+    run->state = RUN_BACKING_OFF;
     TRACE(queue, "transaction: pauses");
     run->pause_ns = queue->now_ns + coordinator_pause_ns(run->attempts ? run->attempts : 1, queue_random(queue));
     op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
 }
 
-static void finish(struct run *run, enum mcomp_txn_outcome outcome);
+static void finish(struct txn_run *run, enum mcomp_txn_outcome outcome);
 
 static void no_session(struct mcomp_queue *queue, struct conn *conn)
 {
     const struct err *why = sessions_error(conn);
     bool for_good = why->code != MCOMP_RESOURCE_EXHAUSTED && why->code != MCOMP_UNAVAILABLE;
-    for (struct run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
+    for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run; run = next) {
         next = TAILQ_NEXT(run, waiting);
         if (!uses(run, conn->node))
             continue;
@@ -259,7 +259,7 @@ static void no_session(struct mcomp_queue *queue, struct conn *conn)
             finish(run, MCOMP_TXN_NOT_DONE); /* calls back, which may submit more, at the end of the list */
             continue;
         }
-        run->state = RUN_PAUSES;
+        run->state = RUN_BACKING_OFF;
         run->pause_ns = sessions_retry_ns(conn);
         op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
     }
@@ -286,24 +286,24 @@ void run_refuse(const struct submission *wanted, struct mcomp_error *error)
     txn_spans(wanted->txn, MCOMP_NOT_DONE, error);
 }
 
-static struct run *new_run(struct op *op, const struct submission *wanted)
+static struct txn_run *new_run(struct op *op, const struct submission *wanted)
 {
-    struct run *run = take_run(op->queue);
+    struct txn_run *run = take_run(op->queue);
     if (!run)
         return NULL;
     op->run = run;
     run->op = op;
     run->deadline_ns = wanted->deadline_ns;
     run->attempts = 0;
-    run->refused = run->explained = false;
-    run->state = RUN_PAUSES;
+    run->refused = run->has_error = false;
+    run->state = RUN_BACKING_OFF;
     run->turn = NULL;
     run->reason = LANE_REASON_NONE; /* its time may be over before the first attempt */
-    run->blamed = MCOMP_NO_NODE;
+    run->aborting_node = MCOMP_NO_NODE;
     return run;
 }
 
-static void begin(struct run *run, struct mcomp_txn *txn)
+static void begin(struct txn_run *run, struct mcomp_txn *txn)
 {
     struct mcomp_queue *queue = run->op->queue;
     run->txn = txn;
@@ -321,14 +321,14 @@ static void begin(struct run *run, struct mcomp_txn *txn)
 
 bool run_plan(struct op *op, const struct submission *wanted)
 {
-    struct run *run = new_run(op, wanted);
+    struct txn_run *run = new_run(op, wanted);
     if (run)
         begin(run, wanted->txn);
     return run;
 }
 
 /** A word's transaction, without any memory but the run's. */
-static struct mcomp_txn *own_txn(struct run *run)
+static struct mcomp_txn *own_txn(struct txn_run *run)
 {
     struct mcomp_txn *txn = &run->own;
     txn_init(txn, run->op->queue->grid);
@@ -340,7 +340,7 @@ static struct mcomp_txn *own_txn(struct run *run)
 
 bool run_plan_add(struct op *op, const struct submission *wanted)
 {
-    struct run *run = new_run(op, wanted);
+    struct txn_run *run = new_run(op, wanted);
     if (!run)
         return false;
     struct mcomp_txn *txn = own_txn(run);
@@ -352,7 +352,7 @@ bool run_plan_add(struct op *op, const struct submission *wanted)
 
 bool run_plan_swap(struct op *op, const struct submission *wanted)
 {
-    struct run *run = new_run(op, wanted);
+    struct txn_run *run = new_run(op, wanted);
     if (!run)
         return false;
     struct mcomp_txn *txn = own_txn(run);
@@ -370,17 +370,17 @@ bool run_plan_swap(struct op *op, const struct submission *wanted)
 /* ---- the end ---- */
 
 /** Nothing may be used of the run after this. */
-static void finish(struct run *run, enum mcomp_txn_outcome outcome)
+static void finish(struct txn_run *run, enum mcomp_txn_outcome outcome)
 {
     struct op *op = run->op;
     struct mcomp_txn *txn = run->txn;
     if (run->turn)
-        slice_end(&op->queue->grid->turns, run->turn, op->queue);
+        turn_end(&op->queue->grid->turns, run->turn, op->queue);
     txn->result.outcome = outcome;
     txn->result.attempts = run->attempts;
     if (outcome != MCOMP_TXN_COMMITTED) {
-        MC_ASSERT(run->explained);
-        op_record_failure(op, run->why_node == MCOMP_NO_NODE ? NULL : op->queue->conns[run->why_node], &run->why);
+        MC_ASSERT(run->has_error);
+        op_record_failure(op, run->error_node == MCOMP_NO_NODE ? NULL : op->queue->conns[run->error_node], &run->error);
     }
     struct mcomp_error *error = op->status == MCOMP_OK ? NULL : op_error(op);
     if (error)
@@ -400,7 +400,7 @@ static bool has_answer(const struct mcomp_txn *txn, struct txn_share *share)
 }
 
 /** It is committed, and a node that the caller wants an answer of had forgotten it before it could be asked. */
-static void find_lost_answer(struct run *run, const struct attempt *attempt)
+static void find_lost_answer(struct txn_run *run, const struct txn_attempt *attempt)
 {
     for (uint32_t i = 0; i < attempt->count; i++) {
         if (attempt->part[i].answered || !has_answer(run->txn, &run->txn->shares[i]))
@@ -411,15 +411,15 @@ static void find_lost_answer(struct run *run, const struct attempt *attempt)
     }
 }
 
-void run_detach(struct run *run, struct attempt *attempt)
+void run_detach(struct txn_run *run, struct txn_attempt *attempt)
 {
     const struct coordinator *coordinator = &attempt->coordinator;
     run->outcome = (uint8_t)coordinator->outcome;
     run->reason = (uint8_t)coordinator->reason;
-    run->blamed = attempt->part[coordinator->part_aborted].who.node;
+    run->aborting_node = attempt->part[coordinator->part_aborted].who.node;
     run->may_retry = coordinator_may_retry(coordinator);
     for (uint32_t i = 0; i < attempt->count && run->outcome == COORDINATOR_UNKNOWN; i++) {
-        struct attempt_part *mine = &attempt->mine[i];
+        struct attempt_participant *mine = &attempt->participants[i];
         struct piece *piece = mine->other ? mine->other : mine->vote;
         if (attempt->part[i].state != PART_ASKED || !piece)
             continue;
@@ -439,7 +439,7 @@ void run_detach(struct run *run, struct attempt *attempt)
 }
 
 /** A swap that found another value says which, as long as the node tells it. */
-static bool take_found(struct run *run)
+static bool take_found(struct txn_run *run)
 {
     if (run->txn != &run->own)
         return true;
@@ -449,7 +449,7 @@ static bool take_found(struct run *run)
     return true;
 }
 
-static void compare_failed(struct run *run)
+static void compare_failed(struct txn_run *run)
 {
     if (run->txn == &run->own) {
         finish(run, MCOMP_TXN_COMMITTED); /* to who asked for a swap, that is a success */
@@ -462,7 +462,7 @@ static void compare_failed(struct run *run)
     }
     if (run->txn->steps && run->txn->steps->refusal) {
         run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "change %" PRIu32 " of a dictionary or queue was refused: %s; nothing was changed",
-                run->txn->steps->refused, run->txn->steps->why);
+                run->txn->steps->refused, run->txn->steps->refusal_text);
         finish(run, MCOMP_TXN_COMPARE_FAILED);
         return;
     }
@@ -473,12 +473,12 @@ static void compare_failed(struct run *run)
     if (run->txn->judged)
         run_set_error(run, MCOMP_NO_NODE, MCOMP_ABORTED, "compare %" PRIu32 " found other bytes; nothing was changed", first);
     else
-        run_set_error(run, run->blamed, MCOMP_ABORTED, "a compare found other bytes, but the node did not say which; nothing was changed");
+        run_set_error(run, run->aborting_node, MCOMP_ABORTED, "a compare found other bytes, but the node did not say which; nothing was changed");
     finish(run, MCOMP_TXN_COMPARE_FAILED);
 }
 
 /** Nothing was done, and there will be no other attempt. */
-static void give_up(struct run *run)
+static void give_up(struct txn_run *run)
 {
     bool conflict = run->reason == LANE_BUSY || run->reason == LANE_FROZEN || run->reason == LANE_FORCED;
     if (run->refused) {
@@ -488,14 +488,14 @@ static void give_up(struct run *run)
         finish(run, MCOMP_TXN_CONFLICT);
     } else {
         if (run->reason == LANE_MEMORY)
-            run_set_error(run, run->blamed, MCOMP_RESOURCE_EXHAUSTED, "no room for the transaction; attempts: %" PRIu32, run->attempts);
-        else if (!run->explained)
-            run_set_error(run, run->blamed, MCOMP_UNAVAILABLE, "the session was lost, or requests failed; attempts: %" PRIu32, run->attempts);
+            run_set_error(run, run->aborting_node, MCOMP_RESOURCE_EXHAUSTED, "no room for the transaction; attempts: %" PRIu32, run->attempts);
+        else if (!run->has_error)
+            run_set_error(run, run->aborting_node, MCOMP_UNAVAILABLE, "the session was lost, or requests failed; attempts: %" PRIu32, run->attempts);
         finish(run, MCOMP_TXN_NOT_DONE);
     }
 }
 
-void run_conclude(struct run *run)
+void run_conclude(struct txn_run *run)
 {
     const struct mcomp_txn *txn = run->txn;
     uint64_t now_ns = run->op->queue->now_ns;
@@ -504,10 +504,10 @@ void run_conclude(struct run *run)
         return;
     }
     if (run->outcome == COORDINATOR_UNKNOWN) {
-        if (!run->explained)
+        if (!run->has_error)
             run_set_error(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "the outcome is still unknown after %" PRIu32 " ms", run->op->timeout_ms);
-        else if (run->why.code == MCOMP_NOT_FOUND || run->why.code == MCOMP_ABORTED) /* of a repetition; callers take these to mean that nothing was done */
-            run_set_error(run, run->why_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
+        else if (run->error.code == MCOMP_NOT_FOUND || run->error.code == MCOMP_ABORTED) /* of a repetition; callers take these to mean that nothing was done */
+            run_set_error(run, run->error_node, MCOMP_UNAVAILABLE, "it may have been done: the answer was lost, and regions of the node have changed since");
         finish(run, MCOMP_TXN_UNKNOWN);
         return;
     }
@@ -522,12 +522,12 @@ void run_conclude(struct run *run)
         return;
     }
     if (run->reason == LANE_BUSY && txn->share_count > 1)
-        txn_queueing_record_conflict(&run->op->queue->grid->turns, txn, run->blamed, now_ns);
+        txn_queueing_record_conflict(&run->op->queue->grid->turns, txn, run->aborting_node, now_ns);
     pause_run(run);
 }
 
 /** Why it still waits for a lane. */
-static void explain_waiting(struct run *run)
+static void explain_waiting(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
@@ -540,17 +540,17 @@ static void explain_waiting(struct run *run)
         run_record_error(run, conn->node, &why);
         return;
     }
-    if (!run->explained)
+    if (!run->has_error)
         run_set_error(run, MCOMP_NO_NODE, MCOMP_DEADLINE_EXCEEDED, "timed out after %" PRIu32 " ms waiting for a session", run->op->timeout_ms);
 }
 
-static void cancel(struct run *run)
+static void cancel(struct txn_run *run)
 {
-    if (run->state == RUN_EXECUTES && !execute_become_attempt(run, false))
+    if (run->state == RUN_FAST_PATH && !execute_become_attempt(run, false))
         return;
-    struct attempt *attempt = run->state == RUN_TRIES ? run->attempt : NULL;
+    struct txn_attempt *attempt = run->state == RUN_ATTEMPTING ? run->attempt : NULL;
     bool unsent = !attempt || attempt_is_unsent(attempt);
-    if (run->state == RUN_WAITS)
+    if (run->state == RUN_WAITING_FOR_LANES)
         TAILQ_REMOVE(&run->op->queue->waiting, run, waiting);
     if (attempt)
         run_detach(run, attempt);
@@ -559,14 +559,14 @@ static void cancel(struct run *run)
 }
 
 /** The session that was asked for its sake is not wanted any more, if nobody else waits for it. */
-static void stop_waiting(struct run *run)
+static void stop_waiting(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
     TAILQ_REMOVE(&queue->waiting, run, waiting);
     for (uint32_t i = 0; i < run->txn->share_count; i++) {
         struct conn *conn = queue->conns[run->txn->shares[i].node];
         bool wanted = false;
-        const struct run *other;
+        const struct txn_run *other;
         TAILQ_FOREACH(other, &queue->waiting, waiting)
             wanted = wanted || (conn && uses(other, conn->node));
         if (conn && !wanted)
@@ -576,17 +576,17 @@ static void stop_waiting(struct run *run)
 
 void run_on_deadline(struct op *op, bool cancelled)
 {
-    struct run *run = op->run;
+    struct txn_run *run = op->run;
     uint64_t now_ns = op->queue->now_ns;
     if (cancelled) {
         cancel(run);
-    } else if (run->state == RUN_EXECUTES) {
+    } else if (run->state == RUN_FAST_PATH) {
         if (execute_become_attempt(run, false))
             attempt_on_deadline(run->attempt->op, false);
-    } else if (run->state == RUN_WAITS) {
+    } else if (run->state == RUN_WAITING_FOR_LANES) {
         explain_waiting(run);
         stop_waiting(run);
-        finish(run, run->why.code == MCOMP_ABORTED ? MCOMP_TXN_CONFLICT : MCOMP_TXN_NOT_DONE);
+        finish(run, run->error.code == MCOMP_ABORTED ? MCOMP_TXN_CONFLICT : MCOMP_TXN_NOT_DONE);
     } else if (run->txn->share_count == 0) {
         finish(run, MCOMP_TXN_COMMITTED);
     } else if (run->refused || now_ns >= run->deadline_ns) {

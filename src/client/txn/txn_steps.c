@@ -70,8 +70,8 @@ static bool is_first_in_region(const struct txn_steps *steps, uint32_t number)
     return true;
 }
 
-/** Sets step_bytes of each share, and checks the total. A node closes the connection of a client that sends more than max_message. */
-static enum mcomp_status check_bytes(struct mcomp_txn *txn, struct mcomp_error *error)
+/** Computes the size of each node's steps, and checks the size of each request. A node closes the connection of a client that sends more than max_message. */
+static enum mcomp_status check_request_sizes(struct mcomp_txn *txn, struct mcomp_error *error)
 {
     const struct txn_steps *steps = txn->steps;
     uint64_t max_message = txn->grid->config.server.max_message;
@@ -103,10 +103,10 @@ enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *er
     }
     if (txn->wait_ms)
         return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a transaction that changes dictionaries or queues cannot wait");
-    return check_bytes(txn, error);
+    return check_request_sizes(txn, error);
 }
 
-/** Returns the index of the share's next step at or after `number`, or steps->count if there is none. */
+/** Returns the index of the next step on the share's node, at or after `number`, or steps->count if there is none. */
 static uint32_t next_step_index(const struct txn_steps *steps, const struct txn_share *share, uint32_t number)
 {
     while (number < steps->count && steps->step[number].node != share->node)
@@ -132,7 +132,7 @@ bool txn_steps_are_stale(struct mcomp_txn *txn, enum mcomp_status status)
 
 /* ---- the request ---- */
 
-/** The protobuf request for one share, with storage for its submessages. */
+/** The protobuf request for one node's share of a transaction, with storage for its submessages. */
 struct share_request {
     Mcomp__V1__Request request;
     Mcomp__V1__Execute execute;
@@ -195,7 +195,7 @@ static void *put_items_of_kind(struct share_request *message, struct txn_share *
     return list;
 }
 
-/** Adds the share's steps to the request. Returns false if out of memory. */
+/** Adds the steps on the share's node to the request. Returns false if out of memory. */
 static bool put_steps(struct share_request *message, const struct txn_steps *steps, const struct txn_share *share)
 {
     for (uint32_t i = next_step_index(steps, share, 0); i < steps->count; i = next_step_index(steps, share, i + 1)) {
@@ -204,7 +204,7 @@ static bool put_steps(struct share_request *message, const struct txn_steps *ste
             return false;
         if (step->part)
             mcomp__v1__part__free_unpacked(step->part, NULL);
-        message->part[i] = dict_part_message(&steps->step[i].part);
+        message->part[i] = dict_part_to_message(&steps->step[i].part);
         step->part = &message->part[i];
         message->steps[message->items.n_steps++] = step;
     }
@@ -250,7 +250,7 @@ static void put_id(Mcomp__V1__TransactionId *to, const struct lane_id *id)
 }
 
 /** Sets up the request as an Execute or a Prepare. Returns false if out of memory. */
-static bool put_vote(struct share_request *message, const struct txn_vote *vote)
+static bool build_vote_request(struct share_request *message, const struct txn_vote *vote)
 {
     uint32_t count = vote->participant_count;
     put_id(&message->id, &vote->id);
@@ -291,7 +291,7 @@ uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, 
     message->request.region_epoch = region_io_epoch_to_send(txn, share->node);
     message->execute.id = message->prepare.id = &message->id;
     message->execute.items = message->prepare.items = &message->items;
-    if (put_vote(message, vote) && put_share(message, txn, share))
+    if (build_vote_request(message, vote) && put_share(message, txn, share))
         frame = malloc(FRAME_HEADER_BYTES + mcomp__v1__request__get_packed_size(&message->request));
     if (frame)
         *bytes = (uint32_t)(wire_put_message(frame, &message->request.base) - frame);
@@ -342,7 +342,8 @@ bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *shar
         return count_share_steps(steps, share) == 1 && decode_step_result(steps, first, result->step.data, result->step.bytes);
     if (answer->bytes < share->answer_bytes)
         return false;
-    struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes}; /* the response to a Resolve */
+    /* The result came in a Resolve response, where the steps' results follow the items' data. */
+    struct varint_cursor in = {answer->data + share->answer_bytes, answer->data + answer->bytes};
     answer->bytes = share->answer_bytes;
     for (; number < steps->count; number = next_step_index(steps, share, number + 1)) {
         uint64_t bytes;
@@ -373,7 +374,7 @@ bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *s
         number = next_step_index(steps, share, number + 1);
     steps->refusal = result->refusal;
     steps->refused = number;
-    steps->why = describe_refusal(result->refusal);
+    steps->refusal_text = describe_refusal(result->refusal);
     return number < steps->count;
 }
 

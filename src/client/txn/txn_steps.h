@@ -10,10 +10,10 @@
 /** One step of a transaction. */
 struct txn_step {
     struct structure_location *location; /* borrowed */
-    uint32_t hash;          /* location_hash_key() of its key, or 0 if it has none */
-    struct wire_part part;  /* location used in the last commit */
-    uint32_t node;          /* node of that part */
-    uint8_t *message;       /* owned; encoded Step, whose `part` is replaced when it is sent */
+    uint32_t hash;           /* location_hash_key() of its key, or 0 if it has none */
+    struct wire_part part;   /* location used in the last commit */
+    uint32_t node;           /* node of that part */
+    uint8_t *message;        /* owned; encoded Step, whose `part` is replaced when it is sent */
     size_t bytes;
     struct mcomp_value *sum; /* receives the result of an add; may be NULL */
     uint64_t *number;        /* receives the number of a new job or log entry; may be NULL */
@@ -22,8 +22,8 @@ struct txn_step {
 struct txn_steps {
     uint32_t count, capacity, refused; /* `refused` is the index of the refused step, if any */
     int refusal;                       /* Mcomp__V1__Refusal of the last commit */
-    const char *why;                   /* human-readable form of `refusal` */
-    bool out_of_memory;                 /* committed, but there was no memory to return a sum */
+    const char *refusal_text;          /* human-readable form of `refusal` */
+    bool out_of_memory;                /* committed, but there was no memory to return a sum */
     struct txn_step *step;             /* owned */
 };
 
@@ -31,10 +31,10 @@ struct txn_steps {
  *  or is too large; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status txn_steps_locate(struct mcomp_txn *txn, struct mcomp_error *error);
 
-/** Returns true if any step is on the share's node. */
+/** Returns true if any step is on the node of `share`, which is one node's part of the transaction. */
 bool txn_steps_in_share(const struct txn_steps *steps, const struct txn_share *share);
 
-/** Parameters of a request for a vote. */
+/** Parameters of an Execute or Prepare request. */
 struct txn_vote {
     struct lane_id id;
     uint64_t request;
@@ -43,10 +43,10 @@ struct txn_vote {
     const struct lane_participant *participants;
 };
 
-/** Encodes an Execute or Prepare with the share's steps and items, into a new allocation. Returns NULL if out of memory. */
+/** Encodes an Execute or Prepare with one node's steps and items, into a new allocation. Returns NULL if out of memory. */
 uint8_t *txn_steps_encode(const struct mcomp_txn *txn, struct txn_share *share, const struct txn_vote *vote, uint32_t *bytes);
 
-/** Stores the results of the share's steps, and sets *answer to the data that its items read. Returns false if the response is malformed. */
+/** Stores the results of one node's steps, and sets *answer to the data that its items read. Returns false if the response is malformed. */
 bool txn_steps_handle_result(struct mcomp_txn *txn, const struct txn_share *share, const struct wire_txn_result *result, struct wire_blob *answer);
 
 /** Records that the share's node refused a step. Returns false if the response is malformed. */

@@ -3,27 +3,27 @@
 
 #include <stdlib.h>
 
-#define TIMEOUT_TICKS_MIN 2u /* The first tick may come almost immediately. */
+#define TIMEOUT_TICKS_MIN 2u /* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
 
 /** The leader's view of one process. */
-struct process {
-    uint64_t last_token;  /* Newest token that the process has echoed, or 0. */
-    uint64_t required_token; /* Token that the partner must echo (or exceed) before this process is demoted or removed. 0 if neither is pending. */
-    uint32_t idle_ticks; /* Ticks since its last poll. */
+struct process_state {
+    uint64_t last_token;           /* Newest token that the process has echoed, or 0. */
+    uint64_t required_token;  /* Token that the node's other process must echo (or exceed) before this one is demoted or removed, or 0 if neither is pending. */
+    uint32_t idle_ticks;           /* Ticks since its last poll. */
     bool has_copy;
     uint64_t generation;
-    enum council_kind wish;
-    uint64_t seen, start; /* Sent with the proposal. */
+    enum council_kind proposal;
+    uint64_t seen_entry, start_id; /* Sent with the proposal; see struct council_poll_request. */
 };
 
 struct node_state {
-    struct process process[2];
-    uint64_t entry;   /* The row's entry that the required tokens refer to. */
-    enum council_side newer; /* For the first primary: the side with the newer copy. */
-    uint64_t newer_since;    /* Token that side must echo (or exceed), or 0 if the side is not known yet. */
-    bool in_flight;  /* An entry for this node is in flight. */
-    uint64_t last;    /* The row's `last` when that entry was proposed. */
-    uint32_t waited;  /* Ticks since that entry was proposed. */
+    struct process_state process[2];
+    uint64_t entry;          /* Value of council_row.entry to which the required tokens refer. */
+    enum council_side newer; /* Side with the newer copy; used to choose the node's first primary. */
+    uint64_t newer_since;    /* Token that the `newer` side must echo (or exceed), or 0 if that side is not known yet. */
+    bool in_flight;          /* A log entry for this node has been proposed, but not applied yet. */
+    uint64_t last;           /* Value of council_row.last when the entry in flight was proposed. */
+    uint32_t waited;         /* Ticks since the entry in flight was proposed. */
 };
 
 struct council_leader {
@@ -62,7 +62,7 @@ uint64_t council_leader_next_token(struct council_leader *leader)
 
 /* ---- processes ---- */
 
-static bool is_unresponsive(const struct council_leader *leader, const struct process *process)
+static bool is_unresponsive(const struct council_leader *leader, const struct process_state *process)
 {
     return process->idle_ticks >= leader->timeout_ticks;
 }
@@ -72,8 +72,8 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     if (poll->node >= leader->nodes)
         return true;
     struct node_state *state = &leader->state[poll->node];
-    struct process *process = &state->process[poll->side];
-    uint64_t word = poll->word - leader->random;
+    struct process_state *process = &state->process[poll->side];
+    uint64_t word = poll->token - leader->random;
     if (word == 0 || word > leader->token_count || word < process->last_token)
         return false;
     /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout too. */
@@ -83,10 +83,10 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     process->idle_ticks = 0;
     process->has_copy = poll->has_copy;
     process->generation = poll->generation;
-    process->seen = poll->seen;
-    process->start = poll->start;
-    bool has_started = poll->wish == COUNCIL_START && table->row[poll->node].start[poll->side] == poll->start;
-    process->wish = has_started ? COUNCIL_NOTHING : poll->wish;
+    process->seen_entry = poll->seen_entry;
+    process->start_id = poll->start_id;
+    bool has_started = poll->proposal == COUNCIL_START && table->row[poll->node].start_id[poll->side] == poll->start_id;
+    process->proposal = has_started ? COUNCIL_NOTHING : poll->proposal;
     return true;
 }
 
@@ -108,23 +108,23 @@ void council_leader_tick(struct council_leader *leader)
 
 /* ---- entries ---- */
 
-static bool is_starting(const struct process *process, const struct council_row *row, enum council_side side)
+static bool is_starting(const struct process_state *process, const struct council_row *row, enum council_side side)
 {
-    return process->wish == COUNCIL_START && process->start != row->start[side];
+    return process->proposal == COUNCIL_START && process->start_id != row->start_id[side];
 }
 
-/** Returns true if the primary proposes `proposal` and has seen the current row. */
+/** Returns true if the primary requests `proposal`, and has seen the current state of its node's table row. */
 static bool primary_proposes(const struct node_state *state, const struct council_row *row, enum council_kind proposal)
 {
-    const struct process *primary = &state->process[row->side];
-    return primary->wish == proposal && primary->seen == row->entry;
+    const struct process_state *primary = &state->process[row->side];
+    return primary->proposal == proposal && primary->seen_entry == row->entry;
 }
 
-/** Returns the kind of entry to append for `side` once its partner is able to take over. */
+/** Returns the kind of log entry to append for process `side` once the node's other process is able to take over. */
 static enum council_kind pending_action(const struct council_leader *leader, const struct node_state *state, const struct council_row *row,
                                         enum council_side side)
 {
-    const struct process *process = &state->process[side];
+    const struct process_state *process = &state->process[side];
     if (is_starting(process, row, side))
         return COUNCIL_START;
     if (!row->has_backup)
@@ -139,14 +139,14 @@ static enum council_kind pending_action(const struct council_leader *leader, con
 /** Returns true if `side` can serve the node, and has polled since the leader found cause to remove its partner. */
 static bool can_take_over(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
 {
-    const struct process *process = &state->process[side];
+    const struct process_state *process = &state->process[side];
     return process->last_token >= state->process[other_side(side)].required_token && !is_unresponsive(leader, process) &&
            (process->has_copy || !is_starting(process, row, side));
 }
 
 static enum council_kind decide_for_side(const struct council_leader *leader, struct node_state *state, const struct council_row *row, enum council_side side)
 {
-    struct process *process = &state->process[side];
+    struct process_state *process = &state->process[side];
     enum council_kind kind = pending_action(leader, state, row, side);
     if (kind == COUNCIL_NOTHING)
         process->required_token = 0;
@@ -162,10 +162,10 @@ static enum council_kind decide_for_side(const struct council_leader *leader, st
  *  report their generation, since an absent one may have the newer copy, and the chosen one must poll once more. */
 static enum council_kind choose_first_primary(const struct council_leader *leader, struct node_state *state, enum council_kind kind, enum council_side *side)
 {
-    const struct process *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
+    const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
     if (kind != COUNCIL_START || *side != COUNCIL_HOME || home->generation == 0 || home->generation == COUNCIL_GENERATION_ONLY)
         return kind;
-    /* a new grid, unless the second process has a copy and is just late */
+    /* The grid is new, unless the second process has a copy and is merely late. */
     if (home->generation == COUNCIL_GENERATION_NONE && second->generation <= COUNCIL_GENERATION_NONE)
         return second->last_token == 0 && !is_unresponsive(leader, second) ? COUNCIL_NOTHING : kind;
     if (second->last_token == 0 || is_unresponsive(leader, home) || is_unresponsive(leader, second)) {
@@ -205,13 +205,13 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);
     entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
     entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
-    if (row->reign == 0)
+    if (row->primary_epoch == 0)
         entry->kind = choose_first_primary(leader, state, entry->kind, &entry->side);
     if (entry->kind == COUNCIL_NOTHING && !row->has_backup && primary_proposes(state, row, COUNCIL_BACKUP))
         entry->kind = COUNCIL_BACKUP;
-    entry->start = entry->kind == COUNCIL_START ? state->process[entry->side].start : 0;
-    entry->seen = row->entry;
-    if (!table_accepts(table, entry)) /* Also rejects NOTHING, and keeps invalid entries from being proposed forever. */
+    entry->start_id = entry->kind == COUNCIL_START ? state->process[entry->side].start_id : 0;
+    entry->seen_entry = row->entry;
+    if (!council_table_accepts(table, entry)) /* This also rejects COUNCIL_NOTHING, and keeps invalid entries from being proposed forever. */
         return false;
     state->in_flight = true;
     state->last = row->last;
@@ -222,7 +222,7 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
 bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry)
 {
     for (uint32_t node = 0; node < leader->nodes; node++) {
-        *entry = (struct council_entry){.node = node, .reign = random != 0 ? random : 1};
+        *entry = (struct council_entry){.node = node, .primary_epoch = random != 0 ? random : 1};
         if (decide_for_node(leader, &leader->state[node], table, entry))
             return true;
     }

@@ -10,7 +10,7 @@
 
 #include "core/council/table.h"
 
-/* Special values of council_ask.generation. 0 means unknown. */
+/* Special values of council_poll_request.generation. 0 means unknown. */
 #define COUNCIL_GENERATION_NONE UINT64_C(1) /* The process has no complete copy. */
 #define COUNCIL_GENERATION_ONLY UINT64_MAX  /* No other process can have newer data. */
 
@@ -18,13 +18,14 @@
 struct council_poll_request {
     uint32_t node;
     enum council_side side;
-    uint64_t seen;            /* Last entry of its node's row that the process has read. */
-    /* Proposal: NOTHING, START, BACKUP, SWITCH, or OUT for its partner. It is START until the process reads a row with its own `start`. */
-    enum council_kind wish;
-    uint64_t start;           /* Random nonzero ID of this run of the process. */
+    uint64_t seen_entry;      /* Number of the last log entry for its node that the process has read. */
+    /* The change that the process requests: NOTHING, START, BACKUP, SWITCH, or OUT to remove the node's other process. It requests START until it reads
+     * a table row with its own `start_id`. */
+    enum council_kind proposal;
+    uint64_t start_id;        /* Random nonzero ID of this run of the process. */
     bool has_copy;            /* For START: the process's memory exists and is not lost. */
     uint64_t generation;      /* Current generation of its memory. Of two copies, the one with the higher generation is newer. */
-    uint64_t word;            /* Token from the last reply that the process got from any voter, or 0. */
+    uint64_t token;           /* Token from the last reply that the process got from any voter, or 0. */
 };
 
 struct council_leader;
@@ -49,10 +50,10 @@ bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t
 /** Advances the timeouts by one tick. */
 void council_leader_tick(struct council_leader *leader);
 
-/** Gets the next entry to append. Returns false if there is none. `random` becomes the entry's primary epoch (`reign`). Call this after
- *  each council_leader_record_poll(), council_leader_tick() and table_apply().
+/** Gets the next entry to append. Returns false if there is none. `random` becomes the entry's primary epoch. Call this after each
+ *  council_leader_record_poll(), council_leader_tick() and council_table_apply().
  *
- *  At most one entry per node is in flight. The next one follows once the table shows it as applied or void, after a timeout, or after
+ *  At most one entry per node is in flight. The next one follows once the table has applied or rejected it, after a timeout, or after
  *  council_leader_cancel_entry(). */
 bool council_leader_next_entry(struct council_leader *leader, const struct council_table *table, uint64_t random, struct council_entry *entry);
 

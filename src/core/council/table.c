@@ -15,13 +15,13 @@
 #define ROW_HAS_BACKUP 2u
 #define ROW_HAD_BACKUP 4u
 
-bool table_open(struct council_table *table, uint32_t nodes)
+bool council_table_open(struct council_table *table, uint32_t nodes)
 {
     *table = (struct council_table){.nodes = nodes, .row = calloc(nodes, sizeof *table->row)};
     return table->row != NULL;
 }
 
-void table_close(struct council_table *table)
+void council_table_close(struct council_table *table)
 {
     free(table->row);
     *table = (struct council_table){0};
@@ -41,28 +41,28 @@ static bool is_valid_kind(uint64_t kind)
 
 static bool is_valid_entry(const struct council_entry *entry)
 {
-    return is_valid_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->reign != 0 &&
-           (entry->start != 0) == (entry->kind == COUNCIL_START);
+    return is_valid_kind(entry->kind) && (entry->side == COUNCIL_HOME || entry->side == COUNCIL_SECOND) && entry->primary_epoch != 0 &&
+           (entry->start_id != 0) == (entry->kind == COUNCIL_START);
 }
 
-static void start_epoch(struct council_row *row, enum council_side side, uint64_t reign)
+static void start_epoch(struct council_row *row, enum council_side side, uint64_t primary_epoch)
 {
     row->side = side;
-    row->reign = reign;
+    row->primary_epoch = primary_epoch;
 }
 
-/** Removes one of the two copies. The other one keeps the node. */
+/** Removes one of the node's two copies. The remaining copy serves the node. */
 static void remove_copy(struct council_row *row, const struct council_entry *entry)
 {
     row->has_backup = false;
     if (row->side == entry->side)
-        start_epoch(row, other_side(entry->side), entry->reign);
+        start_epoch(row, other_side(entry->side), entry->primary_epoch);
 }
 
-/** Applies the entry to the row. Returns false if the entry is void. */
+/** Applies a log entry to a node's row. Returns false if the entry has no effect. */
 static bool apply_to_row(struct council_row *row, const struct council_entry *entry)
 {
-    if (entry->seen != row->entry)
+    if (entry->seen_entry != row->entry)
         return false;
     bool is_primary = row->side == entry->side;
     switch (entry->kind) {
@@ -71,37 +71,37 @@ static bool apply_to_row(struct council_row *row, const struct council_entry *en
             return false;
         remove_copy(row, entry);
         return true;
-    case COUNCIL_START: /* Takes effect even if nothing else changes, which voids all earlier proposals. */
-        if (entry->start == row->start[entry->side])
+    case COUNCIL_START: /* Updates the row even if nothing else changes, which invalidates all earlier proposals. */
+        if (entry->start_id == row->start_id[entry->side])
             return false;
-        row->start[entry->side] = entry->start;
+        row->start_id[entry->side] = entry->start_id;
         if (row->has_backup)
             remove_copy(row, entry);
         else if (is_primary)
-            start_epoch(row, entry->side, entry->reign);
+            start_epoch(row, entry->side, entry->primary_epoch);
         return true;
     case COUNCIL_BACKUP:
-        if (!is_primary || row->has_backup || row->reign == 0)
+        if (!is_primary || row->has_backup || row->primary_epoch == 0)
             return false;
         row->has_backup = row->had_backup = true;
         return true;
     case COUNCIL_SWITCH:
         if (!is_primary || !row->has_backup)
             return false;
-        start_epoch(row, other_side(entry->side), entry->reign);
+        start_epoch(row, other_side(entry->side), entry->primary_epoch);
         return true;
     case COUNCIL_FOUND:
-        if (row->reign != 0)
+        if (row->primary_epoch != 0)
             return false;
         row->had_backup = true;
-        start_epoch(row, entry->side, entry->reign);
+        start_epoch(row, entry->side, entry->primary_epoch);
         return true;
     case COUNCIL_NOTHING: break;
     }
     return false;
 }
 
-bool table_apply(struct council_table *table, const struct council_entry *entry)
+bool council_table_apply(struct council_table *table, const struct council_entry *entry)
 {
     uint64_t number = ++table->last;
     if (!is_valid_entry(entry) || entry->node >= table->nodes)
@@ -114,7 +114,7 @@ bool table_apply(struct council_table *table, const struct council_entry *entry)
     return true;
 }
 
-bool table_accepts(const struct council_table *table, const struct council_entry *entry)
+bool council_table_accepts(const struct council_table *table, const struct council_entry *entry)
 {
     if (!is_valid_entry(entry) || entry->node >= table->nodes)
         return false;
@@ -128,9 +128,9 @@ void council_entry_encode(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct counc
 {
     le64_put(bytes, ENTRY_FORMAT | (uint64_t)entry->kind << 32 | (uint64_t)entry->side << 40);
     le64_put(bytes + 8, entry->node);
-    le64_put(bytes + 16, entry->seen);
-    le64_put(bytes + 24, entry->start);
-    le64_put(bytes + 32, entry->reign);
+    le64_put(bytes + 16, entry->seen_entry);
+    le64_put(bytes + 24, entry->start_id);
+    le64_put(bytes + 32, entry->primary_epoch);
 }
 
 bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, size_t count)
@@ -145,9 +145,9 @@ bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, siz
         .kind = (enum council_kind)kind,
         .node = (uint32_t)node,
         .side = (enum council_side)side,
-        .seen = le64_get(bytes + 16),
-        .start = le64_get(bytes + 24),
-        .reign = le64_get(bytes + 32),
+        .seen_entry = le64_get(bytes + 16),
+        .start_id = le64_get(bytes + 24),
+        .primary_epoch = le64_get(bytes + 32),
     };
     if (!is_valid_entry(&read))
         return false;
@@ -155,12 +155,12 @@ bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, siz
     return true;
 }
 
-size_t table_bytes(const struct council_table *table)
+size_t council_table_bytes(const struct council_table *table)
 {
     return TABLE_HEADER_BYTES + (size_t)table->nodes * ROW_BYTES;
 }
 
-void table_encode(const struct council_table *table, uint8_t *bytes)
+void council_table_encode(const struct council_table *table, uint8_t *bytes)
 {
     le64_put(bytes, TABLE_FORMAT);
     le64_put(bytes + 8, table->nodes);
@@ -170,9 +170,9 @@ void table_encode(const struct council_table *table, uint8_t *bytes)
         const struct council_row *row = &table->row[node];
         le64_put(bytes, row->entry);
         le64_put(bytes + 8, row->last);
-        le64_put(bytes + 16, row->reign);
-        le64_put(bytes + 24, row->start[COUNCIL_HOME]);
-        le64_put(bytes + 32, row->start[COUNCIL_SECOND]);
+        le64_put(bytes + 16, row->primary_epoch);
+        le64_put(bytes + 24, row->start_id[COUNCIL_HOME]);
+        le64_put(bytes + 32, row->start_id[COUNCIL_SECOND]);
         le64_put(bytes + 40, (row->side == COUNCIL_SECOND ? ROW_SIDE : 0u) | (row->has_backup ? ROW_HAS_BACKUP : 0u) | (row->had_backup ? ROW_HAD_BACKUP : 0u));
     }
 }
@@ -184,20 +184,20 @@ static bool decode_row(struct council_row *row, const uint8_t *bytes, uint64_t l
     *row = (struct council_row){
         .entry = le64_get(bytes),
         .last = le64_get(bytes + 8),
-        .reign = le64_get(bytes + 16),
-        .start = {le64_get(bytes + 24), le64_get(bytes + 32)},
+        .primary_epoch = le64_get(bytes + 16),
+        .start_id = {le64_get(bytes + 24), le64_get(bytes + 32)},
         .side = bits & ROW_SIDE ? COUNCIL_SECOND : COUNCIL_HOME,
         .has_backup = bits & ROW_HAS_BACKUP,
         .had_backup = bits & ROW_HAD_BACKUP,
     };
-    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* the only state possible before the home process has started */
+    bool is_new = row->side == COUNCIL_HOME && !row->had_backup; /* the only possible state before the node's first (home) process has started */
     return bits <= (ROW_SIDE | ROW_HAS_BACKUP | ROW_HAD_BACKUP) && row->entry <= row->last && row->last <= last && (row->had_backup || !row->has_backup) &&
-           (row->reign != 0 || is_new) && (row->entry != 0 || (row->reign == 0 && row->start[0] == 0 && row->start[1] == 0));
+           (row->primary_epoch != 0 || is_new) && (row->entry != 0 || (row->primary_epoch == 0 && row->start_id[0] == 0 && row->start_id[1] == 0));
 }
 
-bool table_decode(struct council_table *table, const uint8_t *bytes, size_t count)
+bool council_table_decode(struct council_table *table, const uint8_t *bytes, size_t count)
 {
-    if (count != table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
+    if (count != council_table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
         return false;
     uint64_t last = le64_get(bytes + 16);
     const uint8_t *rows = bytes + TABLE_HEADER_BYTES;

@@ -5,116 +5,116 @@
 #include "base/le.h"
 #include "core/locks/internal.h"
 
-static struct bucket *owner_bucket(const struct owners *owners, const struct owners_id *id)
+static struct bucket *owner_bucket(const struct lockmgr *manager, const struct lock_owner_id *id)
 {
-    uint64_t hash = mix(le64_get(id->bytes) ^ owners->options.seed);
-    return &owners->owner_bucket[mix(hash ^ le64_get(id->bytes + 8) ^ id->user) >> (64 - BUCKETS_SHIFT)];
+    uint64_t hash = hash_u64(le64_get(id->bytes) ^ manager->options.seed);
+    return &manager->owner_bucket[hash_u64(hash ^ le64_get(id->bytes + 8) ^ id->user) >> (64 - BUCKETS_SHIFT)];
 }
 
-struct owner *owner_find(const struct owners *owners, const struct owners_id *id)
+struct lock_owner *owner_find(const struct lockmgr *manager, const struct lock_owner_id *id)
 {
-    for (struct link *link = LIST_FIRST(owner_bucket(owners, id)); link; link = LIST_NEXT(link, chain)) {
-        struct owner *owner = (struct owner *)link;
-        if (owner->id.user == id->user && memcmp(owner->id.bytes, id->bytes, OWNERS_ID_BYTES) == 0)
+    for (struct hash_link *link = LIST_FIRST(owner_bucket(manager, id)); link; link = LIST_NEXT(link, chain)) {
+        struct lock_owner *owner = (struct lock_owner *)link;
+        if (owner->id.user == id->user && memcmp(owner->id.bytes, id->bytes, LOCKMGR_ID_BYTES) == 0)
             return owner;
     }
     return NULL;
 }
 
 /** Returns when the owner expires unless its lease is renewed. */
-static uint64_t owner_expiry_ns(const struct owner *owner)
+static uint64_t owner_expiry_ns(const struct lock_owner *owner)
 {
     uint64_t lease_end_ns = owner->renewed_ns + ms_to_ns(owner->lease_ms);
-    return !owner->contact && owner->reconnect_by_ns < lease_end_ns ? owner->reconnect_by_ns : lease_end_ns;
+    return !owner->conn && owner->reconnect_by_ns < lease_end_ns ? owner->reconnect_by_ns : lease_end_ns;
 }
 
-/** Moves the owner to `contact`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
-static void owner_connect(struct owners *owners, struct owner *owner, struct owners_conn *contact, enum owners_result result)
+/** Moves the owner to `conn`, or detaches it if that is NULL. Requests waiting on the previous connection get `result`. */
+static void owner_connect(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, enum lockmgr_result result)
 {
-    if (owner->contact) {
-        LIST_REMOVE(owner, contact_link);
-        for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
-            ticket_reply(owners, ticket, result);
+    if (owner->conn) {
+        LIST_REMOVE(owner, conn_link);
+        for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
+            ticket_reply(manager, ticket, result);
     }
-    owner->contact = contact;
-    if (!contact)
+    owner->conn = conn;
+    if (!conn)
         return;
-    owner->connection = contact->number;
-    LIST_INSERT_HEAD(&contact->owners, owner, contact_link);
+    owner->connection = conn->number;
+    LIST_INSERT_HEAD(&conn->owners, owner, conn_link);
 }
 
-void owner_check_rights(struct owners *owners, struct owner *owner, uint64_t now_ns)
+void owner_check_rights(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
-    const struct owners_callbacks *calls = &owners->options.calls;
-    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
+    const struct lockmgr_callbacks *calls = &manager->options.callbacks;
+    for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets), *next; ticket && calls->may_hold; ticket = next) {
         next = LIST_NEXT(ticket, owner_link);
-        bool allowed = calls->may_hold(calls->arg, owner->contact, ticket->address);
+        bool allowed = calls->may_hold(calls->arg, owner->conn, ticket->address);
         if (ticket->state == TICKET_WAITING && !allowed)
-            ticket_drop(owners, ticket, now_ns);
+            ticket_drop(manager, ticket, now_ns);
         else if (ticket->state == TICKET_HELD && allowed)
-            timers_stop(&owners->timers, &ticket->timer);
-        else if (ticket->state == TICKET_HELD && !ticket->timer.place)
-            timers_set(&owners->timers, &ticket->timer, now_ns + ms_to_ns(owner->lease_ms));
+            timers_stop(&manager->timers, &ticket->timer);
+        else if (ticket->state == TICKET_HELD && !ticket->timer.heap_index)
+            timers_set(&manager->timers, &ticket->timer, now_ns + ms_to_ns(owner->lease_ms));
     }
 }
 
-bool owner_renew(struct owners *owners, struct owner *owner, struct owners_conn *contact, uint32_t lease_ms, uint64_t now_ns)
+bool owner_renew(struct lockmgr *manager, struct lock_owner *owner, struct lockmgr_conn *conn, uint32_t lease_ms, uint64_t now_ns)
 {
-    if (contact->number < owner->connection)
+    if (conn->number < owner->connection)
         return false;
-    if (owner->contact != contact) {
-        owner_connect(owners, owner, contact, OWNERS_GONE);
-        owner_check_rights(owners, owner, now_ns); /* rights may have changed while it was disconnected */
+    if (owner->conn != conn) {
+        owner_connect(manager, owner, conn, LOCKMGR_DISCONNECTED);
+        owner_check_rights(manager, owner, now_ns); /* rights may have changed while it was disconnected */
     }
     owner->renewed_ns = now_ns;
     owner->lease_ms = lease_ms ? lease_ms : owner->lease_ms;
-    if (!owner->timer.place || owner_expiry_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
-        timers_set(&owners->timers, &owner->timer, owner_expiry_ns(owner));
+    if (!owner->timer.heap_index || owner_expiry_ns(owner) < owner->timer.due_ns) /* otherwise the timer is extended when it fires */
+        timers_set(&manager->timers, &owner->timer, owner_expiry_ns(owner));
     return true;
 }
 
-struct owner *owner_create(struct owners *owners, const struct owners_id *id)
+struct lock_owner *owner_create(struct lockmgr *manager, const struct lock_owner_id *id)
 {
-    struct owner *owner = owners_alloc(owners, sizeof *owner);
+    struct lock_owner *owner = lockmgr_alloc(manager, sizeof *owner);
     if (!owner)
         return NULL;
-    *owner = (struct owner){.id = *id, .lease_ms = OWNERS_LEASE_MS, .timer.kind = TIMER_OWNER};
-    LIST_INSERT_HEAD(owner_bucket(owners, id), &owner->link, chain);
-    owners->counts.owners++;
+    *owner = (struct lock_owner){.id = *id, .lease_ms = LOCKMGR_LEASE_MS, .timer.kind = TIMER_OWNER};
+    LIST_INSERT_HEAD(owner_bucket(manager, id), &owner->link, chain);
+    manager->counts.owners++;
     return owner;
 }
 
-void owner_remove(struct owners *owners, struct owner *owner, enum owners_result result, uint64_t now_ns)
+void owner_remove(struct lockmgr *manager, struct lock_owner *owner, enum lockmgr_result result, uint64_t now_ns)
 {
-    for (struct owners_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
-        ticket_reply(owners, ticket, result);
-    owner_connect(owners, owner, NULL, OWNERS_GONE);
-    for (struct owners_ticket *ticket; (ticket = LIST_FIRST(&owner->tickets));) {
-        bool loses = result == OWNERS_LATER && ticket->state == TICKET_HELD;
-        owners->counts.freed += loses;
-        if (loses && owners->grace.place && ticket->shared)
-            ticket->lock->unclaimed++; /* As after a restart, only the count is known. A returning holder takes a reserved slot. */
-        ticket_drop(owners, ticket, now_ns);
+    for (struct lockmgr_ticket *ticket = LIST_FIRST(&owner->tickets); ticket; ticket = LIST_NEXT(ticket, owner_link))
+        ticket_reply(manager, ticket, result);
+    owner_connect(manager, owner, NULL, LOCKMGR_DISCONNECTED);
+    for (struct lockmgr_ticket *ticket; (ticket = LIST_FIRST(&owner->tickets));) {
+        bool loses = result == LOCKMGR_RETRY && ticket->state == TICKET_HELD;
+        manager->counts.freed += loses;
+        if (loses && manager->grace.heap_index && ticket->shared)
+            ticket->lock->unclaimed++; /* Keep counting the holder, as after a restart, so that it can reclaim the lock if it reconnects. */
+        ticket_drop(manager, ticket, now_ns);
     }
-    timers_stop(&owners->timers, &owner->timer);
+    timers_stop(&manager->timers, &owner->timer);
     LIST_REMOVE(&owner->link, chain);
-    owners_free(owners, owner, sizeof *owner);
-    owners->counts.owners--;
+    lockmgr_free(manager, owner, sizeof *owner);
+    manager->counts.owners--;
 }
 
-void owner_disconnect(struct owners *owners, struct owner *owner, uint64_t now_ns)
+void owner_disconnect(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
-    owner_connect(owners, owner, NULL, OWNERS_LATER); /* the client may still read this reply, and then retries on a new connection */
-    owner->reconnect_by_ns = now_ns + OWNERS_RECONNECT_NS;
-    timers_set(&owners->timers, &owner->timer, owner_expiry_ns(owner));
+    owner_connect(manager, owner, NULL, LOCKMGR_RETRY); /* the client may still read this reply, and then retries on a new connection */
+    owner->reconnect_by_ns = now_ns + LOCKMGR_RECONNECT_NS;
+    timers_set(&manager->timers, &owner->timer, owner_expiry_ns(owner));
 }
 
-void owner_on_timer(struct owners *owners, struct owner *owner, uint64_t now_ns)
+void owner_on_timer(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
     uint64_t end_ns = owner_expiry_ns(owner);
-    end_ns = end_ns > owners->no_expiry_until_ns ? end_ns : owners->no_expiry_until_ns;
+    end_ns = end_ns > manager->no_expiry_until_ns ? end_ns : manager->no_expiry_until_ns;
     if (end_ns > now_ns)
-        timers_set(&owners->timers, &owner->timer, end_ns);
+        timers_set(&manager->timers, &owner->timer, end_ns);
     else
-        owner_remove(owners, owner, OWNERS_LATER, now_ns);
+        owner_remove(manager, owner, LOCKMGR_RETRY, now_ns);
 }

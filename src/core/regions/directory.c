@@ -36,10 +36,10 @@ static enum mcomp_status decode_entries(struct region_directory *directory, cons
 {
     uint32_t used = directory->header.used;
     directory->count = 0;
-    for (uint32_t place = 0; place < used; place++) {
+    for (uint32_t slot = 0; slot < used; slot++) {
         struct region_entry *entry = &directory->entries[directory->count];
-        entry->place = place;
-        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - place) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, err);
+        entry->slot = slot;
+        enum mcomp_status status = region_entry_decode(bytes + (used - 1 - slot) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, err);
         if (status != MCOMP_OK)
             return status;
         directory->count += entry->state != REGION_FREE;
@@ -55,7 +55,7 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
     enum mcomp_status status = read_header(source, header, err);
     if (status != MCOMP_OK)
         return status;
-    size_t capacity = header->places;
+    size_t capacity = header->slots;
     uint8_t *bytes = malloc(capacity * REGION_ENTRY_BYTES);
     directory->entries = calloc(capacity + 1, sizeof *directory->entries);
     if (!bytes || !directory->entries)
@@ -67,7 +67,7 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
             status = read_header(source, &after, err);
         if (status != MCOMP_OK || after.generation == header->generation)
             break;
-        if (after.places != capacity)
+        if (after.slots != capacity)
             status = err_set(err, MCOMP_ABORTED, "the directory of regions was recreated while it was being read: try again");
         *header = after;
     }
@@ -88,7 +88,7 @@ void region_directory_free(struct region_directory *directory)
 
 uint64_t region_directory_start(const struct region_directory *directory)
 {
-    uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.places * REGION_ENTRY_BYTES;
+    uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.slots * REGION_ENTRY_BYTES;
     return begin / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
 }
 
@@ -124,13 +124,13 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
 
 uint32_t region_find_free_slot(const struct region_directory *directory)
 {
-    uint32_t places = directory->header.places;
-    for (uint32_t place = 0; place < places; place++) {
+    uint32_t places = directory->header.slots;
+    for (uint32_t slot = 0; slot < places; slot++) {
         bool taken = false;
         for (size_t i = 0; i < directory->count && !taken; i++)
-            taken = directory->entries[i].place == place;
+            taken = directory->entries[i].slot == slot;
         if (!taken)
-            return place;
+            return slot;
     }
     return places;
 }

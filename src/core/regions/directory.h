@@ -36,7 +36,7 @@ const struct region_entry *region_find(const struct region_directory *directory,
 /** Like region_find(), but fails with NOT_FOUND and a message that suggests the closest name. */
 MUST_CHECK enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err);
 
-/** Returns the index of a free directory slot, or header.places if the directory is full. */
+/** Returns the index of a free directory slot, or header.slots if the directory is full. */
 uint32_t region_find_free_slot(const struct region_directory *directory);
 
 #endif

@@ -10,11 +10,11 @@
 #include "base/text.h"
 
 #define VERSION 1u
-#define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* numpy's limit */
+#define ITEM_BYTES_MAX UINT64_C(0x7fffffff) /* largest element size that numpy allows */
 
 static const char magic[8] = "mcompdir";
 
-enum header_offset { VERSION_AT = 8, PLACES_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
+enum header_offset { VERSION_AT = 8, SLOTS_AT = 12, GENERATION_AT = 16, NEXT_ID_AT = 24, USED_AT = 32 };
 enum entry_offset {
     ID_AT = 0,
     STATE_AT = 8,
@@ -45,9 +45,9 @@ uint64_t region_header_address(uint64_t grid_bytes)
     return grid_bytes - REGION_PAGE_BYTES;
 }
 
-uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place)
+uint64_t region_entry_address(uint64_t grid_bytes, uint32_t slot)
 {
-    return region_header_address(grid_bytes) - (place + UINT64_C(1)) * REGION_ENTRY_BYTES;
+    return region_header_address(grid_bytes) - (slot + UINT64_C(1)) * REGION_ENTRY_BYTES;
 }
 
 uint32_t region_default_slots(uint64_t segment_bytes)
@@ -65,13 +65,13 @@ enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES],
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the grid's directory of regions has format %" PRIu32 ", and this program knows only format %u: update it", version, VERSION);
     *header = (struct region_header){
-        .places = le32_get(bytes + PLACES_AT),
+        .slots = le32_get(bytes + SLOTS_AT),
         .used = le32_get(bytes + USED_AT),
         .generation = le64_get(bytes + GENERATION_AT),
         .next_id = le64_get(bytes + NEXT_ID_AT),
     };
-    if (header->places == 0 || header->used > header->places || header->next_id == 0 ||
-        (uint64_t)header->places * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > segment_bytes)
+    if (header->slots == 0 || header->used > header->slots || header->next_id == 0 ||
+        (uint64_t)header->slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > segment_bytes)
         return err_set(err, MCOMP_DATA_LOSS, "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid");
     return MCOMP_OK;
 }
@@ -81,7 +81,7 @@ void region_header_encode(const struct region_header *header, uint8_t bytes[REGI
     memset(bytes, 0, REGION_HEADER_BYTES);
     memcpy(bytes, magic, sizeof magic);
     le32_put(bytes + VERSION_AT, VERSION);
-    le32_put(bytes + PLACES_AT, header->places);
+    le32_put(bytes + SLOTS_AT, header->slots);
     le64_put(bytes + GENERATION_AT, header->generation);
     le64_put(bytes + NEXT_ID_AT, header->next_id);
     le32_put(bytes + USED_AT, header->used);
@@ -116,7 +116,7 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     struct mcomp_region_info *info = &entry->info;
     struct err ignored;
     uint32_t state = le32_get(bytes + STATE_AT), flags = le32_get(bytes + FLAGS_AT);
-    *entry = (struct region_entry){.place = entry->place};
+    *entry = (struct region_entry){.slot = entry->slot};
     *info = (struct mcomp_region_info){
         .id = le64_get(bytes + ID_AT),
         .address = le64_get(bytes + ADDRESS_AT),
@@ -136,7 +136,7 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
         info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the directory of regions is damaged: a program wrote over it", entry->place);
+    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the directory of regions is damaged: a program wrote over it", entry->slot);
 }
 
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES])

@@ -12,11 +12,11 @@
 #include "mcomp_region.h"
 
 #define REGION_PAGE_BYTES 4096u
-#define REGION_HEADER_BYTES 40u /* used part of the header page */
+#define REGION_HEADER_BYTES 40u         /* used part of the header page */
 #define REGION_ENTRY_BYTES 256u
-#define REGION_ID_BYTES 12u     /* entry prefix with id and state */
-#define REGION_PLACE_BYTES 24u  /* entry prefix with id, state, flags and address */
-#define REGION_CREATED_AT 40u   /* offset of the creation time in an entry */
+#define REGION_ID_BYTES 12u             /* entry prefix with id and state */
+#define REGION_ADDRESS_PREFIX_BYTES 24u /* entry prefix with id, state, flags and address */
+#define REGION_CREATED_AT 40u           /* offset of the creation time in an entry */
 #define REGION_DICT_PREFIX "dict/" /* name prefix of dictionary regions */
 #define REGION_JOBS_PREFIX "jobs/" /* name prefix of job queue regions */
 #define REGION_LOG_PREFIX "log/"   /* name prefix of event log regions */
@@ -42,7 +42,7 @@ static inline bool region_is_structure_name(const char *name)
 }
 
 struct region_header {
-    uint32_t places, used; /* total number of slots; number of leading slots that have ever been used */
+    uint32_t slots, used;  /* total number of slots; number of leading slots that have ever been used */
     uint64_t generation;   /* incremented by every change to the directory */
     uint64_t next_id;
 };
@@ -55,13 +55,13 @@ enum region_state {
 
 struct region_entry {
     enum region_state state;
-    uint32_t place;
+    uint32_t slot;
     struct mcomp_region_info info;
 };
 
 /** Returns the address of the directory header. `grid_bytes` must be a multiple of the page size. */
 uint64_t region_header_address(uint64_t grid_bytes);
-uint64_t region_entry_address(uint64_t grid_bytes, uint32_t place);
+uint64_t region_entry_address(uint64_t grid_bytes, uint32_t slot);
 
 /** Returns the number of slots in a new directory, or 0 if the nodes are too small. The directory is stored on one node, and uses at most a
  *  sixteenth of it, or two pages. */

@@ -11,16 +11,16 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
 {
     struct region_directory usual = *moved;
     uint64_t fit = moved->segment_bytes < REGION_PAGE_BYTES ? 0 : (moved->segment_bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES;
-    uint32_t places = old->header.places;
-    usual.header.places = region_default_slots(moved->segment_bytes);
-    if (usual.header.places > places && region_directory_start(&usual) >= region_directory_start(old))
-        places = usual.header.places;
+    uint32_t places = old->header.slots;
+    usual.header.slots = region_default_slots(moved->segment_bytes);
+    if (usual.header.slots > places && region_directory_start(&usual) >= region_directory_start(old))
+        places = usual.header.slots;
     return places < fit ? places : (uint32_t)fit;
 }
 
 /* ---- regions that must be on a single node ---- */
 
-#define SHIFT_ALIGNMENT ((uint64_t)64 << 10) /* one segment stripe, on which the layout of structures is based */
+#define SHIFT_ALIGNMENT ((uint64_t)64 << 10) /* one segment stripe; the block layout of a dictionary, queue or log depends on this alignment */
 
 static uint64_t align_up(uint64_t address)
 {
@@ -53,21 +53,21 @@ static enum mcomp_status find_used(const struct region_move *move, const struct 
     for (*at = from; status == MCOMP_OK && *at < to;) {
         status = old->find_used(old->self, *at, to, at, err);
         size_t i = 0;
-        while (i < move->shift_count && (*at < move->shifts[i].from || *at >= move->shifts[i].from + move->shifts[i].bytes))
+        while (i < move->relocation_count && (*at < move->relocations[i].from || *at >= move->relocations[i].from + move->relocations[i].bytes))
             i++;
-        if (i == move->shift_count)
+        if (i == move->relocation_count)
             break;
-        *at = move->shifts[i].from + move->shifts[i].bytes;
+        *at = move->relocations[i].from + move->relocations[i].bytes;
     }
     *at = *at < to ? *at : to;
     return status;
 }
 
-/** Finds a target on `node` for the most recently added relocation, treating its source as free. Sets *found to false if there is no space. */
+/** Finds a new address on `node` for the relocation that was added last, treating its old range as free. Sets *found to false if there is no space. */
 static enum mcomp_status find_space_on_node(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
                                             uint32_t node, const struct region_entry *self, bool *found, struct err *err)
 {
-    struct region_relocation *shift = &move->shifts[move->shift_count - 1];
+    struct region_relocation *shift = &move->relocations[move->relocation_count - 1];
     uint64_t limit = region_directory_start(moved), at = align_up(node * moved->segment_bytes);
     uint64_t end = (node + 1) * moved->segment_bytes < limit ? (node + 1) * moved->segment_bytes : limit;
     *found = false;
@@ -91,15 +91,15 @@ static enum mcomp_status relocate_region(struct region_move *move, const struct 
     uint32_t nodes = (uint32_t)(moved->grid_bytes / moved->segment_bytes), first = (uint32_t)(entry->info.address / moved->segment_bytes);
     enum mcomp_status status = MCOMP_OK;
     bool found = false;
-    move->shifts[move->shift_count++] = (struct region_relocation){.from = entry->info.address, .bytes = entry->info.bytes};
+    move->relocations[move->relocation_count++] = (struct region_relocation){.from = entry->info.address, .bytes = entry->info.bytes};
     for (uint32_t i = 0; i < nodes && !found && status == MCOMP_OK; i++)
         status = find_space_on_node(move, old, moved, (first + i) % nodes, entry, &found, err);
     if (found) {
-        entry->info.address = move->shifts[move->shift_count - 1].to;
+        entry->info.address = move->relocations[move->relocation_count - 1].to;
         entry->info.in_place = false; /* so that dropping the region zeroes its memory */
     } else {
-        move->shift_count--;
-        memcpy(move->left, entry->info.name, sizeof move->left);
+        move->relocation_count--;
+        memcpy(move->unplaced_name, entry->info.name, sizeof move->unplaced_name);
     }
     return status;
 }
@@ -108,8 +108,8 @@ static enum mcomp_status relocate_straddling_regions(struct region_move *move, c
 {
     uint64_t segment = moved->segment_bytes;
     enum mcomp_status status = MCOMP_OK;
-    move->shifts = calloc(moved->count + 1, sizeof *move->shifts);
-    if (!move->shifts)
+    move->relocations = calloc(moved->count + 1, sizeof *move->relocations);
+    if (!move->relocations)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
     for (size_t i = 0; i < moved->count && status == MCOMP_OK; i++) {
         struct region_entry *entry = &moved->entries[i];
@@ -131,7 +131,7 @@ static enum mcomp_status encode_directory(struct region_move *move, const struct
     if (!move->bytes)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
     for (size_t i = 0; i < moved->count; i++)
-        region_entry_encode(&moved->entries[i], move->bytes + (region_entry_address(moved->grid_bytes, moved->entries[i].place) - move->begin));
+        region_entry_encode(&moved->entries[i], move->bytes + (region_entry_address(moved->grid_bytes, moved->entries[i].slot) - move->begin));
     region_header_encode(&moved->header, move->bytes + (region_header_address(moved->grid_bytes) - move->begin));
     return MCOMP_OK;
 }
@@ -140,12 +140,12 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
                                     struct region_directory *moved, struct err *err)
 {
     moved->header.generation++;
-    moved->header.places = choose_slot_count(old, moved);
-    if (moved->header.places < old->header.used)
+    moved->header.slots = choose_slot_count(old, moved);
+    if (moved->header.slots < old->header.used)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the directory of regions has %u entries, and a node of this grid has room for only %u",
-                       (unsigned)old->header.used, (unsigned)moved->header.places);
+                       (unsigned)old->header.used, (unsigned)moved->header.slots);
     enum mcomp_status status = source->find_used ? relocate_straddling_regions(move, source, moved, err) : MCOMP_OK;
-    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.places == old->header.places && move->shift_count == 0))
+    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots && move->relocation_count == 0))
         return status;
     move->old_begin = region_directory_start(old);
     move->old_end = source->grid_bytes;
@@ -174,7 +174,7 @@ enum mcomp_status region_move_plan(struct region_move *move, const struct region
 void region_move_free(struct region_move *move)
 {
     free(move->bytes);
-    free(move->shifts);
+    free(move->relocations);
     *move = (struct region_move){0};
 }
 
@@ -195,17 +195,17 @@ enum mcomp_status region_move_apply(const struct region_move *move, const struct
     enum mcomp_status status = MCOMP_OK;
     if (clip_range(address, length, &from, &to))
         memset(bytes + (from - address), 0, to - from);
-    for (size_t i = 0; i < move->shift_count; i++) {
-        from = move->shifts[i].from;
-        to = from + move->shifts[i].bytes;
+    for (size_t i = 0; i < move->relocation_count; i++) {
+        from = move->relocations[i].from;
+        to = from + move->relocations[i].bytes;
         if (clip_range(address, length, &from, &to))
             memset(bytes + (from - address), 0, to - from);
     }
-    for (size_t i = 0; i < move->shift_count && status == MCOMP_OK; i++) {
-        from = move->shifts[i].to;
-        to = from + move->shifts[i].bytes;
+    for (size_t i = 0; i < move->relocation_count && status == MCOMP_OK; i++) {
+        from = move->relocations[i].to;
+        to = from + move->relocations[i].bytes;
         if (clip_range(address, length, &from, &to))
-            status = old->read(old->self, move->shifts[i].from + (from - move->shifts[i].to), bytes + (from - address), to - from, err);
+            status = old->read(old->self, move->relocations[i].from + (from - move->relocations[i].to), bytes + (from - address), to - from, err);
     }
     from = move->begin;
     to = move->end;
@@ -214,7 +214,7 @@ enum mcomp_status region_move_apply(const struct region_move *move, const struct
     return status;
 }
 
-/** Rounds [from, to) to whole pages and clips it at `address`. Stores it in [*begin, *end) if it starts before that range. */
+/** Rounds [from, to) to whole pages, and cuts off the part before `address`. Replaces [*begin, *end) with the result if that starts earlier. */
 static void keep_earliest_range(uint64_t address, uint64_t from, uint64_t to, uint64_t *begin, uint64_t *end)
 {
     from = from / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
@@ -226,15 +226,15 @@ static void keep_earliest_range(uint64_t address, uint64_t from, uint64_t to, ui
     *end = to;
 }
 
-uint64_t region_move_next(const struct region_move *move, uint64_t address, uint64_t *end)
+uint64_t region_move_next_range(const struct region_move *move, uint64_t address, uint64_t *end)
 {
     uint64_t begin = UINT64_MAX;
     *end = UINT64_MAX;
     keep_earliest_range(address, move->old_begin, move->old_end, &begin, end);
     keep_earliest_range(address, move->begin, move->end, &begin, end);
-    for (size_t i = 0; i < move->shift_count; i++) {
-        keep_earliest_range(address, move->shifts[i].from, move->shifts[i].from + move->shifts[i].bytes, &begin, end);
-        keep_earliest_range(address, move->shifts[i].to, move->shifts[i].to + move->shifts[i].bytes, &begin, end);
+    for (size_t i = 0; i < move->relocation_count; i++) {
+        keep_earliest_range(address, move->relocations[i].from, move->relocations[i].from + move->relocations[i].bytes, &begin, end);
+        keep_earliest_range(address, move->relocations[i].to, move->relocations[i].to + move->relocations[i].bytes, &begin, end);
     }
     return begin;
 }

@@ -15,12 +15,12 @@ struct region_relocation {
 
 /** Relocation plan. All zero if nothing needs to move. */
 struct region_move {
-    uint64_t old_begin, old_end; /* old range of the directory, which will be zeroed */
-    uint64_t begin, end;         /* new range of the directory; may overlap the old one */
-    uint8_t *bytes;              /* owned; new contents of [begin, end) */
-    struct region_relocation *shifts; /* owned */
-    size_t shift_count;
-    char left[MCOMP_REGION_NAME_BYTES]; /* name of a region that must move but fits on no node, or empty */
+    uint64_t old_begin, old_end;           /* old range of the directory, which will be zeroed */
+    uint64_t begin, end;                   /* new range of the directory; may overlap the old one */
+    uint8_t *bytes;                        /* owned; new contents of [begin, end) */
+    struct region_relocation *relocations; /* owned */
+    size_t relocation_count;
+    char unplaced_name[MCOMP_REGION_NAME_BYTES]; /* name of a region that must move but fits on no node, or empty */
 };
 
 /** Plans the relocation. The contents of `old` become the start of a new grid of `grid_bytes`, with nodes of `segment_bytes`.
@@ -37,6 +37,6 @@ MUST_CHECK enum mcomp_status region_move_apply(const struct region_move *move, c
 
 /** Finds the first page-aligned range at or after `address` that region_move_apply() may change. Returns its start, or UINT64_MAX if there
  *  is none. */
-uint64_t region_move_next(const struct region_move *move, uint64_t address, uint64_t *end);
+uint64_t region_move_next_range(const struct region_move *move, uint64_t address, uint64_t *end);
 
 #endif

@@ -10,8 +10,8 @@
 
 #define US_PER_MS 1000u
 #define CACHE_LINE_BYTES 64u
-#define FETCHED_LINES 3u /* Cache lines prefetched per entry. Most entries are no longer. */
-#define GOLDEN_TURN 0x9e3779b9u /* 2^32 divided by the golden ratio. Any number of its multiples is spread evenly. */
+#define PREFETCHED_LINES 3u /* Cache lines to prefetch per entry; most entries fit into these. */
+#define GOLDEN_RATIO_32 0x9e3779b9u /* 2^32 divided by the golden ratio. Its multiples are spread evenly modulo 2^32. */
 
 /* ---- the region ---- */
 
@@ -20,13 +20,13 @@
 #define LOG_MAGIC "mcomplog"
 #define FORMAT 1u
 #define OPTION_CACHE 1u
-#define SLOTS_MIN 8192u           /* The header and the words of this many slots fit into one block. */
+#define SLOTS_MIN 8192u           /* Minimum number of slots. The header and a table of this size fit into one block. */
 #define SLOTS_FOR_BLOCK 64u
-#define INITIAL_BLOCKS 16u        /* Few, so that a small dictionary in a large region touches few pages. */
+#define INITIAL_BLOCKS 16u        /* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
 #define BLOCKS_MIN 2u
-#define LATER_TEXT "this was written by a later version of mcomp: update this node"
+#define NEWER_FORMAT_TEXT "this was written by a later version of mcomp: update this node"
 #define DAMAGED_TEXT "the head is damaged: a program wrote over it"
-#define LONGER_TEXT "the region is longer by now: look its name up, and open it again"
+#define REGION_GREW_TEXT "the region is longer by now: look its name up, and open it again"
 
 struct stored_header {
     char magic[8];
@@ -45,14 +45,14 @@ _Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES && offsetof(str
                    offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
                    offsetof(struct stored_header, initial) == EVENTS_RING_AT, "format");
 
-static uint32_t blocks_in(uint64_t bytes, uint64_t first)
+static uint32_t count_fitting_blocks(uint64_t bytes, uint64_t first)
 {
     uint64_t blocks = bytes > first ? (bytes - first) / DICT_BLOCK_BYTES : 0;
     return blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
 }
 
 /** Returns the first region offset from `end` on that is block-aligned in the segment. The region starts at `offset`. */
-static uint64_t first_block(uint64_t offset, uint64_t end)
+static uint64_t first_block_offset(uint64_t offset, uint64_t end)
 {
     return end + (DICT_BLOCK_BYTES - (offset + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
 }
@@ -63,8 +63,9 @@ static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_
     while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < UINT32_C(1) << 31)
         slots *= 2;
     const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
-    uint64_t first = first_block(offset, dict_table_end(&dict));
-    uint32_t blocks = blocks_in(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS; /* Taking a job checks every used block. */
+    uint64_t first = first_block_offset(offset, dict_table_end(&dict));
+    /* A queue starts with one block, because taking a job checks every used block. */
+    uint32_t blocks = count_fitting_blocks(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS;
     uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > least ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : least;
     bool is_cache = !dict.attempts && header->options & OPTION_CACHE;
     header->format = FORMAT;
@@ -91,29 +92,29 @@ bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uin
 bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id)
 {
     const struct stored_header header = {
-        .magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block(offset, DICT_HEADER_BYTES)};
+        .magic = LOG_MAGIC, .format = FORMAT, .id = id, .parts = 1, .used = 1, .first = first_block_offset(offset, DICT_HEADER_BYTES)};
     memcpy(head, &header, sizeof header);
-    return blocks_in(bytes, header.first) >= BLOCKS_MIN;
+    return count_fitting_blocks(bytes, header.first) >= BLOCKS_MIN;
 }
 
 /** Parses the header of an event log. Errors: as dict_parse_header(). */
 static enum mcomp_status parse_log_header(const struct stored_header *found, uint64_t bytes, struct dict *dict, struct err *err)
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
-    *dict = (struct dict){.id = found->id, .first = found->first, .used = found->used, .blocks = blocks_in(bytes, found->first), .is_log = true,
+        return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
+    *dict = (struct dict){.id = found->id, .first = found->first, .used = found->used, .blocks = count_fitting_blocks(bytes, found->first), .is_log = true,
                           .current = found->initial};
     if (found->first < DICT_HEADER_BYTES || dict->current >= dict->used)
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
-    return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, LONGER_TEXT);
+    return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
 }
 
-enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     struct stored_header found;
-    memcpy(&found, head, sizeof found);
-    if (memcmp(head, zeros, sizeof zeros) == 0)
+    memcpy(&found, header, sizeof found);
+    if (memcmp(header, zeros, sizeof zeros) == 0)
         return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
     bool is_queue = memcmp(found.magic, QUEUE_MAGIC, sizeof found.magic) == 0;
     if (memcmp(found.magic, LOG_MAGIC, sizeof found.magic) == 0)
@@ -122,9 +123,9 @@ enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint6
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something else than a dictionary, a queue of jobs or a log: choose another name");
     if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
         found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, LATER_TEXT);
+        return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
     *dict = (struct dict){.id = found.id, .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
-                          .blocks = blocks_in(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
+                          .blocks = count_fitting_blocks(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
                           .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
                           .attempts = is_queue ? found.options : 0};
     if (is_queue && dict->blocks > dict->slots)
@@ -134,15 +135,15 @@ enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint6
         found.initial > found.used || (is_queue && found.options == 0))
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     if (found.used > dict->blocks)
-        return err_set(err, MCOMP_NOT_FOUND, LONGER_TEXT);
+        return err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
     return MCOMP_OK;
 }
 
-void dict_set_used(uint8_t head[DICT_HEADER_BYTES], uint32_t block)
+void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block)
 {
-    uint32_t used = le32_get(head + DICT_USED_AT);
+    uint32_t used = le32_get(header + DICT_USED_AT);
     used = block < used ? used : block + 1;
-    memcpy(head + DICT_USED_AT, &used, sizeof used);
+    memcpy(header + DICT_USED_AT, &used, sizeof used);
 }
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
@@ -152,7 +153,7 @@ uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
 
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece)
 {
-    uint32_t turn = (uint32_t)(piece->id >> 32) + piece->number * GOLDEN_TURN;
+    uint32_t turn = (uint32_t)(piece->id >> 32) + piece->number * GOLDEN_RATIO_32;
     return (uint64_t)turn * dict->slots >> 32 << 32 | (uint32_t)(piece->id + piece->number);
 }
 
@@ -167,14 +168,14 @@ struct search_result {
 };
 
 /** Searches the block for a key. Returns false if the block is damaged. */
-static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_header *head, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
+static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_header *header, uint64_t hash, const void *key, uint32_t key_bytes, bool is_piece,
                                uint64_t now_ms, struct search_result *found)
 {
-    *found = (struct search_result){.link = chain_at(hash)};
-    uint32_t link = found->link, left = head->entries;
-    for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
+    *found = (struct search_result){.link = chain_offset(hash)};
+    uint32_t link = found->link, left = header->entries;
+    for (uint32_t at; (at = load_link(block, link)) != 0; link = at * UNIT) {
         struct entry_header entry;
-        if (left-- == 0 || !entry_get(block, head, at, &entry))
+        if (left-- == 0 || !entry_header_load(block, header, at, &entry))
             return false;
         if (entry.key_bytes != key_bytes || memcmp(entry_key(block, at), key, key_bytes) != 0 || entry_is_piece(&entry) != is_piece)
             continue;
@@ -185,18 +186,18 @@ static ALWAYS_INLINE bool find_key(const uint8_t *block, const struct block_head
 }
 _Static_assert(offsetof(struct entry_header, next) == 0, "an entry is the link to the next");
 
-static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_header *head, struct dict_entry *entry)
+static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_header *header, struct dict_entry *entry)
 {
     const uint8_t *key = entry_key(block, at);
-    *entry = (struct dict_entry){.key = key, .key_bytes = head->key_bytes, .version = head->version, .end_ms = entry_end_ms(head)};
-    entry->value = (struct dict_value){entry_type(head), head->value_bytes, key + head->key_bytes};
+    *entry = (struct dict_entry){.key = key, .key_bytes = header->key_bytes, .version = header->version, .expiry_ms = entry_expiry_ms(header)};
+    entry->value = (struct dict_value){entry_type(header), header->value_bytes, key + header->key_bytes};
 }
 
 enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
 {
-    struct block_header head;
+    struct block_header header;
     struct search_result found;
-    if (!block_header_load(block, &head) || !find_key(block, &head, hash, key, key_bytes, false, now_ms, &found))
+    if (!block_header_load(block, &header) || !find_key(block, &header, hash, key, key_bytes, false, now_ms, &found))
         return DICT_DAMAGED;
     if (!found.live)
         return DICT_REFUSED;
@@ -206,10 +207,10 @@ enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, 
 
 enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value)
 {
-    struct block_header head;
+    struct block_header header;
     struct search_result found;
     struct dict_entry entry;
-    if (!block_header_load(block, &head) || !find_key(block, &head, hash, piece, sizeof *piece, true, 0, &found))
+    if (!block_header_load(block, &header) || !find_key(block, &header, hash, piece, sizeof *piece, true, 0, &found))
         return DICT_DAMAGED;
     if (!found.at)
         return DICT_REFUSED;
@@ -220,26 +221,26 @@ enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struc
 
 void dict_prefetch_chain(const uint8_t *block, uint64_t hash)
 {
-    __builtin_prefetch(block + chain_at(hash));
+    __builtin_prefetch(block + chain_offset(hash));
 }
 
 void dict_prefetch_entry(const uint8_t *block, uint64_t hash)
 {
-    const uint8_t *entry = block + unit_get(block, chain_at(hash)) * UNIT;
-    for (uint32_t line = 0; line < FETCHED_LINES; line++) /* The last line may be past the block, which is harmless. */
+    const uint8_t *entry = block + load_link(block, chain_offset(hash)) * UNIT;
+    for (uint32_t line = 0; line < PREFETCHED_LINES; line++) /* Prefetching past the block is harmless. */
         __builtin_prefetch(entry + line * CACHE_LINE_BYTES);
 }
 
-enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg)
+enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg)
 {
-    struct block_header head;
-    if (!block_header_load(block, &head))
+    struct block_header header;
+    if (!block_header_load(block, &header))
         return DICT_DAMAGED;
-    uint32_t left = head.entries;
+    uint32_t left = header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
-        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
-            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+        for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return DICT_DAMAGED;
             if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms))
                 continue;
@@ -251,37 +252,38 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
     return left == 0 ? DICT_DONE : DICT_DAMAGED;
 }
 
-bool dict_count(const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
+bool dict_parse_counts(const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
 {
-    struct block_header head;
-    if (!block_header_load(bytes, &head))
+    struct block_header header;
+    if (!block_header_load(bytes, &header))
         return false;
-    *counts = (struct dict_counts){head.entries - head.pieces, (uint32_t)(head.end - UNITS_BEGIN - head.dead) * UNIT, head.end * UNIT, head.dropped};
+    *counts = (struct dict_counts){header.entries - header.pieces, (uint32_t)(header.end - UNITS_BEGIN - header.dead) * UNIT,
+                                   header.end * UNIT, header.evicted};
     return true;
 }
 
 /** Returns the space that the pieces of a long value take in their blocks. */
-static uint64_t bytes_of_pieces(uint32_t value_bytes)
+static uint64_t total_piece_bytes(uint32_t value_bytes)
 {
     uint32_t full = value_bytes / DICT_PIECE_BYTES, remainder = value_bytes % DICT_PIECE_BYTES, key_bytes = sizeof(struct dict_piece);
-    return ((uint64_t)full * units_for(key_bytes + DICT_PIECE_BYTES) + (remainder ? units_for(key_bytes + remainder) : 0)) * UNIT;
+    return ((uint64_t)full * entry_units(key_bytes + DICT_PIECE_BYTES) + (remainder ? entry_units(key_bytes + remainder) : 0)) * UNIT;
 }
 
-bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired)
+bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired)
 {
-    struct block_header head;
-    if (!block_header_load(block, &head))
+    struct block_header header;
+    if (!block_header_load(block, &header))
         return false;
-    uint32_t left = head.entries;
+    uint32_t left = header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
-        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
-            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+        for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return false;
             if (entry_is_piece(&entry) || !entry_has_expired(&entry, now_ms))
                 continue;
             expired->entries++;
-            expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? bytes_of_pieces(entry_long(block, at, &entry).bytes) : 0);
+            expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? total_piece_bytes(entry_long_ref(block, at, &entry).bytes) : 0);
         }
     }
     return left == 0;
@@ -297,15 +299,15 @@ struct eval_context {
     struct search_result found;
     uint64_t now_us;
     struct dict_change *change;
-    struct dict_step_result *answer;
+    struct dict_step_result *result;
 };
 
 static void add_store(struct dict_change *change, uint32_t at, uint32_t bytes, const void *data)
 {
-    change->store[change->store_count++] = (struct dict_store){at, bytes, data};
+    change->store[change->store_count++] = (struct dict_block_write){at, bytes, data};
 }
 
-static enum dict_status refuse(struct eval_context *eval, enum dict_refusal refusal)
+static enum dict_status refuse_step(struct eval_context *eval, enum dict_refusal refusal)
 {
     eval->change->refusal = refusal;
     return DICT_REFUSED;
@@ -317,17 +319,17 @@ static uint64_t expiry_after(const struct eval_context *eval, uint64_t ms)
 }
 
 /** Copies the entry that was found, if any, into the step's result. */
-static void return_entry(struct eval_context *eval, uint64_t end_ms)
+static void copy_entry_to_result(struct eval_context *eval, uint64_t expiry_ms)
 {
-    struct dict_step_result *answer = eval->answer;
+    struct dict_step_result *result = eval->result;
     struct dict_entry entry;
     if (!eval->found.live)
         return;
     fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
-    answer->has_value = true;
-    answer->value = entry.value;
-    answer->value_version = entry.version;
-    answer->value_left_ms = end_ms ? end_ms - eval->now_us / US_PER_MS : 0;
+    result->has_value = true;
+    result->value = entry.value;
+    result->value_version = entry.version;
+    result->value_left_ms = expiry_ms ? expiry_ms - eval->now_us / US_PER_MS : 0;
 }
 
 /** Returns a version that the key has never had. */
@@ -339,21 +341,22 @@ static uint64_t next_version(const struct eval_context *eval)
 }
 
 /** Stores the value in the existing entry if it fits, and otherwise in a new entry. */
-static enum dict_status store_value(struct eval_context *eval, const struct dict_value *value, uint64_t end_ms)
+static enum dict_status store_value(struct eval_context *eval, const struct dict_value *value, uint64_t expiry_ms)
 {
     const struct dict_step *step = eval->step;
     struct dict_change *change = eval->change;
     struct search_result *found = &eval->found;
     if (value->bytes > DICT_STORED_BYTES_MAX)
         return DICT_NO_SPACE;
-    uint32_t bytes = step->key_bytes + value->bytes, units = units_for(bytes), at = found->at;
+    uint32_t bytes = step->key_bytes + value->bytes, units = entry_units(bytes), at = found->at;
     struct entry_header entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
-                               .value_bytes = (uint16_t)value->bytes, .end = end_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT, .version = next_version(eval)};
+                               .value_bytes = (uint16_t)value->bytes, .end = expiry_ms | (uint64_t)value->type << ENTRY_TYPE_SHIFT,
+                               .version = next_version(eval)};
     entry.end |= step->is_piece ? ENTRY_PIECE : 0;
     if (!at || entry.units < units) {
         if (eval->head.end + units > UNITS_END)
             return DICT_NO_SPACE;
-        entry.next = at ? entry.next : unit_get(eval->block, found->link); /* A new key goes to the front of its chain. */
+        entry.next = at ? entry.next : load_link(eval->block, found->link); /* A new key goes to the front of its chain. */
         entry.units = (uint16_t)units;
         eval->head.dead = (uint16_t)(eval->head.dead + found->entry.units);
         eval->head.entries = (uint16_t)(eval->head.entries + !at);
@@ -370,7 +373,7 @@ static enum dict_status store_value(struct eval_context *eval, const struct dict
     if (value->bytes > 0) /* An empty value may have NULL data. */
         memcpy(change->entry + sizeof entry + step->key_bytes, value->data, value->bytes);
     add_store(change, at * UNIT, (uint32_t)sizeof entry + bytes, change->entry);
-    eval->answer->version = entry.version;
+    eval->result->version = entry.version;
     return DICT_DONE;
 }
 
@@ -406,12 +409,12 @@ static enum dict_status eval_remove(struct eval_context *eval)
 static enum dict_status eval_add(struct eval_context *eval)
 {
     const struct dict_value *delta = &eval->step->value;
-    struct dict_entry entry = {.value = *delta, .end_ms = expiry_after(eval, eval->step->expire_ms)};
+    struct dict_entry entry = {.value = *delta, .expiry_ms = expiry_after(eval, eval->step->expire_ms)};
     uint64_t sum = le64_get(delta->data);
     if (eval->found.live) {
         fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
         if (entry.value.type != delta->type)
-            return refuse(eval, DICT_TYPE);
+            return refuse_step(eval, DICT_TYPE);
         int64_t total;
         double real, more;
         if (delta->type == DICT_REAL) {
@@ -420,15 +423,15 @@ static enum dict_status eval_add(struct eval_context *eval)
             real += more;
             memcpy(&sum, &real, sizeof sum);
         } else if (__builtin_add_overflow((int64_t)le64_get(entry.value.data), (int64_t)sum, &total)) {
-            return refuse(eval, DICT_RANGE);
+            return refuse_step(eval, DICT_RANGE);
         } else {
             sum = (uint64_t)total;
         }
     }
     le64_put(eval->change->sum, sum);
-    eval->answer->has_value = true;
-    eval->answer->value = (struct dict_value){delta->type, sizeof sum, eval->change->sum};
-    return store_value(eval, &eval->answer->value, entry.end_ms);
+    eval->result->has_value = true;
+    eval->result->value = (struct dict_value){delta->type, sizeof sum, eval->change->sum};
+    return store_value(eval, &eval->result->value, entry.expiry_ms);
 }
 
 static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context *eval)
@@ -438,10 +441,10 @@ static __attribute__((noinline)) enum dict_status eval_allow(struct eval_context
     if (eval->found.live) {
         fill_entry(eval->block, eval->found.at, &eval->found.entry, &entry);
         if (entry.value.type != DICT_LIMIT)
-            return refuse(eval, DICT_TYPE);
+            return refuse_step(eval, DICT_TYPE);
     }
-    limiter_allow(eval->step, eval->found.live ? &entry.value : NULL, eval->now_us, &state, eval->answer);
-    if (!eval->answer->allowed)
+    limiter_allow(eval->step, eval->found.live ? &entry.value : NULL, eval->now_us, &state, eval->result);
+    if (!eval->result->allowed)
         return DICT_DONE;
     return store_value(eval, &(struct dict_value){DICT_LIMIT, state.bytes, state.data}, le64_get(state.data) / US_PER_MS + 1);
 }
@@ -450,11 +453,11 @@ static enum dict_status eval_renew(struct eval_context *eval)
 {
     struct dict_change *change = eval->change;
     struct entry_header entry = eval->found.entry;
-    uint64_t end_ms = expiry_after(eval, eval->step->expire_ms);
+    uint64_t expiry_ms = expiry_after(eval, eval->step->expire_ms);
     if (!eval->found.live)
         return DICT_DONE;
-    return_entry(eval, end_ms);
-    entry.end = end_ms | entry.end >> ENTRY_TYPE_SHIFT << ENTRY_TYPE_SHIFT;
+    copy_entry_to_result(eval, expiry_ms);
+    entry.end = expiry_ms | entry.end >> ENTRY_TYPE_SHIFT << ENTRY_TYPE_SHIFT;
     memcpy(change->entry, &entry, sizeof entry);
     add_store(change, eval->found.at * UNIT, sizeof entry, change->entry);
     return DICT_DONE;
@@ -465,9 +468,9 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
     const struct dict_step *step = eval->step;
     enum dict_refusal refusal = check_conditions(eval);
     if (refusal)
-        return refuse(eval, refusal);
+        return refuse_step(eval, refusal);
     if (step->want_before)
-        return_entry(eval, entry_end_ms(&eval->found.entry));
+        copy_entry_to_result(eval, entry_expiry_ms(&eval->found.entry));
     switch (step->kind) {
     case DICT_PUT:
         return store_value(eval, &step->value, expiry_after(eval, step->expire_ms));
@@ -488,21 +491,21 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
 }
 
 enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                struct dict_step_result *answer)
+                                struct dict_step_result *result)
 {
-    struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .answer = answer};
+    struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .result = result};
     change->store_count = 0;
     change->refusal = 0;
-    *answer = (struct dict_step_result){0};
+    *result = (struct dict_step_result){0};
     if (!block_header_load(block, &eval.head) ||
         !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;
-    answer->found = eval.found.live;
+    result->found = eval.found.live;
     enum dict_status status = eval_by_kind(&eval);
     bool was_long = eval.found.at && entry_is_long(&eval.found.entry);
     if (__builtin_expect(was_long, 0) && step->kind != DICT_RENEW && step->kind != DICT_CHECK && change->store_count > 0)
-        answer->gone = entry_long(block, eval.found.at, &eval.found.entry);
-    if (status == DICT_DONE && !block_header_is_valid(&eval.head)) /* The counts overflowed, so the header was already wrong. */
+        result->released = entry_long_ref(block, eval.found.at, &eval.found.entry);
+    if (status == DICT_DONE && !block_header_is_valid(&eval.head)) /* The counters overflowed, so the block header was already corrupt. */
         return DICT_DAMAGED;
     return status;
 }
@@ -510,15 +513,15 @@ enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *st
 /* ---- the entry that owns a long value ---- */
 
 /** Searches the block for the entry that refers to this piece's long value. Returns false if the block is damaged. */
-static bool find_owner(const uint8_t *block, const struct block_header *head, const struct dict_piece *piece, struct search_result *found)
+static bool find_owner(const uint8_t *block, const struct block_header *header, const struct dict_piece *piece, struct search_result *found)
 {
-    *found = (struct search_result){.link = chain_at(piece->owner)};
-    uint32_t link = found->link, left = head->entries;
-    for (uint32_t at; (at = unit_get(block, link)) != 0; link = at * UNIT) {
+    *found = (struct search_result){.link = chain_offset(piece->owner)};
+    uint32_t link = found->link, left = header->entries;
+    for (uint32_t at; (at = load_link(block, link)) != 0; link = at * UNIT) {
         struct entry_header entry;
-        if (left-- == 0 || !entry_get(block, head, at, &entry))
+        if (left-- == 0 || !entry_header_load(block, header, at, &entry))
             return false;
-        if (!entry_is_long(&entry) || entry_long(block, at, &entry).id != piece->id)
+        if (!entry_is_long(&entry) || entry_long_ref(block, at, &entry).id != piece->id)
             continue;
         *found = (struct search_result){.at = at, .link = link, .entry = entry};
         return true;
@@ -526,13 +529,13 @@ static bool find_owner(const uint8_t *block, const struct block_header *head, co
     return true;
 }
 
-enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *end_ms)
+enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms)
 {
-    struct block_header head;
+    struct block_header header;
     struct search_result found;
-    if (!block_header_load(block, &head) || !find_owner(block, &head, piece, &found))
+    if (!block_header_load(block, &header) || !find_owner(block, &header, piece, &found))
         return DICT_DAMAGED;
-    *end_ms = entry_end_ms(&found.entry);
+    *expiry_ms = entry_expiry_ms(&found.entry);
     return found.at ? DICT_DONE : DICT_REFUSED;
 }
 
@@ -545,7 +548,7 @@ enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *
         return DICT_DAMAGED;
     if (!eval.found.at)
         return DICT_REFUSED;
-    eval.head.dropped += !entry_has_expired(&eval.found.entry, now_ms);
+    eval.head.evicted += !entry_has_expired(&eval.found.entry, now_ms);
     enum dict_status status = eval_remove(&eval);
     return block_header_is_valid(&eval.head) ? status : DICT_DAMAGED;
 }

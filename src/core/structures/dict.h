@@ -19,7 +19,7 @@
 
 #define DICT_KEY_BYTES_MAX 1024u
 #define DICT_VALUE_BYTES_MAX 4000u
-#define DICT_STORED_BYTES_MAX (DICT_VALUE_BYTES_MAX + 16) /* Longest stored value. A queue adds a header to each job (jobs.h). */
+#define DICT_STORED_BYTES_MAX (DICT_VALUE_BYTES_MAX + 16) /* Longest stored value, including the header that a queue adds to each job (jobs.h). */
 #define DICT_NUMBER_BYTES 8u
 #define DICT_BLOCK_BYTES 65536u /* One stripe of the segment, so steps on different blocks do not block each other. */
 #define DICT_HEADER_BYTES 64u
@@ -29,16 +29,16 @@
 
 /** The parsed header of a structure's region. */
 struct dict {
-    uint64_t id;      /* Random id, chosen at creation. */
-    uint64_t first;   /* Offset of block 0 in the region. */
-    uint32_t slots;   /* Number of slots, a power of 2. */
-    uint32_t initial; /* Number of blocks over which a new dictionary spreads its slots. */
-    uint32_t used;    /* Number of blocks in use. Higher blocks never had entries. */
-    uint32_t blocks;  /* Number of blocks that fit into the region. */
-    bool cache;       /* Entries are evicted when the dictionary is full. */
-    uint32_t parts;   /* In a dictionary's first region, the number of its regions. Otherwise 1. */
-    bool has_pieces;  /* The region has, or once had, long values (dict_long.h). */
-    bool has_windows; /* The region has, or once had, entries of strict limiters. */
+    uint64_t id;       /* Random id, chosen at creation. */
+    uint64_t first;    /* Offset of block 0 in the region. */
+    uint32_t slots;    /* Number of slots, a power of 2. */
+    uint32_t initial;  /* Number of blocks over which a new dictionary spreads its slots. */
+    uint32_t used;     /* Number of blocks in use. Higher blocks never had entries. */
+    uint32_t blocks;   /* Number of blocks that fit into the region. */
+    bool cache;        /* Entries are evicted when the dictionary is full. */
+    uint32_t parts;    /* In a dictionary's first region, the number of its regions. Otherwise 1. */
+    bool has_pieces;   /* The region has, or once had, long values (dict_long.h). */
+    bool has_windows;  /* The region has, or once had, entries of strict limiters. */
     uint32_t attempts; /* For a job queue (jobs.h), the maximum attempts per job. Otherwise 0. */
     bool is_log;       /* The region is an event log (event_log.h), and has no slots. */
     uint32_t current;  /* For a log, the block that is being filled. */
@@ -46,9 +46,9 @@ struct dict {
 
 enum dict_status {
     DICT_DONE,
-    DICT_REFUSED,  /* A condition failed; see the refusal. Nothing must be stored. */
-    DICT_NO_SPACE,  /* The block is full. Free some space and retry. */
-    DICT_TIDY,     /* Queues only: run jobs_tidy() on the block first. */
+    DICT_REFUSED,        /* A condition failed; see the refusal. Nothing must be stored. */
+    DICT_NO_SPACE,       /* The block is full. Free some space and retry. */
+    DICT_STALE_DUE_TIME, /* Queues only: the block's due time is out of date. Run jobs_correct_due_time() and retry. */
     DICT_DAMAGED
 };
 
@@ -75,22 +75,22 @@ struct dict_options {
 
 /** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` should be random. Returns false if the
  *  region is too small. */
-MUST_CHECK bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
+MUST_CHECK bool dict_init_header(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
 /** Like dict_init_header(), for a job queue. `attempts` must not be 0. */
-MUST_CHECK bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
+MUST_CHECK bool dict_init_queue_header(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
 
 /** Like dict_init_header(), for an event log. */
-MUST_CHECK bool dict_init_log_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id);
+MUST_CHECK bool dict_init_log_header(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id);
 
 /** Parses the header of a region of `bytes` bytes. Errors: NOT_FOUND if the header is all zeros or the region has grown; FAILED_PRECONDITION if the region
  *  holds something else or a newer format; DATA_LOSS. */
-MUST_CHECK enum mcomp_status dict_parse_header(const uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
+MUST_CHECK enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
 
 /** Offset and size of the header's count of used blocks. */
 #define DICT_USED_AT 44u
 #define DICT_USED_BYTES 4u
 /** Updates the header's count of used blocks after `block` has received its first entries. */
-void dict_set_used(uint8_t head[DICT_HEADER_BYTES], uint32_t block);
+void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block);
 
 /** Offset of the header's 4-byte mask of required features. A node refuses a region with bits that it does not know. */
 #define DICT_NEEDS_AT 12u
@@ -113,8 +113,8 @@ static inline uint64_t dict_slot_offset(uint32_t slot)
     return DICT_TABLE_AT + UINT64_C(4) * slot;
 }
 
-/** Returns the region offset of a queue block's 8-byte due time. The due time, in µs, is a lower bound for when a job in the block can be taken, or 0 if
- *  none can. The due times follow the slot table, and there are as many as slots. */
+/** Returns the region offset of a queue block's 8-byte due time. No job in the block can be taken before that time (in µs); 0 means that it has no job
+ *  to take. The due times follow the slot table, and there are as many as slots. */
 static inline uint64_t dict_due_offset(const struct dict *dict, uint32_t block)
 {
     return dict_slot_offset(dict->slots) + UINT64_C(8) * block;
@@ -126,8 +126,9 @@ static inline uint64_t dict_table_end(const struct dict *dict)
     return dict->attempts ? dict_due_offset(dict, dict->slots) : dict_slot_offset(dict->slots);
 }
 
-/** Returns the block of a slot, given the slot's word. A result of dict->used or more means that the table is damaged or `dict` is out of date. */
-static inline uint32_t dict_block_of(const struct dict *dict, uint32_t slot, uint32_t word)
+/** Returns the block of a slot, given the slot's entry in the slot table. A result of dict->used or more means that the table is damaged or `dict` is
+ *  out of date. */
+static inline uint32_t dict_block_of_slot(const struct dict *dict, uint32_t slot, uint32_t word)
 {
     return word ? word - 1 : (uint32_t)((uint64_t)slot * dict->initial / dict->slots);
 }
@@ -147,10 +148,10 @@ enum dict_type { DICT_DATA = 1, DICT_TEXT, DICT_INTEGER, DICT_REAL, DICT_JSON, D
 struct dict_value {
     enum dict_type type;
     uint32_t bytes;      /* Length of `data`: DICT_NUMBER_BYTES for INTEGER and REAL, at least that for LIMIT. */
-    const uint8_t *data; /* Borrowed. Numbers are little-endian. LIMIT starts with the time in µs when the full limit is available. */
+    const uint8_t *data; /* Borrowed. Numbers are little-endian. A rate limiter's state starts with the time in µs at which it resets. */
 };
 
-static inline bool dict_is_long(const struct dict_value *value)
+static inline bool dict_value_is_long(const struct dict_value *value)
 {
     return value->type & DICT_LONG;
 }
@@ -167,7 +168,7 @@ struct dict_entry {
     uint32_t key_bytes;
     struct dict_value value;
     uint64_t version;
-    uint64_t end_ms;    /* Expiry time, or 0 for never. */
+    uint64_t expiry_ms; /* Expiry time, or 0 for never. */
 };
 
 /** Looks up a key in its block. Returns DICT_REFUSED if the key is absent. If the block changes during the call, the result is garbage but still points into
@@ -179,8 +180,8 @@ void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
 void dict_prefetch_entry(const uint8_t *block, uint64_t hash);
 
 /** Callback for dict_for_each(), called for each unexpired entry of a block with the hash of its key. */
-typedef void dict_visit(void *arg, uint64_t hash, const struct dict_entry *entry);
-MUST_CHECK enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_visit *visit, void *arg);
+typedef void dict_entry_visitor(void *arg, uint64_t hash, const struct dict_entry *entry);
+MUST_CHECK enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg);
 
 /** Size of a block's header. */
 #define DICT_BLOCK_HEADER_BYTES 24u
@@ -188,18 +189,18 @@ struct dict_counts {
     uint32_t entries;    /* Number of entries, including expired ones but not pieces. */
     uint32_t used_bytes; /* Space that entries and pieces occupy. */
     uint32_t end;        /* Offset in the block after the last entry or piece. */
-    uint64_t dropped;    /* Entries that the cache evicted before they expired. */
+    uint64_t evicted;    /* Entries that the cache evicted before they expired. */
 };
 /** Parses a block's header. Returns false if it is damaged. */
-MUST_CHECK bool dict_count(const uint8_t head[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts);
+MUST_CHECK bool dict_parse_counts(const uint8_t header[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts);
 
 /** Entries that have expired, but still take space. */
-struct dict_expired {
+struct dict_expired_counts {
     uint64_t entries;
     uint64_t bytes; /* Includes the pieces of their long values, which are in other blocks. */
 };
 /** Adds the expired entries of a block to *expired. Returns false if the block is damaged. */
-MUST_CHECK bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired *expired);
+MUST_CHECK bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired);
 
 /* ---- steps ---- */
 
@@ -210,7 +211,7 @@ enum dict_step_kind {
     DICT_ALLOW_STRICT /* Has the same parameters and results as DICT_ALLOW. */
 };
 
-/** A strict limiter stores a record for each call that it has allowed in the last period, up to this many (limiter.h). */
+/** A strict (sliding window) rate limiter stores one record per call that it allowed in the last period, up to this many (limiter.h). */
 #define DICT_WINDOW_RECORDS_MAX 256u
 #define DICT_WINDOW_RECORD_BYTES 12u
 
@@ -231,16 +232,16 @@ struct dict_step {
 };
 
 struct dict_step_result {
-    bool found;              /* The key existed before the step. */
-    bool has_value;          /* `value` holds the requested entry's value, or the sum of an ADD. */
-    struct dict_value value; /* Points into the block or into the struct dict_change. */
+    bool found;                    /* The key existed before the step. */
+    bool has_value;                /* `value` holds the requested entry's value, or the sum of an ADD. */
+    struct dict_value value;       /* Points into the block or into the struct dict_change. */
     uint64_t value_version, value_left_ms; /* Version and time to live (0 for no expiry) of the returned entry. */
-    uint64_t version;        /* The entry's new version, or 0 if none was stored. */
-    bool allowed;            /* ALLOW: the call is within the limit. */
-    uint32_t left;           /* ALLOW: how many more calls are allowed now. */
-    uint64_t retry_ms;       /* ALLOW: if not allowed, the time until it will be. */
-    uint64_t number;         /* APPEND: number of the new entry. */
-    struct dict_long_ref gone;   /* The long value that the step has replaced or removed. */
+    uint64_t version;              /* The entry's new version, or 0 if none was stored. */
+    bool allowed;                  /* ALLOW: the call is within the limit. */
+    uint32_t remaining;            /* ALLOW: how many more calls are allowed now. */
+    uint64_t retry_ms;             /* ALLOW: if not allowed, the time until it will be. */
+    uint64_t number;               /* APPEND: number of the new entry. */
+    struct dict_long_ref released; /* Reference to the long value that the step replaced or removed, whose pieces can now be freed. */
 };
 
 static inline bool dict_step_is_allow(const struct dict_step *step)
@@ -264,7 +265,7 @@ static inline uint32_t dict_step_bytes(const struct dict_step *step)
 
 /** Maximum number of writes to the block that one step produces. */
 #define DICT_STORES_MAX 3u
-struct dict_store {
+struct dict_block_write {
     uint32_t at, bytes;
     const void *data; /* Points into the struct dict_change. */
 };
@@ -273,7 +274,7 @@ struct dict_store {
 struct dict_change {
     enum dict_refusal refusal;
     uint32_t store_count;
-    struct dict_store store[DICT_STORES_MAX];
+    struct dict_block_write store[DICT_STORES_MAX];
     uint64_t block_header[DICT_BLOCK_HEADER_BYTES / 8];
     uint16_t link;
     uint8_t sum[DICT_NUMBER_BYTES];
@@ -282,14 +283,14 @@ struct dict_change {
 
 /** Computes the changes and the result of a step, without modifying the block. */
 MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                  struct dict_step_result *answer);
+                                  struct dict_step_result *result);
 
 /* ---- freeing space ---- */
 
 #define DICT_NO_BLOCK UINT32_MAX
 
 /** Callback that copies a block's header. Returns false if the header cannot be read now. */
-typedef bool dict_header_reader(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES]);
+typedef bool dict_header_reader(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_HEADER_BYTES]);
 
 /** Chooses a block to receive entries from the full block `from`: an unused one, or else the emptiest of a sample. `seed`, such as a key's hash, selects the
  *  sample. Returns DICT_NO_BLOCK if there is no suitable block. */
@@ -300,7 +301,7 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
 #define DICT_BLOCK_PIECES_MAX 991u
 #define DICT_PLANNED_MAX 100u
 
-/** An entry that the same transaction is about to store. */
+/** An entry that the same transaction is about to store, and for which space must be left. */
 struct dict_planned_entry {
     uint64_t hash;
     uint32_t bytes; /* Space that the entry needs in the block. */
@@ -309,19 +310,19 @@ struct dict_planned_entry {
 /** Summary of one entry of a block, used by dict_free_space(). */
 struct dict_entry_summary {
     uint64_t hash, version;
-    uint16_t at, units; /* Position and size in units. `at` is 0 if the entry is planned or was evicted. */
+    uint16_t at, units; /* Position and size in 16-byte units. `at` is 0 if the entry is not stored yet, or was evicted. */
     bool was_read;
 };
 
-/** Granularity of the bitmap in struct dict_reads. */
-#define DICT_READS_FOR_BYTES 32u /* No two entries start within the same 32 bytes. */
+/** Granularity of the bitmap in struct dict_read_bitmap. */
+#define DICT_BYTES_PER_READ_BIT 32u /* No two entries start within the same 32 bytes. */
 /** Bitmap of the entries in a cache's block that were read recently; dict_free_space() evicts them last. It is kept in the server's memory, not in the
  *  region, so it may be lost. All zeros means that no entry was read. dict_reads.h has thread-safe accessors. */
-struct dict_reads {
+struct dict_read_bitmap {
     _Atomic uint64_t swept;    /* Version of the entry at which the last eviction sweep stopped. */
     _Atomic uint64_t bits[31]; /* One bit per 32 bytes, except for the first 2 KiB, which hold no entries. */
 };
-_Static_assert(sizeof(struct dict_reads) * 8 == DICT_BLOCK_BYTES / DICT_READS_FOR_BYTES, "they cover a block");
+_Static_assert(sizeof(struct dict_read_bitmap) * 8 == DICT_BLOCK_BYTES / DICT_BYTES_PER_READ_BIT, "they cover a block");
 
 /** Scratch space and output of dict_free_space(): the new contents of both blocks, and new words for the table. Too large for the stack. */
 struct dict_compaction {
@@ -330,29 +331,29 @@ struct dict_compaction {
     uint32_t from_bytes, to_bytes; /* Bytes to store from the start of each block, or 0 to leave it unchanged. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
-    struct dict_reads reads;       /* New read bitmap of the full block, valid if `from` is stored. */
-    uint32_t needed_count;         /* Pieces to evict that an entry still refers to. If there are any, evict those entries and store nothing. */
-    struct dict_piece needed[DICT_BLOCK_PIECES_MAX];
+    struct dict_read_bitmap reads; /* New read bitmap of the full block, valid if `from` is stored. */
+    uint32_t referenced_count;     /* Number of pieces chosen for eviction that an entry still refers to. If nonzero, evict those entries and store nothing. */
+    struct dict_piece referenced[DICT_BLOCK_PIECES_MAX];
 };
 
 /** Input of dict_free_space(). */
 struct dict_full_block {
-    uint32_t from;             /* Number of the full block. */
+    uint32_t from;                            /* Number of the full block. */
     const uint8_t *from_block;
-    uint32_t to;               /* Number of a block that may receive entries. to_block is NULL if there is none. */
+    uint32_t to;                              /* Number of a block that may receive entries. to_block is NULL if there is none. */
     const uint8_t *to_block;
-    const uint8_t *table;      /* The complete slot table. */
-    uint32_t entry_bytes;      /* Space needed, from dict_step_bytes(). */
+    const uint8_t *table;                     /* The complete slot table. */
+    uint32_t entry_bytes;                     /* Space needed, from dict_step_bytes(). */
     const struct dict_planned_entry *planned; /* Other entries that need space at the same time, at most DICT_PLANNED_MAX. */
     uint32_t planned_count;
-    const uint64_t *gone;      /* Sorted ids of unreferenced long values, whose pieces are discarded. */
-    uint32_t gone_count;
-    const struct dict_reads *reads; /* For a cache, the read bitmap of the full block. May be NULL. */
-    bool (*is_held)(uint64_t id);   /* For a cache: returns true if this long value is still being stored. May be NULL. */
+    const uint64_t *released_ids;             /* Sorted ids of unreferenced long values, whose pieces are discarded. */
+    uint32_t released_count;
+    const struct dict_read_bitmap *reads;     /* For a cache, the read bitmap of the full block. May be NULL. */
+    bool (*is_pinned)(uint64_t id);           /* For a cache: returns true if this long value is still being stored. May be NULL. */
 };
 
 /** Frees space in a full block. It discards expired and removed entries, moves slots to the other block, and in a cache evicts entries, but never referenced
  *  pieces. The output must be stored atomically. Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
-MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *room);
+MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *compaction);
 
 #endif

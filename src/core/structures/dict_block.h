@@ -22,17 +22,17 @@
 
 struct block_header {
     uint64_t removed;   /* Highest version of any entry that was removed or moved out of this block. */
-    uint16_t end;       /* Unit after the last entry, or 0 if the block never had one. */
-    uint16_t dead;      /* Units before `end` that no entry uses. */
+    uint16_t end;       /* End of the last entry in 16-byte units, or 0 if the block never had an entry. */
+    uint16_t dead;      /* Free 16-byte units before `end`, left by removed entries. */
     uint16_t entries;   /* Number of entries, including pieces. */
     uint16_t pieces;
-    uint64_t dropped;   /* Entries that the cache evicted before they expired. */
+    uint64_t evicted;   /* Entries that the cache evicted before they expired. */
 };
 _Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEADER_BYTES && DICT_BLOCK_HEADER_BYTES <= CHAINS_AT, "format");
 
 struct entry_header {
     uint16_t next;      /* Next entry in the chain, or 0. */
-    uint16_t units;     /* Space reserved for the entry. */
+    uint16_t units;     /* Space reserved for the entry, in 16-byte units. */
     uint16_t key_bytes, value_bytes;
     uint64_t end;       /* Expiry time in ms, or 0. The bits from ENTRY_TYPE_SHIFT on hold the type and ENTRY_PIECE. */
     uint64_t version;
@@ -50,35 +50,35 @@ static inline void load_once(void *to, const uint8_t *from, size_t bytes)
     atomic_signal_fence(memory_order_seq_cst);
 }
 
-static inline uint32_t units_for(uint32_t key_and_value_bytes)
+static inline uint32_t entry_units(uint32_t key_and_value_bytes)
 {
     return (DICT_ENTRY_HEADER_BYTES + key_and_value_bytes + UNIT - 1) / UNIT;
 }
 
-static inline uint32_t chain_at(uint64_t hash)
+static inline uint32_t chain_offset(uint64_t hash)
 {
     return CHAINS_AT + 2 * (uint32_t)(hash % CHAINS);
 }
 
-static inline uint16_t unit_get(const uint8_t *block, uint32_t at)
+static inline uint16_t load_link(const uint8_t *block, uint32_t at)
 {
     uint16_t unit;
     load_once(&unit, block + at, sizeof unit);
     return unit;
 }
 
-static inline bool block_header_is_valid(const struct block_header *head)
+static inline bool block_header_is_valid(const struct block_header *header)
 {
-    return head->end >= UNITS_BEGIN && head->end <= UNITS_END && head->dead <= head->end - UNITS_BEGIN && head->entries <= DICT_BLOCK_ENTRIES_MAX &&
-           head->pieces <= head->entries;
+    return header->end >= UNITS_BEGIN && header->end <= UNITS_END && header->dead <= header->end - UNITS_BEGIN && header->entries <= DICT_BLOCK_ENTRIES_MAX &&
+           header->pieces <= header->entries;
 }
 
 /** Loads a block's header. Returns false if it is damaged. */
-static inline bool block_header_load(const uint8_t *block, struct block_header *head)
+static inline bool block_header_load(const uint8_t *block, struct block_header *header)
 {
-    load_once(head, block, sizeof *head);
-    head->end = head->end ? head->end : UNITS_BEGIN;
-    return block_header_is_valid(head);
+    load_once(header, block, sizeof *header);
+    header->end = header->end ? header->end : UNITS_BEGIN;
+    return block_header_is_valid(header);
 }
 
 static inline enum dict_type entry_type(const struct entry_header *entry)
@@ -112,13 +112,13 @@ static inline bool entry_is_well_formed(const struct entry_header *entry)
 }
 
 /** Loads the header of the entry at unit `at`. Returns false if it is invalid. */
-static inline bool entry_get(const uint8_t *block, const struct block_header *head, uint32_t at, struct entry_header *entry)
+static inline bool entry_header_load(const uint8_t *block, const struct block_header *header, uint32_t at, struct entry_header *entry)
 {
-    if (at < UNITS_BEGIN || at + 2 > head->end)
+    if (at < UNITS_BEGIN || at + 2 > header->end)
         return false;
     load_once(entry, block + at * UNIT, sizeof *entry);
-    return at + entry->units <= head->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX && entry->value_bytes <= DICT_STORED_BYTES_MAX &&
-           units_for((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_is_well_formed(entry);
+    return at + entry->units <= header->end && entry->key_bytes >= 1 && entry->key_bytes <= DICT_KEY_BYTES_MAX && entry->value_bytes <= DICT_STORED_BYTES_MAX &&
+           entry_units((uint32_t)entry->key_bytes + entry->value_bytes) <= entry->units && entry_is_well_formed(entry);
 }
 
 static inline const uint8_t *entry_key(const uint8_t *block, uint32_t at)
@@ -126,13 +126,13 @@ static inline const uint8_t *entry_key(const uint8_t *block, uint32_t at)
     return block + at * UNIT + sizeof(struct entry_header);
 }
 
-static inline uint64_t entry_end_ms(const struct entry_header *entry)
+static inline uint64_t entry_expiry_ms(const struct entry_header *entry)
 {
     return entry->end & ((UINT64_C(1) << ENTRY_TYPE_SHIFT) - 1);
 }
 
 /** Returns the reference stored in an entry with a long value. */
-static inline struct dict_long_ref entry_long(const uint8_t *block, uint32_t at, const struct entry_header *entry)
+static inline struct dict_long_ref entry_long_ref(const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     struct dict_long_ref named;
     load_once(&named, entry_key(block, at) + entry->key_bytes + entry->value_bytes - sizeof named, sizeof named);
@@ -141,8 +141,8 @@ static inline struct dict_long_ref entry_long(const uint8_t *block, uint32_t at,
 
 static inline bool entry_has_expired(const struct entry_header *entry, uint64_t now_ms)
 {
-    uint64_t end_ms = entry_end_ms(entry);
-    return end_ms && end_ms <= now_ms;
+    uint64_t expiry_ms = entry_expiry_ms(entry);
+    return expiry_ms && expiry_ms <= now_ms;
 }
 
 #endif

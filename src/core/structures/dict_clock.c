@@ -3,7 +3,7 @@
 
 #include "core/structures/jobs.h"
 
-#define WALL_TOLERANCE_US INT64_C(100000) /* Smaller differences may come from reading two clocks one after the other. */
+#define WALL_TOLERANCE_US INT64_C(100000) /* Differences up to this size are ignored: they may come from reading two clocks one after the other. */
 
 _Static_assert(JOBS_HEADER_AT + offsetof(struct jobs_header, time_us) == DICT_CLOCK_AT, "format");
 

@@ -17,10 +17,11 @@
 #define DICT_CLOCK_END 112u
 #define DICT_CLOCK_UNUSED UINT64_C(1)
 #define DICT_CLOCK_SAVE_INTERVAL_US UINT64_C(1000000)
-#define DICT_CLOCK_TIME_MAX_US (UINT64_C(1) << 57) /* The year 6536. Keeps an expiry time within its 48 bits, even if the stored clock is damaged. */
+/* Upper limit of the clock (the year 6536). Keeps an expiry time within its 48 bits, even if the stored clock is damaged. */
+#define DICT_CLOCK_TIME_MAX_US (UINT64_C(1) << 57)
 
 struct dict_clock {
-    uint64_t queue_time_us; /* jobs_header.time_us, which is a lower bound for the clock. 0 in a dictionary. */
+    uint64_t queue_time_us;        /* jobs_header.time_us, which is a lower bound for the clock. 0 in a dictionary. */
     struct dict_clock_saved {
         uint64_t time_us;          /* The clock's reading. 0 if it was never saved, as in regions of version 0.3: it then shows the wall-clock time. */
         struct system_time system; /* The machine's clocks at that time. boot_id is DICT_CLOCK_UNUSED until the first time is stored in the region. */
@@ -41,7 +42,7 @@ static inline bool dict_clock_was_saved(const struct dict_clock *clock)
     return clock->saved.time_us != 0 && clock->saved.time_us < DICT_CLOCK_TIME_MAX_US && clock->saved.system.wall_us < DICT_CLOCK_TIME_MAX_US;
 }
 
-/** Returns true if the clock follows the uptime of this boot. In that case no function but dict_clock_save() needs now->wall_us. */
+/** Returns true if the clock was saved since the last boot, and so follows the uptime. Only dict_clock_save() then needs now->wall_us. */
 static inline bool dict_clock_follows_uptime(const struct dict_clock *clock, const struct system_time *now)
 {
     return dict_clock_was_saved(clock) && clock->saved.system.boot_id == now->boot_id && clock->saved.system.uptime_us <= now->uptime_us;

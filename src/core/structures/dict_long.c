@@ -8,17 +8,17 @@ _Static_assert((sizeof(struct entry_header) + sizeof(struct dict_piece) + DICT_P
 _Static_assert((UNITS_END - UNITS_BEGIN) / ((sizeof(struct entry_header) + sizeof(struct dict_piece) + 1 + UNIT - 1) / UNIT) == DICT_BLOCK_PIECES_MAX,
                "a piece has a byte or more");
 
-enum dict_status dict_for_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg)
+enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *visit, void *arg)
 {
-    struct block_header head;
-    if (!block_header_load(block, &head))
+    struct block_header header;
+    if (!block_header_load(block, &header))
         return DICT_DAMAGED;
-    uint32_t left = head.entries, pieces = head.pieces;
+    uint32_t left = header.entries, pieces = header.pieces;
     for (uint32_t chain = 0; chain < CHAINS && pieces > 0; chain++) {
         struct entry_header entry;
-        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
+        for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             struct dict_piece piece;
-            if (left-- == 0 || !entry_get(block, &head, at, &entry))
+            if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return DICT_DAMAGED;
             if (!entry_is_piece(&entry))
                 continue;

@@ -28,12 +28,12 @@ static inline uint32_t dict_piece_bytes(uint32_t bytes, uint32_t number)
 MUST_CHECK enum dict_status dict_get_piece(const uint8_t *block, uint64_t hash, const struct dict_piece *piece, struct dict_value *value);
 
 /** Callback for dict_for_each_piece(), called for each piece in a block. */
-typedef void dict_visit_piece(void *arg, const struct dict_piece *piece);
-MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_visit_piece *visit, void *arg);
+typedef void dict_piece_visitor(void *arg, const struct dict_piece *piece);
+MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece_visitor *visit, void *arg);
 
-/** Finds the entry that refers to this piece's value, and sets *end_ms to its expiry time. `block` must be the block for the hash piece->owner. Returns
+/** Finds the entry that refers to this piece's value, and sets *expiry_ms to its expiry time. `block` must be the block for the hash piece->owner. Returns
  *  DICT_REFUSED if there is no such entry. */
-MUST_CHECK enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *end_ms);
+MUST_CHECK enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms);
 
 /** Removes the entry that refers to this piece's value. Unless it has expired, this counts as an eviction. */
 MUST_CHECK enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change);

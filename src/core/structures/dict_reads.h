@@ -7,27 +7,27 @@
 
 #include "core/structures/dict.h"
 
-static inline bool dict_reads_has(const struct dict_reads *reads, uint32_t at)
+static inline bool dict_reads_is_marked(const struct dict_read_bitmap *reads, uint32_t at)
 {
-    uint32_t bit = at / DICT_READS_FOR_BYTES;
+    uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
     return atomic_load_explicit(&reads->bits[bit / 64 - 1], memory_order_relaxed) >> bit % 64 & 1;
 }
 
-static inline void dict_reads_set(struct dict_reads *reads, uint32_t at)
+static inline void dict_reads_set(struct dict_read_bitmap *reads, uint32_t at)
 {
-    uint32_t bit = at / DICT_READS_FOR_BYTES;
-    if (!dict_reads_has(reads, at)) /* Usually the bit is set already, and skipping the write keeps the cache line shared. */
+    uint32_t bit = at / DICT_BYTES_PER_READ_BIT;
+    if (!dict_reads_is_marked(reads, at)) /* Usually the bit is set already, and skipping the write keeps the cache line shared. */
         atomic_fetch_or_explicit(&reads->bits[bit / 64 - 1], UINT64_C(1) << bit % 64, memory_order_relaxed);
 }
 
 /** Records that an entry was read. `key` points to the entry's key in the block. */
-static inline void dict_reads_mark(struct dict_reads *reads, const uint8_t *block, const uint8_t *key)
+static inline void dict_reads_mark(struct dict_read_bitmap *reads, const uint8_t *block, const uint8_t *key)
 {
     dict_reads_set(reads, (uint32_t)(key - block) - DICT_ENTRY_HEADER_BYTES);
 }
 
 /** Replaces the bitmap of a rewritten block with the one that dict_free_space() computed. */
-static inline void dict_reads_replace(struct dict_reads *reads, const struct dict_reads *by)
+static inline void dict_reads_replace(struct dict_read_bitmap *reads, const struct dict_read_bitmap *by)
 {
     atomic_store_explicit(&reads->swept, by->swept, memory_order_relaxed);
     for (uint32_t i = 0; i < sizeof by->bits / sizeof *by->bits; i++)

@@ -11,9 +11,9 @@
 #define UNITS_ALL (UNITS_END - UNITS_BEGIN)
 #define UNITS_FULL (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. */
 
-#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT) /* Entries larger than this are treated like pieces of long values. */
+#define UNITS_LONG (DICT_PIECE_BYTES / 2 / UNIT) /* Entries with more units than this are treated like the pieces of long values. */
 
-#define OTHERS 8u /* Number of blocks sampled to find one with free space. */
+#define SAMPLED_BLOCKS 8u /* Number of blocks sampled to find one with free space. */
 
 /** The entries that a block will hold after it is rewritten. */
 struct entry_list {
@@ -37,7 +37,7 @@ static void record_removal(struct entry_list *list, uint64_t version)
     list->head.removed = version > list->head.removed ? version : list->head.removed;
 }
 
-static uint64_t hash_of(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
+static uint64_t hash_entry_key(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     struct dict_piece piece;
     if (!entry_is_piece(entry))
@@ -56,33 +56,33 @@ static int compare_ids(const void *a, const void *b)
 static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at, const struct entry_header *entry)
 {
     uint64_t id;
-    if (full->gone_count == 0 || !entry_is_piece(entry))
+    if (full->released_count == 0 || !entry_is_piece(entry))
         return false;
     memcpy(&id, entry_key(block, at) + offsetof(struct dict_piece, id), sizeof id);
-    return bsearch(&id, full->gone, full->gone_count, sizeof id, compare_ids);
+    return bsearch(&id, full->released_ids, full->released_count, sizeof id, compare_ids);
 }
 
 /** Lists the block's entries, except expired ones and unreferenced pieces. Returns false if the block is damaged. */
 static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full, const uint8_t *block,
                          struct dict_entry_summary *listed, uint64_t now_ms)
 {
-    const struct dict_reads *reads = block == full->from_block ? full->reads : NULL;
+    const struct dict_read_bitmap *reads = block == full->from_block ? full->reads : NULL;
     *list = (struct entry_list){.block = block, .listed = listed};
     if (!block_header_load(block, &list->head))
         return false;
     uint32_t left = list->head.entries;
     for (uint32_t chain = 0; chain < CHAINS; chain++) {
         struct entry_header entry;
-        for (uint32_t at = unit_get(block, chain_at(chain)); at != 0; at = entry.next) {
-            if (left-- == 0 || !entry_get(block, &list->head, at, &entry))
+        for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
+            if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))
                 return false;
             if (entry_has_expired(&entry, now_ms) || is_garbage(full, block, at, &entry)) {
                 record_removal(list, entry.version);
                 continue;
             }
-            uint32_t units = units_for((uint32_t)entry.key_bytes + entry.value_bytes);
-            list->listed[list->count++] = (struct dict_entry_summary){hash_of(dict, block, at, &entry), entry.version, (uint16_t)at, (uint16_t)units,
-                                                               reads && dict_reads_has(reads, at * UNIT)};
+            uint32_t units = entry_units((uint32_t)entry.key_bytes + entry.value_bytes);
+            list->listed[list->count++] = (struct dict_entry_summary){hash_entry_key(dict, block, at, &entry), entry.version, (uint16_t)at, (uint16_t)units,
+                                                               reads && dict_reads_is_marked(reads, at * UNIT)};
             list->units += units;
         }
     }
@@ -97,7 +97,7 @@ static uint32_t add_planned(struct entry_list *list, const struct dict_full_bloc
         const struct dict_planned_entry *planned = &full->planned[i];
         uint32_t more = planned->bytes / UNIT;
         units += more;
-        if (!cache) /* A cache evicts other entries instead. */
+        if (!cache) /* A cache evicts other entries instead of moving slots. */
             list->listed[list->count++] = (struct dict_entry_summary){.hash = planned->hash, .units = (uint16_t)more};
     }
     list->units += cache ? 0 : units;
@@ -105,41 +105,42 @@ static uint32_t add_planned(struct entry_list *list, const struct dict_full_bloc
 }
 
 /** Appends the list's entries [begin, end) to a block. If `reads` is not NULL, their read marks are carried over to it. */
-static void copy_entries(uint8_t *block, struct block_header *head, const struct entry_list *from, uint32_t begin, uint32_t end, struct dict_reads *reads)
+static void copy_entries(uint8_t *block, struct block_header *header, const struct entry_list *from, uint32_t begin, uint32_t end,
+                         struct dict_read_bitmap *reads)
 {
     for (uint32_t i = begin; i < end; i++) {
         const struct dict_entry_summary *item = &from->listed[i];
         if (!item->at)
             continue;
         struct entry_header entry = entry_at(from->block, item->at);
-        uint32_t link = chain_at(item->hash), bytes = (uint32_t)entry.key_bytes + entry.value_bytes;
-        entry.next = unit_get(block, link);
+        uint32_t link = chain_offset(item->hash), bytes = (uint32_t)entry.key_bytes + entry.value_bytes;
+        entry.next = load_link(block, link);
         entry.units = item->units;
-        memcpy(block + link, &head->end, sizeof head->end);
-        memcpy(block + head->end * UNIT, &entry, sizeof entry);
-        memcpy(block + head->end * UNIT + sizeof entry, entry_key(from->block, item->at), bytes);
+        memcpy(block + link, &header->end, sizeof header->end);
+        memcpy(block + header->end * UNIT, &entry, sizeof entry);
+        memcpy(block + header->end * UNIT + sizeof entry, entry_key(from->block, item->at), bytes);
         if (reads && item->was_read)
-            dict_reads_set(reads, head->end * UNIT);
-        head->end = (uint16_t)(head->end + item->units);
-        head->entries++;
-        head->pieces = (uint16_t)(head->pieces + entry_is_piece(&entry));
+            dict_reads_set(reads, header->end * UNIT);
+        header->end = (uint16_t)(header->end + item->units);
+        header->entries++;
+        header->pieces = (uint16_t)(header->pieces + entry_is_piece(&entry));
     }
 }
 
-/** Rewrites a block with the first own_count entries of `own`, and those of `more` from `begin` on. `reads` receives the read marks of the former. Returns
- *  the block's length in bytes. */
+/** Rewrites a block with the first `own_count` entries of `own`, followed by the entries of `more` from index `begin`. `reads` receives the read marks
+ *  of the entries from `own`. Returns the block's length in bytes. */
 static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count, const struct entry_list *more, uint32_t begin,
-                            struct dict_reads *reads)
+                            struct dict_read_bitmap *reads)
 {
-    struct block_header head = {.removed = own->head.removed, .end = UNITS_BEGIN, .dropped = own->head.dropped};
+    struct block_header header = {.removed = own->head.removed, .end = UNITS_BEGIN, .evicted = own->head.evicted};
     memset(block, 0, DICT_BLOCK_BYTES);
-    copy_entries(block, &head, own, 0, own_count, reads);
+    copy_entries(block, &header, own, 0, own_count, reads);
     if (more) {
-        head.removed = more->head.removed > head.removed ? more->head.removed : head.removed;
-        copy_entries(block, &head, more, begin, more->count, NULL);
+        header.removed = more->head.removed > header.removed ? more->head.removed : header.removed;
+        copy_entries(block, &header, more, begin, more->count, NULL);
     }
-    memcpy(block, &head, sizeof head);
-    return head.end * UNIT;
+    memcpy(block, &header, sizeof header);
+    return header.end * UNIT;
 }
 
 static int compare_numbers(uint64_t a, uint64_t b)
@@ -158,42 +159,43 @@ static int compare_versions(const void *a, const void *b)
 }
 
 /** Returns true if the entry is a piece of a value that is still being stored. */
-static bool is_held(const struct dict_full_block *full, const uint8_t *block, uint32_t at)
+static bool is_pinned_piece(const struct dict_full_block *full, const uint8_t *block, uint32_t at)
 {
     struct dict_piece piece;
     const struct entry_header entry = entry_at(block, at);
-    if (!full->is_held || !entry_is_piece(&entry))
+    if (!full->is_pinned || !entry_is_piece(&entry))
         return false;
     memcpy(&piece, entry_key(block, at), sizeof piece);
-    return full->is_held(piece.id);
+    return full->is_pinned(piece.id);
 }
 
-static void evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *room)
+static void evict(struct entry_list *list, struct dict_entry_summary *item, struct dict_compaction *compaction)
 {
     const struct entry_header entry = entry_at(list->block, item->at);
     list->units -= item->units;
     record_removal(list, item->version);
     if (entry_is_piece(&entry))
-        memcpy(&room->needed[room->needed_count++], entry_key(list->block, item->at), sizeof *room->needed);
+        memcpy(&compaction->referenced[compaction->referenced_count++], entry_key(list->block, item->at), sizeof *compaction->referenced);
     else
-        list->head.dropped++;
+        list->head.evicted++;
     item->at = 0;
 }
 
 /** Evicts entries from a cache until the rest fit into `units`. This is the SIEVE algorithm: a hand cycles from the oldest entry to the newest, and evicts
  *  those not read since its last pass. Returns the version of the last entry visited, where the next call resumes. */
-static uint64_t sweep(struct entry_list *list, const struct dict_full_block *full, uint64_t swept, uint32_t units, struct dict_compaction *room)
+static uint64_t evict_until_fits(struct entry_list *list, const struct dict_full_block *full, uint64_t swept, uint32_t units,
+                                 struct dict_compaction *compaction)
 {
     qsort(list->listed, list->count, sizeof *list->listed, compare_versions);
-    uint32_t hand = 0, visits = 2 * list->count; /* After two passes, only pinned pieces remain. */
+    uint32_t hand = 0, visits = 2 * list->count; /* After two passes of the hand, only pieces that cannot be evicted remain. */
     while (hand < list->count && list->listed[hand].version <= swept)
         hand++;
     while (list->units > units && visits-- > 0) {
         struct dict_entry_summary *item = &list->listed[hand++ % list->count];
-        if (!item->at || is_held(full, list->block, item->at))
+        if (!item->at || is_pinned_piece(full, list->block, item->at))
             continue;
         if (!item->was_read)
-            evict(list, item, room);
+            evict(list, item, compaction);
         item->was_read = false;
         swept = item->version;
     }
@@ -220,14 +222,14 @@ static uint32_t choose_split(const struct dict *dict, struct entry_list *from, c
     return kept;
 }
 
-/** Points the moved slots, and the empty ones between them, to their new block. */
-static void write_table(const struct dict *dict, const struct dict_full_block *full, uint32_t first, uint32_t last, struct dict_compaction *room)
+/** Updates the slot table: points the moved slots, and the empty ones between them, to their new block. */
+static void write_table(const struct dict *dict, const struct dict_full_block *full, uint32_t first, uint32_t last, struct dict_compaction *compaction)
 {
-    room->slot = first;
-    room->words = last - first + 1;
-    for (uint32_t i = 0; i < room->words; i++) {
+    compaction->slot = first;
+    compaction->words = last - first + 1;
+    for (uint32_t i = 0; i < compaction->words; i++) {
         uint32_t word = le32_get(full->table + UINT64_C(4) * (first + i));
-        room->word[i] = dict_block_of(dict, first + i, word) == full->from ? full->to + 1 : word;
+        compaction->word[i] = dict_block_of_slot(dict, first + i, word) == full->from ? full->to + 1 : word;
     }
 }
 
@@ -238,11 +240,11 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
         return dict->used;
     /* A step of 0 would sample the same block every time. */
     uint64_t first = seed >> 32, step = dict->used > 1 ? 1 + (seed & UINT32_MAX) % (dict->used - 1) : 0;
-    for (uint32_t i = 0; i < OTHERS && !dict->cache; i++) {
-        uint8_t head[DICT_BLOCK_HEADER_BYTES];
+    for (uint32_t i = 0; i < SAMPLED_BLOCKS && !dict->cache; i++) {
+        uint8_t header[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
-        if (block == from || !read_header(arg, block, head) || !dict_count(head, &counts) || counts.used_bytes >= least)
+        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(header, &counts) || counts.used_bytes >= least)
             continue;
         best = block;
         least = counts.used_bytes;
@@ -250,37 +252,37 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
     return best;
 }
 
-enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *room)
+enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *compaction)
 {
     struct entry_list from, to;
-    uint32_t needed = units_for(full->entry_bytes);
-    room->from_bytes = room->to_bytes = room->words = room->needed_count = 0;
+    uint32_t needed = entry_units(full->entry_bytes);
+    compaction->from_bytes = compaction->to_bytes = compaction->words = compaction->referenced_count = 0;
     uint64_t swept = full->reads ? atomic_load_explicit(&full->reads->swept, memory_order_relaxed) : 0;
-    if (!list_entries(&from, dict, full, full->from_block, room->listed[0], now_ms))
+    if (!list_entries(&from, dict, full, full->from_block, compaction->listed[0], now_ms))
         return DICT_DAMAGED;
     uint32_t planned = add_planned(&from, full, dict->cache), kept = from.count;
     needed += dict->cache ? planned : 0;
     bool is_full = from.units + needed > UNITS_FULL;
     if (is_full && full->to_block) {
-        if (!list_entries(&to, dict, full, full->to_block, room->listed[1], now_ms))
+        if (!list_entries(&to, dict, full, full->to_block, compaction->listed[1], now_ms))
             return DICT_DAMAGED;
         kept = choose_split(dict, &from, &to);
     }
     if (dict->cache && needed > UNITS_FULL)
         return DICT_REFUSED;
     if (is_full && kept == from.count && dict->cache) {
-        uint32_t most = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL; /* Evicting one piece loses the whole value, so evict as little as possible. */
-        if (from.units + needed > most)
-            swept = sweep(&from, full, swept, most - needed, room);
+        uint32_t max_units = needed > UNITS_LONG ? UNITS_ALL : UNITS_FULL; /* Evicting one piece loses the whole value, so evict as little as possible. */
+        if (from.units + needed > max_units)
+            swept = evict_until_fits(&from, full, swept, max_units - needed, compaction);
         kept = from.count;
     }
     if (kept == from.count && from.units + needed > UNITS_ALL)
         return DICT_REFUSED;
     if (kept < from.count) {
-        write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32), (uint32_t)(from.listed[from.count - 1].hash >> 32), room);
-        room->to_bytes = write_block(room->to, &to, to.count, &from, kept, NULL);
+        write_table(dict, full, (uint32_t)(from.listed[kept].hash >> 32), (uint32_t)(from.listed[from.count - 1].hash >> 32), compaction);
+        compaction->to_bytes = write_block(compaction->to, &to, to.count, &from, kept, NULL);
     }
-    room->reads = (struct dict_reads){.swept = swept};
-    room->from_bytes = write_block(room->from, &from, kept, NULL, 0, &room->reads);
+    compaction->reads = (struct dict_read_bitmap){.swept = swept};
+    compaction->from_bytes = write_block(compaction->from, &from, kept, NULL, 0, &compaction->reads);
     return DICT_DONE;
 }

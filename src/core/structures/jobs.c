@@ -24,24 +24,24 @@ struct job_prefix {
 };
 _Static_assert(sizeof(struct job_prefix) == sizeof(struct entry_header) + JOBS_KEY_BYTES + sizeof(struct job_header), "format");
 
-void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
+void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES])
 {
     le64_put(key, number);
 }
 
 bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
 {
-    struct job_header head;
-    if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof head)
+    struct job_header header;
+    if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof header)
         return false;
-    memcpy(&head, entry->value.data, sizeof head);
-    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = head.attempts, .phase = (enum job_phase)head.phase,
-                        .due_us = head.due_us};
-    job->value = (struct dict_value){(enum dict_type)(head.type | (entry->value.type & DICT_LONG)), entry->value.bytes - (uint32_t)sizeof head,
-                                     entry->value.data + sizeof head};
-    bool is_number = head.type == DICT_INTEGER || head.type == DICT_REAL;
-    return head.phase >= JOB_WAITING && head.phase <= JOB_FAILED && head.type >= DICT_DATA && head.type <= DICT_JSON &&
-           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
+    memcpy(&header, entry->value.data, sizeof header);
+    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = header.attempts, .phase = (enum job_phase)header.phase,
+                        .due_us = header.due_us};
+    job->value = (struct dict_value){(enum dict_type)(header.type | (entry->value.type & DICT_LONG)), entry->value.bytes - (uint32_t)sizeof header,
+                                     entry->value.data + sizeof header};
+    bool is_number = header.type == DICT_INTEGER || header.type == DICT_REAL;
+    return header.phase >= JOB_WAITING && header.phase <= JOB_FAILED && header.type >= DICT_DATA && header.type <= DICT_JSON &&
+           (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_value_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
 }
 
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
@@ -50,7 +50,8 @@ uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
     return job->due_us > least_us ? job->due_us : least_us;
 }
 
-/** The token changes in a predictable way, so that a client that has listed the job can retry it, whether or not the failure is stored meanwhile. */
+/** Marks the job as failed. Its token changes predictably, so that a client that saw the failed job in a scan can retry it, whether or not the failure
+ *  has been stored since. */
 static void mark_failed(struct job *job)
 {
     job->phase = JOB_FAILED;
@@ -107,7 +108,7 @@ struct next_job {
     uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
 };
 
-static uint64_t earlier(uint64_t a, uint64_t b)
+static uint64_t earlier_due_time(uint64_t a, uint64_t b)
 {
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
@@ -115,7 +116,7 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 static void consider_job(struct next_job *next, const struct job *job, uint64_t due_us)
 {
     bool is_next = next->job.number == 0 || due_us < next->due_us || (due_us == next->due_us && job->number < next->job.number);
-    next->after_us = earlier(next->after_us, is_next ? next->due_us : due_us);
+    next->after_us = earlier_due_time(next->after_us, is_next ? next->due_us : due_us);
     if (!is_next)
         return;
     next->job = *job;
@@ -123,18 +124,18 @@ static void consider_job(struct next_job *next, const struct job *job, uint64_t 
 }
 
 /** Finds the block's job with the earliest due time. Returns false if the block is damaged. */
-static bool find_next(const struct jobs_view *view, struct next_job *next)
+static bool find_next_job(const struct jobs_step_input *view, struct next_job *next)
 {
-    struct block_header head;
+    struct block_header header;
     *next = (struct next_job){0};
-    if (!block_header_load(view->block, &head))
+    if (!block_header_load(view->block, &header))
         return false;
-    uint32_t left = head.entries;
+    uint32_t left = header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
-        for (uint32_t at = unit_get(view->block, chain_at(chain)); at != 0; at = entry.next) {
+        for (uint32_t at = load_link(view->block, chain_offset(chain)); at != 0; at = entry.next) {
             struct job job;
-            if (left-- == 0 || !entry_get(view->block, &head, at, &entry))
+            if (left-- == 0 || !entry_header_load(view->block, &header, at, &entry))
                 return false;
             const uint8_t *key = entry_key(view->block, at);
             const struct dict_entry stored = {.key = key, .key_bytes = entry.key_bytes, .version = entry.version,
@@ -151,7 +152,7 @@ static bool find_next(const struct jobs_view *view, struct next_job *next)
 }
 
 /** Returns true if the job can be taken now, and no other block has an earlier job. */
-static bool is_due(const struct jobs_view *view, const struct next_job *next)
+static bool is_due(const struct jobs_step_input *view, const struct next_job *next)
 {
     return next->job.number != 0 && next->due_us <= view->due_us && next->due_us <= jobs_now_us(&view->head, view->now_us);
 }
@@ -159,7 +160,7 @@ static bool is_due(const struct jobs_view *view, const struct next_job *next)
 /* ---- changes ---- */
 
 /** Rewrites a job's metadata in place. If new_token is set, the job gets a new token. */
-static void update_job(const struct jobs_view *view, const struct job *job, bool new_token, struct jobs_change *change)
+static void update_job(const struct jobs_step_input *view, const struct job *job, bool new_token, struct jobs_change *change)
 {
     struct job_prefix front;
     struct dict_change *block = &change->block;
@@ -170,70 +171,70 @@ static void update_job(const struct jobs_view *view, const struct job *job, bool
     front.head.attempts = job->attempts;
     front.head.phase = (uint8_t)job->phase;
     memcpy(block->entry, &front, sizeof front);
-    block->store[block->store_count++] = (struct dict_store){at, sizeof front, block->entry};
+    block->store[block->store_count++] = (struct dict_block_write){at, sizeof front, block->entry};
     change->job = *job;
     change->job.token = front.entry.version;
 }
 
-static enum dict_status refuse(struct jobs_change *change, enum dict_refusal refusal)
+static enum dict_status refuse_step(struct jobs_change *change, enum dict_refusal refusal)
 {
     change->block.refusal = refusal;
     return DICT_REFUSED;
 }
 
-/** Records that a job is due at due_us, and forces a write of the queue's header, which wakes waiting requests. */
-static void announce_job(const struct jobs_view *view, uint64_t due_us, struct jobs_change *change)
+/** Records that a job becomes available at due_us, and forces a write of the queue's header, which wakes waiting workers. */
+static void announce_job(const struct jobs_step_input *view, uint64_t due_us, struct jobs_change *change)
 {
-    change->due_us = earlier(view->due_us, due_us);
+    change->due_us = earlier_due_time(view->due_us, due_us);
     change->has_head = true;
 }
 
-static enum dict_status eval_put(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_put(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     uint8_t key[JOBS_KEY_BYTES];
-    struct job_header head = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
-    struct dict_step_result answer;
+    struct job_header header = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
+    struct dict_step_result result;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
         return DICT_NO_SPACE;
     now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
-    head.due_us = now_us + step->after_ms * US_PER_MS;
+    header.due_us = now_us + step->after_ms * US_PER_MS;
     change->job.number = step->number ? step->number : view->head.last + 1;
     change->head = (struct jobs_header){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
-    jobs_key(change->job.number, key);
-    memcpy(change->value, &head, sizeof head);
+    jobs_encode_key(change->job.number, key);
+    memcpy(change->value, &header, sizeof header);
     if (step->value.bytes > 0) /* An empty value may have NULL data. */
-        memcpy(change->value + sizeof head, step->value.data, step->value.bytes);
+        memcpy(change->value + sizeof header, step->value.data, step->value.bytes);
     const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
-                                    .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof head + step->value.bytes,
+                                    .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof header + step->value.bytes,
                                               change->value}};
-    enum dict_status status = dict_eval_step(view->block, &entry, view->now_us, &change->block, &answer);
-    announce_job(view, head.due_us, change);
+    enum dict_status status = dict_eval_step(view->block, &entry, view->now_us, &change->block, &result);
+    announce_job(view, header.due_us, change);
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
 
-static enum dict_status eval_take(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_take(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     struct next_job next;
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
-    if (!find_next(view, &next))
+    if (!find_next_job(view, &next))
         return DICT_DAMAGED;
     if (!is_due(view, &next) || next.job.attempts >= view->dict->attempts)
-        return DICT_TIDY;
+        return DICT_STALE_DUE_TIME;
     next.job.phase = JOB_TAKEN;
     next.job.attempts++;
     next.job.due_us = now_us + step->after_ms * US_PER_MS;
     update_job(view, &next.job, true, change);
-    change->due_us = earlier(next.after_us, next.job.due_us);
+    change->due_us = earlier_due_time(next.after_us, next.job.due_us);
     return DICT_DONE;
 }
 
 /** Requeues a job that a worker returns, or a failed job that an operator restarts. */
-static void eval_retry(const struct jobs_view *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+static void eval_retry(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
 {
     if (job->phase == JOB_FAILED)
         job->attempts = 0;
-    else if (job->phase == JOB_TAKEN && step->unused && job->attempts > 0)
+    else if (job->phase == JOB_TAKEN && step->refund_attempt && job->attempts > 0)
         job->attempts--;
     bool has_failed = job->attempts >= view->dict->attempts;
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
@@ -246,25 +247,25 @@ static void eval_retry(const struct jobs_view *view, const struct job_step *step
 }
 
 /** Evaluates KEEP, DONE or RETRY, which refer to an existing job. */
-static enum dict_status eval_by_number(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+static enum dict_status eval_step_on_job(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct dict_entry entry;
-    struct dict_step_result answer;
+    struct dict_step_result result;
     struct job job;
-    jobs_key(step->number, key);
+    jobs_encode_key(step->number, key);
     uint64_t hash = dict_hash(view->dict, key, sizeof key);
     enum dict_status status = dict_get(view->block, hash, key, sizeof key, 0, &entry);
     if (status == DICT_DAMAGED || (status == DICT_DONE && !jobs_parse_entry(&entry, &job)))
         return DICT_DAMAGED;
-    if (status == DICT_DONE && job.token != step->token) /* The worker's token stays valid until the failure is stored: it may still finish the job. */
+    if (status == DICT_DONE && job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
         jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
     if (status != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
-        return refuse(change, DICT_JOB_LOST);
+        return refuse_step(change, DICT_JOB_LOST);
     if (step->kind == JOB_DONE) {
         const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
-        status = dict_eval_step(view->block, &removal, view->now_us, &change->block, &answer);
-        change->gone = answer.gone;
+        status = dict_eval_step(view->block, &removal, view->now_us, &change->block, &result);
+        change->released = result.released;
         return status;
     }
     if (step->kind == JOB_RETRY) {
@@ -273,11 +274,11 @@ static enum dict_status eval_by_number(const struct jobs_view *view, const struc
     }
     job.due_us = jobs_now_us(&view->head, view->now_us) + step->after_ms * US_PER_MS;
     update_job(view, &job, false, change);
-    change->due_us = earlier(view->due_us, job.due_us);
+    change->due_us = earlier_due_time(view->due_us, job.due_us);
     return DICT_DONE;
 }
 
-static void init_change(const struct jobs_view *view, struct jobs_change *change)
+static void init_change(const struct jobs_step_input *view, struct jobs_change *change)
 {
     change->block.refusal = 0;
     change->block.store_count = 0;
@@ -285,22 +286,22 @@ static void init_change(const struct jobs_view *view, struct jobs_change *change
     change->head = view->head;
     change->due_us = view->due_us;
     change->job = (struct job){0};
-    change->gone = (struct dict_long_ref){0};
+    change->released = (struct dict_long_ref){0};
 }
 
-enum dict_status jobs_eval_step(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change)
+enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     init_change(view, change);
     if (step->kind == JOB_PUT)
         return eval_put(view, step, change);
-    return step->kind == JOB_TAKE ? eval_take(view, step, change) : eval_by_number(view, step, change);
+    return step->kind == JOB_TAKE ? eval_take(view, step, change) : eval_step_on_job(view, step, change);
 }
 
-enum dict_status jobs_tidy(const struct jobs_view *view, struct jobs_change *change)
+enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struct jobs_change *change)
 {
     struct next_job next;
     init_change(view, change);
-    if (!find_next(view, &next))
+    if (!find_next_job(view, &next))
         return DICT_DAMAGED;
     change->due_us = next.due_us;
     if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)

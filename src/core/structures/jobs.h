@@ -18,7 +18,8 @@
 #define JOBS_GRACE_US UINT64_C(15000000) /* Time that workers have to extend their leases after a server start. */
 #define JOBS_KEY_BYTES 8u          /* The key is the job number, little-endian. */
 
-/** Offset of struct jobs_header in the region. Every change that makes a job due earlier writes it, so waiting requests need to watch only this place. */
+/** Offset of struct jobs_header in the region. Every change that makes a job available earlier rewrites this header, so waiting workers need to watch
+ *  nothing else. */
 #define JOBS_HEADER_AT DICT_HEADER_BYTES
 struct jobs_header {
     uint64_t last;    /* Number of the newest job, or 0 if there never was one. */
@@ -43,12 +44,12 @@ struct job_step {
     enum job_step_kind kind; /* 0 if this is not a queue step. */
     uint64_t number, token;  /* KEEP, DONE, RETRY: the job. PUT: a reserved job number, or 0 for the next free one. */
     uint64_t after_ms;       /* PUT, RETRY: the delay. TAKE, KEEP: the lease. At most DICT_EXPIRE_MS_MAX. */
-    bool unused;             /* RETRY: do not count this attempt. */
+    bool refund_attempt;     /* RETRY: do not count this attempt. */
     struct dict_value value; /* PUT: the job's payload. */
 };
 
 /** The state of the queue that a step reads. None of it may change during the step. */
-struct jobs_view {
+struct jobs_step_input {
     const struct dict *dict;
     const uint8_t *block;  /* The job's block. For TAKE, the block with the earliest due time. */
     struct jobs_header head;
@@ -60,31 +61,31 @@ struct jobs_view {
 /** The changes that a queue step produces. They must be applied atomically. */
 struct jobs_change {
     struct dict_change block;
-    bool has_head;         /* `head` has changed and must be stored. */
+    bool has_head;                 /* `header` has changed and must be stored. */
     struct jobs_header head;
-    uint64_t due_us;       /* New due time of the block. */
-    struct job job;        /* Out: the job that TAKE returns. PUT sets only the number. */
-    struct dict_long_ref gone; /* Out: the long value of a job that DONE removed. */
+    uint64_t due_us;               /* New due time of the block. */
+    struct job job;                /* Out: the job that TAKE returns. PUT sets only the number. */
+    struct dict_long_ref released; /* Out: the long value of a job that DONE removed. */
     uint8_t value[DICT_STORED_BYTES_MAX];
 };
 
-/** Returns the queue's current time, which is never before head->time_us. */
-static inline uint64_t jobs_now_us(const struct jobs_header *head, uint64_t now_us)
+/** Returns the queue's current time, which is never before header->time_us. */
+static inline uint64_t jobs_now_us(const struct jobs_header *header, uint64_t now_us)
 {
-    return now_us > head->time_us ? now_us : head->time_us;
+    return now_us > header->time_us ? now_us : header->time_us;
 }
 
 /** Encodes a job number as a key. */
-void jobs_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES]);
+void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES]);
 
 /** Parses a dictionary entry as a job. Returns false if it is damaged. */
 MUST_CHECK bool jobs_parse_entry(const struct dict_entry *entry, struct job *job);
 
-/** Returns when the job can be taken. Leases granted before the server started last until workers have had time to extend them. */
+/** Returns when the job can be taken. A lease from before the server's start is prolonged, so that its worker has time to renew it. */
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us);
 
-/** Brings a job that was read from a block up to date. If the lease of its last attempt has ended, it has failed and has a new token, whether or not
- *  jobs_tidy() has stored that yet. Otherwise due_us becomes jobs_due_us(). */
+/** Updates the phase of a job that was read from a block. If the lease of its last attempt has expired, the job becomes FAILED and gets a new token,
+ *  even if jobs_correct_due_time() has not stored that yet. Otherwise sets due_us to jobs_due_us(). */
 void jobs_update_phase(struct job *job, const struct dict *dict, uint64_t now_us, uint64_t started_us);
 
 struct job_counts {
@@ -94,10 +95,10 @@ struct job_counts {
 /** Adds the jobs of a block to *counts. Returns false if the block is damaged. */
 MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts);
 
-/** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_TIDY if the block's due time is too early. */
-MUST_CHECK enum dict_status jobs_eval_step(const struct jobs_view *view, const struct job_step *step, struct jobs_change *change);
+/** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_STALE_DUE_TIME if the block's due time is too early. */
+MUST_CHECK enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change);
 
 /** Corrects the block's due time. Marks the next job as failed if the lease of its last allowed attempt has expired. */
-MUST_CHECK enum dict_status jobs_tidy(const struct jobs_view *view, struct jobs_change *change);
+MUST_CHECK enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struct jobs_change *change);
 
 #endif

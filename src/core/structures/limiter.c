@@ -13,7 +13,7 @@ static uint64_t ms_rounded_up(uint64_t us)
 }
 
 /** Returns the time until the whole limit is available again. */
-static uint64_t time_until_free(const struct dict_value *state, uint64_t now_us)
+static uint64_t time_until_reset(const struct dict_value *state, uint64_t now_us)
 {
     uint64_t free_us = state ? le64_get(state->data) : 0;
     return free_us > now_us ? free_us - now_us : 0;
@@ -21,28 +21,29 @@ static uint64_t time_until_free(const struct dict_value *state, uint64_t now_us)
 
 /* ---- token bucket ---- */
 
-/** Each count postpones the time at which the bucket is full again by its share of the period. That time may be at most one period ahead. */
+/** Token bucket, stored as the time at which it is full again. Each token taken postpones that time by period / limit. The call is allowed if the time
+ *  stays at most one period ahead. */
 static void allow_by_bucket(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_step_result *answer)
+                            struct dict_step_result *result)
 {
-    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_free(before, now_us);
+    uint64_t period_us = step->period_ms * US_PER_MS, ahead_us = time_until_reset(before, now_us);
     uint64_t share_us = (uint64_t)((unsigned __int128)period_us * step->count / step->limit);
-    answer->allowed = ahead_us <= period_us && share_us <= period_us - ahead_us;
-    if (answer->allowed)
+    result->allowed = ahead_us <= period_us && share_us <= period_us - ahead_us;
+    if (result->allowed)
         ahead_us += share_us;
     else
-        answer->retry_ms = ms_rounded_up(ahead_us + share_us - period_us);
+        result->retry_ms = ms_rounded_up(ahead_us + share_us - period_us);
     if (ahead_us < period_us)
-        answer->left = (uint32_t)((unsigned __int128)(period_us - ahead_us) * step->limit / period_us);
+        result->remaining = (uint32_t)((unsigned __int128)(period_us - ahead_us) * step->limit / period_us);
     le64_put(after->data, now_us + ahead_us);
     after->bytes = DICT_NUMBER_BYTES;
 }
 
 /* ---- sliding window ---- */
 
-struct window {
+struct sliding_window {
     uint64_t period_us;
-    uint64_t end_us; /* The current time, or that of the newest record if it is later: requests read the clock before they lock the block. */
+    uint64_t end_us; /* End of the window: now, or the newest record's time if later, since requests read the clock before they lock the block. */
     uint64_t total;  /* Sum of the records' counts. */
     uint32_t length;
     struct window_record {
@@ -52,7 +53,7 @@ struct window {
 };
 
 /** Appends a record, unless it has left the window. */
-static void add_record(struct window *window, uint64_t time_us, uint32_t count)
+static void add_record(struct sliding_window *window, uint64_t time_us, uint32_t count)
 {
     if (time_us > window->end_us || window->end_us - time_us > window->period_us)
         return;
@@ -60,17 +61,18 @@ static void add_record(struct window *window, uint64_t time_us, uint32_t count)
     window->total += count;
 }
 
-/** A token bucket does not know when its tokens were taken. The missing ones become one record, which leaves the window when the bucket would be full. */
-static void load_bucket(struct window *window, const struct dict_value *state, uint32_t limit)
+/** Converts a token bucket to a sliding window. A bucket does not record when its tokens were taken, so all used tokens become one record, which leaves
+ *  the window when the bucket would be full. */
+static void load_bucket(struct sliding_window *window, const struct dict_value *state, uint32_t limit)
 {
-    uint64_t ahead_us = time_until_free(state, window->end_us);
+    uint64_t ahead_us = time_until_reset(state, window->end_us);
     ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
     uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
     if (count > 0)
         add_record(window, window->end_us - (window->period_us - ahead_us < window->end_us ? window->period_us - ahead_us : window->end_us), count);
 }
 
-static void load_window(struct window *window, const struct dict_step *step, const struct dict_value *state, uint64_t now_us)
+static void load_window(struct sliding_window *window, const struct dict_step *step, const struct dict_value *state, uint64_t now_us)
 {
     window->period_us = step->period_ms * US_PER_MS;
     window->end_us = now_us;
@@ -86,9 +88,9 @@ static void load_window(struct window *window, const struct dict_step *step, con
         add_record(window, le64_get(at), le32_get(at + sizeof(uint64_t)));
 }
 
-/** Removes one record by adding its count to the next one. That count then leaves the window late, by less than one slot, and never early. The window overlaps
- *  fewer slots than it has records, so two neighbors share a slot. */
-static void merge_two_records(struct window *window)
+/** Makes space in a full window by merging a record into the next one. The window is divided into fewer time slots than it has records, so two neighbors
+ *  always share a slot. The merged count thus expires less than one slot late, and never early. */
+static void merge_two_records(struct sliding_window *window)
 {
     uint64_t slot_us = window->period_us / (DICT_WINDOW_RECORDS_MAX - 1) + 1;
     struct window_record *record = window->record;
@@ -100,7 +102,7 @@ static void merge_two_records(struct window *window)
     memmove(&record[i], &record[i + 1], (window->length - i) * sizeof *record);
 }
 
-static void store_window(const struct window *window, struct limiter_state *state)
+static void store_window(const struct sliding_window *window, struct limiter_state *state)
 {
     uint8_t *at = state->data + DICT_NUMBER_BYTES;
     le64_put(state->data, window->end_us + window->period_us);
@@ -111,8 +113,8 @@ static void store_window(const struct window *window, struct limiter_state *stat
     state->bytes = (uint32_t)(at - state->data);
 }
 
-/** Returns the first time at which the counts in the window add up to at most `total`. Now they add up to more. */
-static uint64_t time_of_total(const struct window *window, uint64_t total)
+/** Returns the earliest time at which the sum of the counts in the window drops to `total` or less. The sum must currently be higher. */
+static uint64_t time_when_total_drops_to(const struct sliding_window *window, uint64_t total)
 {
     const struct window_record *record = window->record;
     for (uint64_t remaining = window->total - record->count; remaining > total; remaining -= record->count)
@@ -121,23 +123,23 @@ static uint64_t time_of_total(const struct window *window, uint64_t total)
 }
 
 static void allow_by_window(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                            struct dict_step_result *answer)
+                            struct dict_step_result *result)
 {
-    struct window window;
+    struct sliding_window window;
     load_window(&window, step, before, now_us);
-    answer->allowed = window.total + step->count <= step->limit;
-    if (answer->allowed) {
+    result->allowed = window.total + step->count <= step->limit;
+    if (result->allowed) {
         add_record(&window, window.end_us, step->count);
         if (window.length > DICT_WINDOW_RECORDS_MAX)
             merge_two_records(&window);
         store_window(&window, after);
     } else {
-        answer->retry_ms = ms_rounded_up(time_of_total(&window, step->limit - step->count) - now_us);
+        result->retry_ms = ms_rounded_up(time_when_total_drops_to(&window, step->limit - step->count) - now_us);
     }
-    answer->left = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
+    result->remaining = window.total < step->limit ? (uint32_t)(step->limit - window.total) : 0;
 }
 
-void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_step_result *answer)
+void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after, struct dict_step_result *result)
 {
-    (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, answer);
+    (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, result);
 }

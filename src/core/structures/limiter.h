@@ -13,9 +13,9 @@ struct limiter_state {
     uint8_t data[DICT_NUMBER_BYTES + DICT_WINDOW_RECORDS_MAX * DICT_WINDOW_RECORD_BYTES];
 };
 
-/** Decides whether the step is allowed, and sets answer->allowed, left and retry_ms. If it is allowed, *after is the state to store. `before` is the key's
- *  state, or NULL if it has none. Either algorithm accepts the state of the other one. */
+/** Decides whether the step is allowed, and sets result->allowed, remaining and retry_ms. If it is allowed, *after is the state to store. `before` is
+ *  the key's state, or NULL if it has none. Either algorithm accepts the state of the other one. */
 void limiter_allow(const struct dict_step *step, const struct dict_value *before, uint64_t now_us, struct limiter_state *after,
-                   struct dict_step_result *answer);
+                   struct dict_step_result *result);
 
 #endif

@@ -50,7 +50,7 @@ void entry_message_init(struct entry_message *message, const struct dict_entry *
     entry_value_message_init(&message->value, &entry->value, wall_offset_us);
     message->entry.value = &message->value;
     message->entry.version = entry->version;
-    message->entry.left_ms = entry->end_ms > now_ms ? entry->end_ms - now_ms : entry->end_ms ? 1 : 0;
+    message->entry.left_ms = entry->expiry_ms > now_ms ? entry->expiry_ms - now_ms : entry->expiry_ms ? 1 : 0;
 }
 
 void job_message_init(struct job_message *message, const struct job *job, uint64_t now_us)

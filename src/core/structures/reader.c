@@ -4,15 +4,15 @@
 enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block, const struct structure_count_time *time,
                                             uint8_t buffer[DICT_BLOCK_BYTES], struct structure_usage *usage)
 {
-    struct dict_expired expired = {0};
+    struct dict_expired_counts expired = {0};
     struct dict_counts stored;
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_HEADER_BYTES, buffer);
-    bool reads_entries = bytes && (dict->attempts || time->may_expire) && dict_count(bytes, &stored) && stored.entries > 0;
+    bool reads_entries = bytes && (dict->attempts || time->may_expire) && dict_parse_counts(bytes, &stored) && stored.entries > 0;
     if (reads_entries)
         bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_BYTES, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
-    bool is_valid = dict_count(bytes, &stored);
+    bool is_valid = dict_parse_counts(bytes, &stored);
     if (is_valid && reads_entries)
         is_valid = dict->attempts ? jobs_count_block(dict, bytes, time->now_us, time->started_us, &usage->jobs)
                                   : dict_count_expired(bytes, time->now_us / 1000, &expired);
@@ -21,7 +21,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
     usage->entries += stored.entries - expired.entries;
     usage->used_bytes += stored.used_bytes;
     usage->expired_bytes += expired.bytes;
-    usage->dropped += stored.dropped;
+    usage->dropped += stored.evicted;
     return STRUCTURE_OK;
 }
 
@@ -32,18 +32,18 @@ void structure_finish_count(const struct dict *dict, struct structure_usage *usa
     usage->used_bytes -= usage->expired_bytes < usage->used_bytes ? usage->expired_bytes : usage->used_bytes;
 }
 
-enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block *header)
+enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block_header *header)
 {
     uint8_t buffer[DICT_BLOCK_HEADER_BYTES];
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), sizeof buffer, buffer);
     return !bytes ? STRUCTURE_UNREADABLE : events_parse_header(bytes, header) ? STRUCTURE_OK : STRUCTURE_DAMAGED;
 }
 
-enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block *newest,
+enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block_header *newest,
                                           struct structure_usage *usage)
 {
     uint8_t buffer[EVENTS_TIME_BYTES];
-    struct events_block oldest;
+    struct events_block_header oldest;
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, events_oldest_block(dict)), sizeof buffer, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
@@ -53,7 +53,7 @@ enum structure_status structure_count_log(struct structure_source source, const 
                                       .room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES};
     usage->entries = usage->next - usage->first;
     if (usage->entries > 0) {
-        usage->first_ms = events_first_ms(bytes);
+        usage->first_ms = events_first_entry_ms(bytes);
         usage->used_bytes = (uint64_t)(dict->used - 1) * DICT_BLOCK_BYTES + newest->end;
     }
     return STRUCTURE_OK;

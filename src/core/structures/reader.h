@@ -31,8 +31,8 @@ static ALWAYS_INLINE enum structure_status structure_find_block(struct structure
     const uint8_t *word = source.read(source.self, dict_slot_offset(slot), sizeof buffer, buffer);
     if (!word)
         return STRUCTURE_UNREADABLE;
-    *block = dict_block_of(dict, slot, le32_get(word));
-    atomic_signal_fence(memory_order_seq_cst); /* The word may change, so the compiler must not load it again. */
+    *block = dict_block_of_slot(dict, slot, le32_get(word));
+    atomic_signal_fence(memory_order_seq_cst); /* The table entry may change concurrently, so the compiler must not reload it. */
     return *block < dict->used ? STRUCTURE_OK : STRUCTURE_DAMAGED;
 }
 
@@ -68,10 +68,11 @@ MUST_CHECK enum structure_status structure_count_block(struct structure_source s
 void structure_finish_count(const struct dict *dict, struct structure_usage *usage);
 
 /** Reads the header of one block of a log. */
-MUST_CHECK enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block, struct events_block *header);
+MUST_CHECK enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block,
+                                                          struct events_block_header *header);
 
 /** Sets *usage for a log, given the header of its current block. STRUCTURE_DAMAGED refers to the oldest block. */
-MUST_CHECK enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block *newest,
+MUST_CHECK enum structure_status structure_count_log(struct structure_source source, const struct dict *dict, const struct events_block_header *newest,
                                                      struct structure_usage *usage);
 
 #endif

@@ -3,29 +3,29 @@
 
 #include "base/le.h"
 
-static inline uint64_t rotate(uint64_t word, unsigned bits)
+static inline uint64_t rotate_left(uint64_t word, unsigned bits)
 {
     return word << bits | word >> (64 - bits);
 }
 
-static inline void mix(uint64_t v[4])
+static inline void sip_round(uint64_t v[4])
 {
     v[0] += v[1];
     v[2] += v[3];
-    v[1] = rotate(v[1], 13) ^ v[0];
-    v[3] = rotate(v[3], 16) ^ v[2];
-    v[0] = rotate(v[0], 32);
+    v[1] = rotate_left(v[1], 13) ^ v[0];
+    v[3] = rotate_left(v[3], 16) ^ v[2];
+    v[0] = rotate_left(v[0], 32);
     v[2] += v[1];
     v[0] += v[3];
-    v[1] = rotate(v[1], 17) ^ v[2];
-    v[3] = rotate(v[3], 21) ^ v[0];
-    v[2] = rotate(v[2], 32);
+    v[1] = rotate_left(v[1], 17) ^ v[2];
+    v[3] = rotate_left(v[3], 21) ^ v[0];
+    v[2] = rotate_left(v[2], 32);
 }
 
-static inline void absorb(uint64_t v[4], uint64_t word)
+static inline void absorb_word(uint64_t v[4], uint64_t word)
 {
     v[3] ^= word;
-    mix(v);
+    sip_round(v);
     v[0] ^= word;
 }
 
@@ -35,14 +35,14 @@ uint64_t siphash_1_3(uint64_t key_low, uint64_t key_high, const void *data, size
                      key_high ^ UINT64_C(0x7465646279746573)};
     const uint8_t *at = data, *words_end = at + bytes / 8 * 8;
     for (; at < words_end; at += 8)
-        absorb(v, le64_get(at));
+        absorb_word(v, le64_get(at));
     uint64_t last = (uint64_t)bytes << 56;
     for (size_t i = 0; i < bytes % 8; i++)
         last |= (uint64_t)at[i] << 8 * i;
-    absorb(v, last);
+    absorb_word(v, last);
     v[2] ^= 0xff;
-    mix(v);
-    mix(v);
-    mix(v);
+    sip_round(v);
+    sip_round(v);
+    sip_round(v);
     return v[0] ^ v[1] ^ v[2] ^ v[3];
 }

@@ -195,8 +195,8 @@ enum mcomp_status daemon_configure(const struct daemon_program *program, const s
 static void look_at_key(const char *op)
 {
     struct stat info;
-    struct context_files files;
-    context_files(context_get_default(), &files);
+    struct tls_context_files files;
+    tls_context_get_files(tls_context_get_default(), &files);
     if (stat(files.key, &info) == 0 && info.st_mode & S_IROTH)
         log_line(LOG_WARN, "secure", op, "", "every user of this machine can read %s, and so pass for this node: run 'chmod o= %s'", files.key, files.key);
 }
@@ -208,8 +208,8 @@ static void log_certificate(const char *op)
     struct err err;
     char text[IDENTITY_TEXT_BYTES], end[CLOCK_TEXT_BYTES];
     look_at_key(op);
-    context_get_identity(context_get_default(), &self);
-    if (context_check_dates(context_get_default(), &err) != MCOMP_OK)
+    tls_context_get_identity(tls_context_get_default(), &self);
+    if (tls_context_check_dates(tls_context_get_default(), &err) != MCOMP_OK)
         log_err(LOG_ERROR, "secure", op, "", &err);
     else
         log_line(LOG_INFO, "secure", op, "", "every connection has TLS; the certificate of %s expires at %s", identity_text(&self, text),
@@ -220,8 +220,8 @@ static void log_certificate(const char *op)
  *  only replace what is there: the C library moves nothing then, and never frees what somebody may read. */
 static enum mcomp_status tell_client(struct err *err)
 {
-    struct context_files files;
-    context_files(context_get_default(), &files);
+    struct tls_context_files files;
+    tls_context_get_files(tls_context_get_default(), &files);
     const char *const told[][2] = {{"MCOMP_CA", files.ca}, {"MCOMP_CERT", files.cert}, {"MCOMP_KEY", files.key}};
     for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
         const char *before = getenv(told[i][0]);
@@ -239,14 +239,14 @@ static struct {
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
 {
-    struct context *context;
+    struct tls_context *context;
     struct err err;
-    enum mcomp_status code = files_open_node(&context, config, node, &err);
+    enum mcomp_status code = tls_files_open_node(&context, config, node, &err);
     if (code != MCOMP_OK) {
         log_err(LOG_ERROR, "secure", "start", "", &err);
         return code;
     }
-    context_set_default(context);
+    tls_context_set_default(context);
     secured.config = config;
     secured.node = node;
     if (!context)
@@ -259,26 +259,26 @@ enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
 }
 
 /** Those that mcomp.cfg names now; as before if it has errors, of which rights_reload() tells. */
-static enum mcomp_status find_files(struct context_files *files, struct err *err)
+static enum mcomp_status find_files(struct tls_context_files *files, struct err *err)
 {
     struct config config;
     enum mcomp_status code = MCOMP_OK;
-    context_files(context_get_default(), files);
+    tls_context_get_files(tls_context_get_default(), files);
     if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
         return code;
     if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
-        code = files_locate_node(files, &config, secured.node, err);
+        code = tls_files_locate_node(files, &config, secured.node, err);
     config_free(&config);
     return code;
 }
 
 static void reload_certificate(void)
 {
-    struct context_files files;
+    struct tls_context_files files;
     struct err err;
-    if (!context_get_default())
+    if (!tls_context_get_default())
         return;
-    if (find_files(&files, &err) == MCOMP_OK && context_reload(context_get_default(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
+    if (find_files(&files, &err) == MCOMP_OK && tls_context_reload(tls_context_get_default(), &files, &err) == MCOMP_OK && tell_client(&err) == MCOMP_OK) {
         log_certificate("reload");
         return;
     }

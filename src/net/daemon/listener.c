@@ -308,8 +308,8 @@ enum mcomp_status listener_start(struct listener *listener, const struct listene
     ev_timer_init(&listener->calm, calm_cb, 1., 1.);
     listener->calm.data = listener;
     const struct tls_accept_callbacks tls_accept = {
-        .enter = serve, .admit = admit, .answer = answer_stranger, .refuse = refuse_stranger, .urgent = calls->urgent, .arg = listener};
-    enum mcomp_status code = context_get_default() ? tls_accept_open(&listener->tls_accept, context_get_default(), &tls_accept, loop, err) : MCOMP_OK;
+        .on_authenticated = serve, .admit = admit, .serve_plaintext = answer_stranger, .refuse = refuse_stranger, .urgent = calls->urgent, .arg = listener};
+    enum mcomp_status code = tls_context_get_default() ? tls_accept_open(&listener->tls_accept, tls_context_get_default(), &tls_accept, loop, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = listen_all(listener, err);
     if (code != MCOMP_OK)

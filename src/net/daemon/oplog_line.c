@@ -21,9 +21,9 @@ size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYT
                      line->client, line->op, line->address, line->length, status_name(line->status));
     if (line->file)
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);
-    if (line->who[0]) {
+    if (line->identity[0]) {
         int from = n;
-        n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " who=%s", line->who);
+        n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " who=%s", line->identity);
         char *space = strrchr(text + from, ' ');
         if (space > text + from)
             *space = '/'; /* values must not contain spaces */

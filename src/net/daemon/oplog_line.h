@@ -16,7 +16,7 @@ struct oplog_line {
     const char *op;
     uint64_t address, length;
     enum mcomp_status status;
-    const char *who;             /* identity such as "user ana", or "" if unknown */
+    const char *identity;        /* identity such as "user ana", or "" if unknown */
     const char *file;            /* snapshot file name, or NULL */
 };
 

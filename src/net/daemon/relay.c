@@ -9,19 +9,19 @@
 #define LINGER_S 2. /* how long to wait for the peer to close after we have sent everything */
 
 /** One direction of a relay. Bytes [at, end) have been received but not yet forwarded. */
-struct direction {
+struct relay_direction {
     uint8_t bytes[BUFFER_BYTES];
     size_t at, end;
-    bool eof; /* the source has reached EOF */
+    bool eof;      /* the source has reached EOF */
     bool eof_sent; /* the EOF has been forwarded to the destination */
 };
 
 struct relay {
     struct relay *next, *prev;
-    struct relays *relays;     /* borrowed */
-    struct ev_loop *loop;      /* borrowed */
-    struct channel remote, local;  /* owned; `local` is our end of the socket pair */
-    struct direction in, out;        /* `in` flows from remote to local, `out` from local to remote */
+    struct relays *relays;          /* borrowed */
+    struct ev_loop *loop;           /* borrowed */
+    struct channel remote, local;   /* owned; `local` is our end of the socket pair */
+    struct relay_direction in, out; /* `in` flows from remote to local, `out` from local to remote */
     ev_io remote_io, local_io;
     ev_timer linger;
 };
@@ -40,7 +40,7 @@ static void close_relay(struct relay *relay)
 }
 
 /** Forwards available data in one direction. Returns false if either channel has failed. */
-static bool forward_data(struct direction *direction, struct channel *from, struct channel *to)
+static bool forward_data(struct relay_direction *direction, struct channel *from, struct channel *to)
 {
     ssize_t n;
     if (direction->at == direction->end && !direction->eof) {
@@ -65,7 +65,7 @@ static bool forward_data(struct direction *direction, struct channel *from, stru
     return true;
 }
 
-static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const struct direction *from, const struct direction *to)
+static void update_watcher(struct relay *relay, ev_io *watcher, int fd, const struct relay_direction *from, const struct relay_direction *to)
 {
     int events = (from->at == from->end && !from->eof ? EV_READ : 0) | (to->at < to->end ? EV_WRITE : 0);
     ev_io_stop(relay->loop, watcher);

@@ -56,17 +56,17 @@ static const char *config_file_name(void)
 }
 
 /** Returns the user's section, after checking the certificate's serial number if the section specifies one. The caller holds the lock. */
-static const struct config_user *find_user(const struct identity *who, struct err *err)
+static const struct config_user *find_user(const struct identity *identity, struct err *err)
 {
-    const struct config_user *user = config_user_find(rules.config, who->name);
+    const struct config_user *user = config_user_find(rules.config, identity->name);
     if (!user) {
         err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" has no rights: add  user \"%s\" { read = \"all\" }  or the like to %s, and send the servers SIGHUP",
-                who->name, who->name, config_file_name());
+                identity->name, identity->name, config_file_name());
         return NULL;
     }
-    if (user->serial[0] && strcmp(user->serial, who->serial) != 0) {
+    if (user->serial[0] && strcmp(user->serial, identity->serial) != 0) {
         err_set(err, MCOMP_UNAUTHENTICATED, "user \"%s\" comes with the certificate %s, and %s:%" PRIu32 " lets in only %s: use that one, or correct serial",
-                who->name, who->serial, config_file_name(), user->line, user->serial);
+                identity->name, identity->serial, config_file_name(), user->line, user->serial);
         return NULL;
     }
     return user;
@@ -77,7 +77,7 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
 {
     uint64_t grid_bytes = config_grid_bytes(rules.config);
     bool reads_all = covers_grid(&user->read, grid_bytes), writes_all = covers_grid(&user->write, grid_bytes);
-    rights->may = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
+    rights->privileges = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
                   (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
     return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
 }
@@ -87,26 +87,26 @@ static bool grant_role_rights(struct rights *rights)
 {
     struct config_range all = {0, config_grid_bytes(rules.config)};
     const struct config_ranges whole = {&all, 1};
-    rights->may = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
-    if (rights->who.role == IDENTITY_ADMIN)
+    rights->privileges = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
+    if (rights->identity.role == IDENTITY_ADMIN)
         return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
-    rights->may |= MAY_BE_NODE;
+    rights->privileges |= MAY_BE_NODE;
     return true;
 }
 
-enum mcomp_status rights_create(struct rights **out, const struct identity *who, struct err *err)
+enum mcomp_status rights_create(struct rights **out, const struct identity *identity, struct err *err)
 {
     const struct config_user *user = NULL;
     struct rights *rights = calloc(1, sizeof *rights);
     enum mcomp_status code = rights ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     pthread_mutex_lock(&rules.lock);
     if (rights)
-        code = identity_check_revoked(who, rules.config->security.revoked, err);
-    if (code == MCOMP_OK && who->role == IDENTITY_USER && !(user = find_user(who, err)))
+        code = identity_check_revoked(identity, rules.config->security.revoked, err);
+    if (code == MCOMP_OK && identity->role == IDENTITY_USER && !(user = find_user(identity, err)))
         code = MCOMP_UNAUTHENTICATED;
     if (code == MCOMP_OK) {
-        rights->who = *who;
-        rights->owner = identity_tag(who);
+        rights->identity = *identity;
+        rights->owner = identity_tag(identity);
         rights->version = atomic_load_explicit(&rights_version, memory_order_relaxed);
         if (!(user ? grant_user_rights(rights, user) : grant_role_rights(rights)))
             code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
@@ -128,23 +128,23 @@ void rights_free(struct rights *rights)
     free(rights);
 }
 
-bool rights_admit(void *unused UNUSED, const struct identity *who, struct err *err)
+bool rights_admit(void *unused UNUSED, const struct identity *identity, struct err *err)
 {
     struct rights *rights;
-    if (rights_create(&rights, who, err) != MCOMP_OK)
+    if (rights_create(&rights, identity, err) != MCOMP_OK)
         return false;
     rights_free(rights);
     return true;
 }
 
-bool rights_admit_monitor(void *unused UNUSED, const struct identity *who, struct err *err)
+bool rights_admit_monitor(void *unused UNUSED, const struct identity *identity, struct err *err)
 {
     struct rights *rights;
-    if (rights_create(&rights, who, err) != MCOMP_OK)
+    if (rights_create(&rights, identity, err) != MCOMP_OK)
         return false;
-    bool may = rights_check_privilege(rights, MAY_MONITOR, "see metrics", err) == MCOMP_OK;
+    bool privilege = rights_check_privilege(rights, MAY_MONITOR, "see metrics", err) == MCOMP_OK;
     rights_free(rights);
-    return may;
+    return privilege;
 }
 
 /* ---- reloading ---- */
@@ -233,7 +233,7 @@ uint32_t rights_config_hash(const struct config *config)
 /* ---- checking ---- */
 
 /** Narrows [*from, *to) to its first part that `ranges` do not cover. Returns false if it is fully covered. */
-static bool find_missing(const struct config_ranges *ranges, uint64_t *from, uint64_t *to)
+static bool find_uncovered_range(const struct config_ranges *ranges, uint64_t *from, uint64_t *to)
 {
     size_t low = 0, high = ranges->count; /* binary search for the first range that ends after *from */
     while (low < high) {
@@ -256,7 +256,7 @@ static bool ranges_include(const struct config_ranges *ranges, const struct conf
 {
     for (size_t i = 0; i < others->count; i++) {
         uint64_t from = others->item[i].from, to = others->item[i].to;
-        if (find_missing(ranges, &from, &to))
+        if (find_uncovered_range(ranges, &from, &to))
             return false;
     }
     return true;
@@ -264,7 +264,7 @@ static bool ranges_include(const struct config_ranges *ranges, const struct conf
 
 bool rights_include(const struct rights *rights, const struct rights *others)
 {
-    return !(others->may & ~rights->may) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write);
+    return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write);
 }
 
 /** Formats the current ranges plus the missing one, e.g. "0..64MiB, 4096..8192". A missing range inside the region directory is widened to
@@ -297,8 +297,8 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
     vsnprintf(setting, sizeof setting, format, args);
     va_end(args);
     pthread_mutex_lock(&rules.lock);
-    const struct config_user *user = config_user_find(rules.config, rights->who.name);
-    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->who.name, config_file_name(),
+    const struct config_user *user = config_user_find(rules.config, rights->identity.name);
+    snprintf(text, sizeof text, ": it takes  %s  in the section  user \"%s\"  (%.64s:%" PRIu32 ")", setting, rights->identity.name, config_file_name(),
              user ? user->line : 0);
     pthread_mutex_unlock(&rules.lock);
     err_append(err, text);
@@ -307,11 +307,12 @@ static void PRINTF_LIKE(3, 4) add_remedy(const struct rights *rights, struct err
 enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t from, uint64_t to, struct err *err)
 {
     const struct config_ranges *ranges = write ? &rights->write : &rights->read;
-    char who[IDENTITY_TEXT_BYTES], required[RANGES_BYTES];
-    if (from >= to || !find_missing(ranges, &from, &to))
+    char identity[IDENTITY_TEXT_BYTES], required[RANGES_BYTES];
+    if (from >= to || !find_uncovered_range(ranges, &from, &to))
         return MCOMP_OK;
-    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64, identity_text(&rights->who, who), write ? "write" : "read", from, to);
-    if (rights->who.role == IDENTITY_USER) {
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s 0x%" PRIx64 "..0x%" PRIx64, identity_text(&rights->identity, identity), write ? "write" :
+            "read", from, to);
+    if (rights->identity.role == IDENTITY_USER) {
         pthread_mutex_lock(&rules.lock);
         format_required_ranges(ranges, from, to, required);
         pthread_mutex_unlock(&rules.lock);
@@ -323,24 +324,24 @@ enum mcomp_status rights_check(const struct rights *rights, bool write, uint64_t
 }
 
 /** Returns the setting that grants a privilege. If any of several would do, returns the first. */
-static const char *setting_for_privilege(enum privilege may)
+static const char *setting_for_privilege(enum privilege privilege)
 {
-    if (may & MAY_SNAPSHOT)
+    if (privilege & MAY_SNAPSHOT)
         return "snapshots = true";
-    if (may & MAY_MONITOR)
+    if (privilege & MAY_MONITOR)
         return "monitor = true";
-    return may & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
+    return privilege & MAY_FETCH ? "snapshots = true  read = \"all\"" : "snapshots = true  write = \"all\"";
 }
 
-enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege may, const char *action, struct err *err)
+enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action, struct err *err)
 {
-    char who[IDENTITY_TEXT_BYTES];
-    if (rights->may & may)
+    char identity[IDENTITY_TEXT_BYTES];
+    if (rights->privileges & privilege)
         return MCOMP_OK;
-    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s", identity_text(&rights->who, who), action);
-    if (may == MAY_BE_NODE)
+    err_set(err, MCOMP_PERMISSION_DENIED, "%s may not %s", identity_text(&rights->identity, identity), action);
+    if (privilege == MAY_BE_NODE)
         err_append(err, ": only nodes do that");
     else
-        add_remedy(rights, err, "%s", setting_for_privilege(may));
+        add_remedy(rights, err, "%s", setting_for_privilege(privilege));
     return MCOMP_PERMISSION_DENIED;
 }

@@ -25,8 +25,8 @@ enum privilege {
 
 /** The rights of one connection. */
 struct rights {
-    struct identity who;
-    unsigned may;                     /* enum privilege */
+    struct identity identity;
+    unsigned privileges;              /* enum privilege */
     struct config_ranges read, write; /* owned */
     uint64_t owner;                   /* identity tag that marks this user's sessions; never 0 */
     uint32_t version;                 /* value of rights_version when these rights were computed */
@@ -44,13 +44,13 @@ void rights_reload_if_changed(void);
 
 /** Computes the rights of an authenticated peer. Owns: on OK the caller calls rights_free(). Thread-safe.
  *  Errors: UNAUTHENTICATED if the peer has no rights at all (the message names what mcomp.cfg lacks); RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status rights_create(struct rights **rights, const struct identity *who, struct err *err);
+MUST_CHECK enum mcomp_status rights_create(struct rights **rights, const struct identity *identity, struct err *err);
 void rights_free(struct rights *rights); /* NULL is allowed */
 
 /** Listener callback: returns true if the certificate's user may connect. */
-bool rights_admit(void *unused, const struct identity *who, struct err *err);
+bool rights_admit(void *unused, const struct identity *identity, struct err *err);
 /** Like rights_admit(), for the metrics port: also requires the monitor right. */
-bool rights_admit_monitor(void *unused, const struct identity *who, struct err *err);
+bool rights_admit_monitor(void *unused, const struct identity *identity, struct err *err);
 
 extern _Atomic uint32_t rights_version;
 
@@ -68,7 +68,7 @@ MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool writ
 bool rights_include(const struct rights *rights, const struct rights *others);
 
 /** Checks for a privilege from enum privilege. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
-MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege may, const char *action, struct err *err);
+MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action, struct err *err);
 
 /** CRC-32C of the settings in effect, as `mcomp config check` prints them. */
 uint32_t rights_config_hash(const struct config *config);

@@ -42,8 +42,8 @@ struct handshake {
     struct channel channel;
     struct accepted_socket peer;
     ev_io io;
-    uint64_t deadline_ns; /* deadline at which the connection is closed */
-    bool lingering;      /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
+    uint64_t deadline_ns;        /* deadline at which the connection is closed */
+    bool lingering;              /* the peer was rejected or answered; further input is discarded, so that it can read our reply */
 };
 
 struct handshake_list {
@@ -52,24 +52,24 @@ struct handshake_list {
 };
 
 struct tls_accept {
-    struct context *context;  /* borrowed */
-    struct tls_accept_callbacks calls;
-    struct ev_loop *main_loop; /* borrowed */
-    struct ev_loop *loop;      /* owned; the acceptor thread's loop */
+    struct tls_context *context; /* borrowed */
+    struct tls_accept_callbacks callbacks;
+    struct ev_loop *main_loop;   /* borrowed */
+    struct ev_loop *loop;        /* owned; the acceptor thread's loop */
     pthread_t thread;
-    ev_async wake;    /* wakes the acceptor thread */
-    ev_async completion; /* wakes the main loop */
-    ev_timer tick;    /* runs while there are handshakes */
+    ev_async wake;               /* wakes the acceptor thread */
+    ev_async completion;         /* wakes the main loop */
+    ev_timer tick;               /* runs while there are handshakes */
 
-    pthread_mutex_t lock; /* guards the fields from `incoming` to `stop` */
+    pthread_mutex_t lock;            /* guards the fields from `incoming` to `stop` */
     struct accepted_socket incoming[TLS_ACCEPT_PENDING_MAX]; /* ring buffer of new sockets, which it owns */
     uint32_t first, count;
     struct handshake_list completed; /* authenticated, waiting for the main loop */
     bool stop;
 
-    struct handshake_list handshakes; /* this and the fields below belong to the acceptor thread */
+    struct handshake_list handshakes; /* handshakes in progress; this and the fields below belong to the acceptor thread */
     struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
-    uint64_t ticked_ns; /* time of the last tick */
+    uint64_t ticked_ns;               /* time of the last tick */
     struct log_limit log_limit;
 };
 
@@ -195,7 +195,7 @@ static void watch_events(struct handshake *handshake, int events)
 /** Half-closes the connection after our last message, and waits briefly for the peer to close. */
 static void start_lingering(struct handshake *handshake)
 {
-    (void)channel_shutdown(&handshake->channel); /* if this fails, so does the next receive */
+    (void)channel_shutdown(&handshake->channel); /* a failure is ignored, because the next receive fails too */
     handshake->lingering = true;
     handshake->deadline_ns = clock_mono_ns() + LINGER_NS;
     watch_events(handshake, EV_READ);
@@ -205,7 +205,7 @@ static void reject_peer(struct handshake *handshake, const struct err *reason)
 {
     struct tls_accept *acceptor = handshake->acceptor;
     log_rejection(acceptor, handshake, reason);
-    acceptor->calls.refuse(acceptor->calls.arg, &handshake->channel, reason->code, reason->text);
+    acceptor->callbacks.refuse(acceptor->callbacks.arg, &handshake->channel, reason->code, reason->text);
     start_lingering(handshake);
 }
 
@@ -237,7 +237,7 @@ static bool detect_tls(struct handshake *handshake)
         close_handshake(handshake);
         return false;
     }
-    if (first != CHANNEL_TLS_BYTE && handshake->acceptor->calls.answer(handshake->acceptor->calls.arg, &handshake->channel)) {
+    if (first != CHANNEL_TLS_BYTE && handshake->acceptor->callbacks.serve_plaintext(handshake->acceptor->callbacks.arg, &handshake->channel)) {
         start_lingering(handshake);
         return false;
     }
@@ -271,7 +271,7 @@ static void advance_handshake(struct handshake *handshake)
         return;
     switch (channel_handshake(&handshake->channel, &reason)) {
     case CHANNEL_READY:
-        if (handshake->acceptor->calls.admit(handshake->acceptor->calls.arg, channel_peer(&handshake->channel), &reason))
+        if (handshake->acceptor->callbacks.admit(handshake->acceptor->callbacks.arg, channel_peer(&handshake->channel), &reason))
             hand_to_main_loop(handshake);
         else
             reject_peer(handshake, &reason);
@@ -293,7 +293,7 @@ static void handshake_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events
     struct handshake *handshake = watcher->data;
     struct tls_accept *acceptor = handshake->acceptor;
     advance_handshake(handshake);
-    drain_incoming(acceptor); /* the ring could fill up during a long run of handshakes */
+    drain_incoming(acceptor); /* accept new sockets now, or their ring buffer could fill up during a long series of handshakes */
 }
 
 static void start_tick_timer(struct tls_accept *acceptor)
@@ -385,7 +385,7 @@ static void *tls_accept_main(void *arg)
 {
     struct tls_accept *acceptor = arg;
     (void)pthread_setname_np(pthread_self(), "door");
-    if (!acceptor->calls.urgent)
+    if (!acceptor->callbacks.urgent)
         priority_low();
     ev_run(acceptor->loop, 0);
     return NULL;
@@ -402,7 +402,7 @@ static void completion_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int ev
     pthread_mutex_unlock(&acceptor->lock);
     for (struct handshake *handshake = completed.first, *next; handshake; handshake = next) {
         next = handshake->next;
-        acceptor->calls.enter(acceptor->calls.arg, handshake->channel);
+        acceptor->callbacks.on_authenticated(acceptor->callbacks.arg, handshake->channel);
         free(handshake);
     }
 }
@@ -440,14 +440,14 @@ static void free_acceptor(struct tls_accept *acceptor)
     free(acceptor);
 }
 
-enum mcomp_status tls_accept_open(struct tls_accept **out, struct context *context, const struct tls_accept_callbacks *calls, struct ev_loop *loop,
+enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *context, const struct tls_accept_callbacks *callbacks, struct ev_loop *loop,
                                   struct err *err)
 {
     struct tls_accept *acceptor = calloc(1, sizeof *acceptor);
     if (!acceptor)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for handshakes");
     acceptor->context = context;
-    acceptor->calls = *calls;
+    acceptor->callbacks = *callbacks;
     acceptor->main_loop = loop;
     pthread_mutex_init(&acceptor->lock, NULL);
     acceptor->loop = ev_loop_new(EVBACKEND_POLL); /* epoll would keep reporting sockets that were handed to another thread */

@@ -15,13 +15,13 @@
 
 struct tls_accept_callbacks {
     /** Hands over an authenticated connection; the callee owns the channel. Called on the main loop. */
-    void (*enter)(void *arg, struct channel channel);
+    void (*on_authenticated)(void *arg, struct channel channel);
     /** Returns true if an authenticated peer may connect. Otherwise fills `err` with UNAUTHENTICATED and the reason. Called on the acceptor
      *  thread. */
-    bool (*admit)(void *arg, const struct identity *who, struct err *err);
+    bool (*admit)(void *arg, const struct identity *identity, struct err *err);
     /** Called when a peer sends data without TLS; the data can be peeked. To serve a public request, reply without blocking and return
      *  true. Return false to have the peer refused. Called on the acceptor thread. */
-    bool (*answer)(void *arg, struct channel *channel);
+    bool (*serve_plaintext)(void *arg, struct channel *channel);
     /** Sends the peer the reason for its rejection, best effort and without blocking. Called on the acceptor thread. */
     void (*refuse)(void *arg, struct channel *channel, enum mcomp_status code, const char *reason);
     bool urgent; /* run the thread at normal instead of low priority */
@@ -30,9 +30,9 @@ struct tls_accept_callbacks {
 
 struct tls_accept;
 
-/** Starts the acceptor thread. `context`, the main `loop` and calls->arg are borrowed until tls_accept_close(). Errors: RESOURCE_EXHAUSTED,
+/** Starts the acceptor thread. `context`, the main `loop` and callbacks->arg are borrowed until tls_accept_close(). Errors: RESOURCE_EXHAUSTED,
  *  those of pthread_create(3). */
-MUST_CHECK enum mcomp_status tls_accept_open(struct tls_accept **acceptor, struct context *context, const struct tls_accept_callbacks *calls,
+MUST_CHECK enum mcomp_status tls_accept_open(struct tls_accept **acceptor, struct tls_context *context, const struct tls_accept_callbacks *callbacks,
                                              struct ev_loop *loop, struct err *err);
 
 /** Queues an accepted, non-blocking socket for a handshake, and takes ownership of it. Call on the main loop. */

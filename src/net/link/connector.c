@@ -25,7 +25,7 @@ enum mcomp_status connector_start(struct channel *channel, const struct sockaddr
     return code;
 }
 
-enum channel_step connector_step(struct channel *channel, struct context *context, uint32_t node, struct err *err)
+enum channel_step connector_step(struct channel *channel, struct tls_context *context, uint32_t node, struct err *err)
 {
     if (!channel->tls) { /* first call: TCP has just connected, or failed to */
         int reason = 0;

@@ -15,6 +15,6 @@ MUST_CHECK enum mcomp_status connector_start(struct channel *channel, const stru
 
 /** Advances the connection. With a TLS context, the peer must have the certificate of `node`; NULL means no TLS. Returns CHANNEL_READY, what to wait for
  *  before the next call, or CHANNEL_FAILED with the reason in *err. The caller closes a failed channel. */
-MUST_CHECK enum channel_step connector_step(struct channel *channel, struct context *context, uint32_t node, struct err *err);
+MUST_CHECK enum channel_step connector_step(struct channel *channel, struct tls_context *context, uint32_t node, struct err *err);
 
 #endif

@@ -18,7 +18,7 @@
 
 void dialler_discard_queued(struct dialler *dialler, uint32_t node)
 {
-    struct dial *dial = &dialler->dial[node];
+    struct dialler_conn *dial = &dialler->dial[node];
     while (dial->queued) {
         struct outgoing *out = dial->queued;
         dial->queued = out->next;
@@ -28,53 +28,53 @@ void dialler_discard_queued(struct dialler *dialler, uint32_t node)
 }
 
 /** Closes the connection or attempt to the current address. */
-static void disconnect(struct dial *dial)
+static void disconnect(struct dialler_conn *dial)
 {
     struct ev_loop *loop = dial->dialler->loop;
-    ev_timer_stop(loop, &dial->failing);
-    ev_clear_pending(loop, &dial->failing);
+    ev_timer_stop(loop, &dial->failure_timer);
+    ev_clear_pending(loop, &dial->failure_timer);
     ev_io_stop(loop, &dial->connecting);
     channel_close(&dial->channel);
     stream_close(&dial->stream);
 }
 
-static void report_lost(struct dial *dial, const struct err *err)
+static void report_lost(struct dialler_conn *dial, const struct err *err)
 {
     struct dialler *dialler = dial->dialler;
     struct err reported = *err;
     uint64_t max_ns = dial->resolved.twofold ? BACKOFF_MAX_FAILOVER_NS : BACKOFF_MAX_NS;
     disconnect(dial);
     dialler_discard_queued(dialler, dial->node);
-    dial->reuse_addresses = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->answered);
+    dial->reuse_addresses = dial->resolved.twofold && dial->resolved.count > 0 && (dial->state == DIAL_OPEN || dial->got_not_serving);
     dial->state = DIAL_CLOSED;
     dial->failures++;
     dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;
     dial->backoff_ns = 2 * dial->backoff_ns < max_ns ? 2 * dial->backoff_ns : max_ns;
-    dialler->calls.lost(dialler->calls.arg, dial->node, &reported);
+    dialler->callbacks.lost(dialler->callbacks.arg, dial->node, &reported);
 }
 
 /** Defers the handling of dial->err to the next loop iteration, outside the caller's stack. */
-static void fail_later(struct dial *dial)
+static void fail_later(struct dialler_conn *dial)
 {
-    ev_feed_event(dial->dialler->loop, &dial->failing, EV_CUSTOM);
+    ev_feed_event(dial->dialler->loop, &dial->failure_timer, EV_CUSTOM);
 }
 
-static void connect_next(struct dial *dial);
+static void connect_next_address(struct dialler_conn *dial);
 
 /** Handles the failure in dial->err: tries the next address, or reports the node as lost. */
-static void handle_failure(struct dial *dial)
+static void handle_failure(struct dialler_conn *dial)
 {
     if (dial->state == DIAL_OPEN || dial->next_address >= dial->resolved.count) {
         report_lost(dial, &dial->err);
         return;
     }
     disconnect(dial);
-    connect_next(dial);
+    connect_next_address(dial);
 }
 
-static void failing_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events)
+static void failure_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events)
 {
-    struct dial *dial = watcher->data;
+    struct dialler_conn *dial = watcher->data;
     if (!(events & EV_CUSTOM))
         err_set(&dial->err, MCOMP_UNAVAILABLE, "it does not answer%s", dial->connect_ns ? ", although it accepts connections" : "");
     handle_failure(dial);
@@ -84,24 +84,24 @@ static void failing_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int event
 
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
-    struct dial *dial = arg;
-    if (!ev_is_pending(&dial->failing)) /* ignore frames once a failure is pending */
-        dial->dialler->calls.frame(dial->dialler->calls.arg, dial->node, body, bytes);
+    struct dialler_conn *dial = arg;
+    if (!ev_is_pending(&dial->failure_timer)) /* ignore frames once a failure is pending */
+        dial->dialler->callbacks.frame(dial->dialler->callbacks.arg, dial->node, body, bytes);
 }
 
-static void ended_cb(void *arg, const struct err *err)
+static void stream_closed_cb(void *arg, const struct err *err)
 {
-    struct dial *dial = arg;
-    if (!ev_is_pending(&dial->failing)) /* a pending failure has the more specific reason */
+    struct dialler_conn *dial = arg;
+    if (!ev_is_pending(&dial->failure_timer)) /* if a failure is already pending, keep its more specific reason */
         dial->err = *err;
     handle_failure(dial);
 }
 
-static const struct stream_calls stream_calls = {.frame = frame_cb, .ended = ended_cb};
+static const struct stream_calls stream_calls = {.frame = frame_cb, .ended = stream_closed_cb};
 
 /* ---- connecting ---- */
 
-static double address_timeout_s(const struct dial *dial)
+static double address_timeout_s(const struct dialler_conn *dial)
 {
     if (dial->dialler->address_timeout_s > 0)
         return dial->dialler->address_timeout_s;
@@ -109,7 +109,7 @@ static double address_timeout_s(const struct dial *dial)
     return dial->resolved.twofold && seconds < ADDRESS_TIMEOUT_S ? seconds : ADDRESS_TIMEOUT_S;
 }
 
-static void connect_next(struct dial *dial)
+static void connect_next_address(struct dialler_conn *dial)
 {
     struct resolved *resolved = &dial->resolved;
     struct ev_loop *loop = dial->dialler->loop;
@@ -123,17 +123,17 @@ static void connect_next(struct dial *dial)
         ev_io_set(&dial->connecting, dial->channel.fd, EV_WRITE);
         ev_io_start(loop, &dial->connecting);
         ev_now_update(loop);
-        ev_timer_set(&dial->failing, address_timeout_s(dial), 0.);
-        ev_timer_start(loop, &dial->failing);
+        ev_timer_set(&dial->failure_timer, address_timeout_s(dial), 0.);
+        ev_timer_start(loop, &dial->failure_timer);
         return;
     }
     fail_later(dial);
 }
 
-static void send_greeting(struct dial *dial)
+static void send_greeting(struct dialler_conn *dial)
 {
     struct dialler *dialler = dial->dialler;
-    struct outgoing *greeting = dialler->calls.greet(dialler->calls.arg, dial->node);
+    struct outgoing *greeting = dialler->callbacks.build_greeting(dialler->callbacks.arg, dial->node);
     int fd = dial->channel.fd;
     if (!greeting || !stream_open(&dial->stream, &stream_calls, dial, dialler->loop, &dial->channel, dialler->frame_limit)) {
         free(greeting);
@@ -141,7 +141,7 @@ static void send_greeting(struct dial *dial)
         fail_later(dial);
         return;
     }
-    (void)keep_alive(fd, KEEPALIVE_S);
+    (void)enable_tcp_keepalive(fd, KEEPALIVE_S);
     dial->channel = channel_plain(-1);
     dial->state = DIAL_GREETING;
     stream_send(&dial->stream, greeting);
@@ -149,11 +149,11 @@ static void send_greeting(struct dial *dial)
 
 static void connecting_cb(struct ev_loop *loop, ev_io *watcher, int events UNUSED)
 {
-    struct dial *dial = watcher->data;
+    struct dialler_conn *dial = watcher->data;
     ev_io_stop(loop, watcher);
     if (!dial->connect_ns)
         dial->connect_ns = clock_mono_ns() - dial->started_ns + 1;
-    enum channel_step step = connector_step(&dial->channel, context_get_default(), dial->node, &dial->err);
+    enum channel_step step = connector_step(&dial->channel, tls_context_get_default(), dial->node, &dial->err);
     if (step == CHANNEL_READY) {
         send_greeting(dial);
     } else if (step == CHANNEL_FAILED) {
@@ -170,7 +170,7 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     uint32_t node;
     struct resolved resolved;
     while (lookup_take(dialler->lookup, &node, &resolved)) {
-        struct dial *dial = &dialler->dial[node];
+        struct dialler_conn *dial = &dialler->dial[node];
         if (dial->state != DIAL_LOOKING_UP)
             continue;
         if (resolved.code == MCOMP_OK || !resolved.twofold || dial->resolved.count == 0) { /* if the lookup failed, the cached addresses may still be valid */
@@ -178,7 +178,7 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
             dial->first_address = 0;
         }
         if (dial->resolved.code == MCOMP_OK) {
-            connect_next(dial);
+            connect_next_address(dial);
             continue;
         }
         dial->resolved.count = 0;
@@ -189,7 +189,7 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
 
 void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out)
 {
-    struct dial *dial = &dialler->dial[node];
+    struct dialler_conn *dial = &dialler->dial[node];
     if (dial->state == DIAL_OPEN) {
         stream_send(&dial->stream, out);
         return;
@@ -202,13 +202,13 @@ void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out)
 
 void dialler_connect(struct dialler *dialler, uint32_t node)
 {
-    struct dial *dial = &dialler->dial[node];
+    struct dialler_conn *dial = &dialler->dial[node];
     if (dial->state != DIAL_CLOSED)
         return;
     dial->next_address = 0;
-    dial->answered = false;
+    dial->got_not_serving = false;
     if (dial->reuse_addresses) {
-        connect_next(dial);
+        connect_next_address(dial);
         return;
     }
     dial->state = DIAL_LOOKING_UP;
@@ -219,9 +219,9 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
 
 void dialler_accept(struct dialler *dialler, uint32_t node)
 {
-    struct dial *dial = &dialler->dial[node];
+    struct dialler_conn *dial = &dialler->dial[node];
     MC_ASSERT(dial->state == DIAL_GREETING);
-    ev_timer_stop(dialler->loop, &dial->failing);
+    ev_timer_stop(dialler->loop, &dial->failure_timer);
     dial->state = DIAL_OPEN;
     dial->backoff_ns = BACKOFF_MIN_NS;
     dial->failures = 0;
@@ -237,8 +237,8 @@ void dialler_accept(struct dialler *dialler, uint32_t node)
 
 void dialler_refuse(struct dialler *dialler, uint32_t node, const struct err *err)
 {
-    struct dial *dial = &dialler->dial[node];
-    dial->answered |= dial->state == DIAL_GREETING && err->code == MCOMP_UNAVAILABLE;
+    struct dialler_conn *dial = &dialler->dial[node];
+    dial->got_not_serving |= dial->state == DIAL_GREETING && err->code == MCOMP_UNAVAILABLE;
     dial->err = *err;
     fail_later(dial);
 }
@@ -260,7 +260,7 @@ bool dialler_should_log(struct dialler *dialler, uint32_t node, const struct err
 
 bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64_t now_ns)
 {
-    const struct dial *dial = &dialler->dial[node];
+    const struct dialler_conn *dial = &dialler->dial[node];
     return dial->state == DIAL_CLOSED && now_ns < dial->backoff_until_ns;
 }
 
@@ -281,21 +281,21 @@ void dialler_trim(struct dialler *dialler)
 /* ---- setup and teardown ---- */
 
 enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
-                               const struct dialler_callbacks *calls, struct err *err)
+                               const struct dialler_callbacks *callbacks, struct err *err)
 {
-    *dialler = (struct dialler){.config = config, .loop = loop, .calls = *calls, .frame_limit = frame_limit};
+    *dialler = (struct dialler){.config = config, .loop = loop, .callbacks = *callbacks, .frame_limit = frame_limit};
     dialler->dial = calloc(config->nodes, sizeof *dialler->dial);
     if (!dialler->dial)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);
     for (uint32_t i = 0; i < config->nodes; i++) {
-        struct dial *dial = &dialler->dial[i];
+        struct dialler_conn *dial = &dialler->dial[i];
         dial->dialler = dialler;
         dial->node = i;
         dial->channel.fd = dial->stream.channel.fd = -1;
         dial->backoff_ns = BACKOFF_MIN_NS;
         ev_init(&dial->connecting, connecting_cb);
-        ev_init(&dial->failing, failing_cb);
-        dial->connecting.data = dial->failing.data = dial;
+        ev_init(&dial->failure_timer, failure_timer_cb);
+        dial->connecting.data = dial->failure_timer.data = dial;
     }
     enum mcomp_status code = lookup_start(&dialler->lookup, config, of, loop, resolved_cb, dialler, err);
     if (code != MCOMP_OK) {

@@ -23,7 +23,7 @@ enum dial_state { DIAL_CLOSED, DIAL_LOOKING_UP, DIAL_CONNECTING, DIAL_GREETING, 
 /** Callbacks of a dialler. They run on the loop's thread, and never from within dialler_send(). */
 struct dialler_callbacks {
     /** Builds the first frame to send on a new connection. Returns NULL if out of memory. */
-    struct outgoing *(*greet)(void *arg, uint32_t node);
+    struct outgoing *(*build_greeting)(void *arg, uint32_t node);
     /** Handles a received frame. While dialler_is_greeting() is true, it must call dialler_accept() or dialler_refuse(). */
     void (*frame)(void *arg, uint32_t node, const uint8_t *body, size_t bytes);
     /** Reports that the node is unreachable at all its addresses, or that the connection was lost. Unsent frames have been dropped. `err`
@@ -33,21 +33,21 @@ struct dialler_callbacks {
 };
 
 /** State of the connection to one node. */
-struct dial {
-    struct dialler *dialler; /* borrowed */
+struct dialler_conn {
+    struct dialler *dialler;            /* borrowed */
     uint32_t node;
     enum dial_state state;
-    struct resolved resolved; /* addresses for the current attempt */
+    struct resolved resolved;           /* addresses for the current attempt */
     size_t first_address, next_address; /* next_address counts from first_address, wrapping around */
-    bool answered;            /* during this attempt, a process replied that it does not currently serve the node */
+    bool got_not_serving;               /* during this attempt, a process replied that it does not currently serve the node */
     bool reuse_addresses;               /* reuse the resolved addresses for the next attempt */
-    uint32_t failures;        /* consecutive failed attempts */
-    uint32_t reported;            /* bit set of the status codes reported since the node was last accepted */
-    struct channel channel;   /* owned; used until the connection and its TLS handshake are complete */
-    uint64_t started_ns;      /* when the attempt at the current address started, monotonic */
-    uint64_t connect_ns;      /* how long TCP took to connect there, or 0 while it is connecting */
+    uint32_t failures;                  /* consecutive failed attempts */
+    uint32_t reported;                  /* bit set of the status codes reported since the node was last accepted */
+    struct channel channel;             /* owned; used until the connection and its TLS handshake are complete */
+    uint64_t started_ns;                /* when the attempt at the current address started, monotonic */
+    uint64_t connect_ns;                /* how long TCP took to connect there, or 0 while it is connecting */
     ev_io connecting;
-    ev_timer failing;         /* fires when an address times out; also triggered manually to report `err` */
+    ev_timer failure_timer;             /* fires when an address times out; also triggered manually to report `err` */
     struct err err;
     struct stream stream;
     struct outgoing *queued, *queued_last; /* owned; frames queued until the node is accepted */
@@ -58,16 +58,16 @@ struct dial {
 struct dialler {
     const struct config *config; /* borrowed */
     struct ev_loop *loop;        /* borrowed */
-    struct dialler_callbacks calls;
+    struct dialler_callbacks callbacks;
     size_t frame_limit;          /* maximum size of an incoming message */
     double address_timeout_s;    /* may be set after dialler_open(): time to connect and handshake at one address; 0 selects the defaults */
     struct lookup *lookup;       /* owned */
-    struct dial *dial;           /* owned, config->nodes elements */
+    struct dialler_conn *dial;   /* owned, config->nodes elements */
 };
 
 /** Initializes the dialler, without connecting yet. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */
 MUST_CHECK enum mcomp_status dialler_open(struct dialler *dialler, const struct config *config, enum lookup_of of, struct ev_loop *loop, size_t frame_limit,
-                                          const struct dialler_callbacks *calls, struct err *err);
+                                          const struct dialler_callbacks *callbacks, struct err *err);
 /** Closes all connections without calling `lost`. Waits for a name lookup in progress. Does nothing if already closed. */
 void dialler_close(struct dialler *dialler);
 

@@ -126,8 +126,8 @@ static bool receive(struct stream *stream, struct err *err)
 /** Returns false if the peer's certificate was revoked. */
 static bool check_peer(struct stream *stream, struct err *err)
 {
-    const struct identity *peer = context_get_default() ? channel_peer(&stream->channel) : NULL;
-    return !peer || context_recheck_peer(context_get_default(), peer, &stream->revocations_version, err) == MCOMP_OK;
+    const struct identity *peer = tls_context_get_default() ? channel_peer(&stream->channel) : NULL;
+    return !peer || tls_context_recheck_peer(tls_context_get_default(), peer, &stream->revocations_version, err) == MCOMP_OK;
 }
 
 void stream_look(struct stream *stream)

@@ -41,7 +41,7 @@ struct stream {
     struct outgoing *out, *out_last; /* owned; the first may be sent in part */
     size_t unsent;                   /* bytes of all of them */
     uint64_t active_ns;              /* monotonic: last byte in or out */
-    uint32_t revocations_version;    /* see context_recheck_peer() */
+    uint32_t revocations_version;    /* see tls_context_recheck_peer() */
     bool borrowed, hushed;           /* see stream_borrow() and stream_hush() */
 };
 

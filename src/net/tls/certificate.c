@@ -90,14 +90,14 @@ enum mcomp_status certificate_check_identity(const struct peer_policy *policy, c
 {
     char text[IDENTITY_TEXT_BYTES], command[COMMAND_BYTES];
     identity_text(identity, text);
-    if (strcmp(identity->grid, policy->self.grid) != 0 && policy->node == CERTIFICATE_ANYBODY)
+    if (strcmp(identity->grid, policy->self.grid) != 0 && policy->node == CERTIFICATE_ANY_PEER)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s is for grid \"%s\", and this is grid \"%s\": make one for this grid with '%s'", text,
                        identity->grid, policy->self.grid, format_reissue_command(identity, command));
     if (strcmp(identity->grid, policy->self.grid) != 0)
         return err_set(err, MCOMP_UNAUTHENTICATED, "%s of grid \"%s\" answers there, and this is grid \"%s\": compare the addresses in both grids' mcomp.cfg",
                        text, identity->grid, policy->self.grid);
     bool any = policy->node == CHANNEL_ANY_NODE;
-    if (policy->node == CERTIFICATE_ANYBODY || (identity->role == IDENTITY_NODE && (any || identity->node == policy->node)))
+    if (policy->node == CERTIFICATE_ANY_PEER || (identity->role == IDENTITY_NODE && (any || identity->node == policy->node)))
         return MCOMP_OK;
     if (any)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate of %s answers there, not that of a node", text);
@@ -134,15 +134,15 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
                    "wrong", text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now, format_reissue_command(&identity, command));
 }
 
-void certificate_describe_error(const struct peer_policy *policy, const X509 *shown, const X509 *cert, int fault, struct err *err)
+void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert, int verify_error, struct err *err)
 {
     struct identity identity = {0};
     char text[IDENTITY_TEXT_BYTES], whose[IDENTITY_TEXT_BYTES + 8] = "", command[COMMAND_BYTES];
     if (cert && certificate_check_dates(policy, cert, err) != MCOMP_OK)
         return;
-    if (shown && certificate_identity(&identity, shown, NULL) == MCOMP_OK)
+    if (peer_cert && certificate_identity(&identity, peer_cert, NULL) == MCOMP_OK)
         snprintf(whose, sizeof whose, " of %s", identity_text(&identity, text));
-    switch (fault) {
+    switch (verify_error) {
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
@@ -156,9 +156,9 @@ void certificate_describe_error(const struct peer_policy *policy, const X509 *sh
         break;
     case X509_V_ERR_INVALID_PURPOSE:
         err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s may not be used for this: its extended key usage must have %s, or be absent", whose,
-                policy->node == CERTIFICATE_ANYBODY ? "clientAuth" : "serverAuth");
+                policy->node == CERTIFICATE_ANY_PEER ? "clientAuth" : "serverAuth");
         break;
     default:
-        err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s is refused: %s", whose, X509_verify_cert_error_string(fault));
+        err_set(err, MCOMP_UNAUTHENTICATED, "the certificate%s is refused: %s", whose, X509_verify_cert_error_string(verify_error));
     }
 }

@@ -22,34 +22,34 @@
 #define IN_LARGE_BYTES (4u * IN_BYTES)                             /* size of the receive buffer once a read has filled it */
 #define SESSION_WRITE_BYTES 17408u     /* size of OpenSSL's write buffer */
 #define OUT_RETAINED_BYTES 16384u        /* size of the output buffer that is kept between batches */
-#define OUT_BYTES_MAX (BATCH_BYTES + 65536u) /* one batch plus TLS control messages; a peer that triggers more without reading is disconnected */
+#define OUT_BYTES_MAX (BATCH_BYTES + 65536u) /* output limit: one batch plus TLS control messages. A peer that exceeds it by not reading is disconnected */
 #define READS_MAX 2u            /* consecutive reads without application data before we yield to other connections */
-#define HANDSHAKE_READS_MAX 32u /* two reads per record */
+#define HANDSHAKE_READS_MAX 32u /* consecutive socket reads during the handshake; each record takes two */
 
 struct channel_tls {
-    SSL *session;            /* owned; NULL once our record layer has taken over */
-    struct records *records; /* owned; our record layer, or NULL while OpenSSL handles records */
-    struct keys_secrets secrets; /* traffic secrets, collected during the handshake */
-    int fd;       /* borrowed from the channel */
+    SSL *session;                 /* owned; NULL once our record layer has taken over */
+    struct record_layer *records; /* owned; our record layer, or NULL while OpenSSL handles records */
+    struct traffic_secrets secrets; /* traffic secrets, collected during the handshake */
+    int fd;                       /* borrowed from the channel */
     bool accepting;
-    bool read_any, not_tls; /* the first byte has arrived; that byte was not TLS */
-    bool would_block;      /* the last socket read found no data, or was skipped because `reads` ran out */
-    uint8_t reads; /* socket reads that OpenSSL may still make before it must yield */
-    bool full;     /* the last socket read filled the buffer */
-    bool may_block;    /* the next read may block; only with `records` */
-    bool eof;    /* the peer closed the connection, or a read failed with `error` */
-    bool buffers;  /* the OpenSSL session may have buffers allocated */
-    bool held;     /* the last byte of the previous send is in `out`, but was not reported as accepted */
+    bool read_any, not_tls;       /* whether the first byte has arrived, and whether it showed that the peer does not speak TLS */
+    bool would_block;             /* the last socket read found no data, or was skipped because `reads` ran out */
+    uint8_t reads;                /* socket reads that OpenSSL may still make before it must yield */
+    bool full;                    /* the last socket read filled the buffer */
+    bool may_block;               /* the next read may block; used only with our own record layer */
+    bool eof;                     /* the peer closed the connection, or a read failed with `error` */
+    bool buffers;                 /* the OpenSSL session may have buffers allocated */
+    bool last_byte_held;          /* the last byte of the previous send is in `out`, but was not reported as accepted */
     int error;
-    uint8_t *in;   /* owned, or NULL; only with `records`. [in_at, in_end) is received ciphertext */
+    uint8_t *in;                  /* owned, or NULL; only with `records`. [in_at, in_end) is received ciphertext */
     size_t in_at, in_end, in_capacity;
-    size_t data_at, data_end; /* range of `in`, before in_at, with decrypted data that has not been consumed */
-    uint8_t *out;  /* owned; [out_at, out_end) is ciphertext that has not been sent */
+    size_t data_at, data_end;     /* range of `in`, before in_at, with decrypted data that has not been consumed */
+    uint8_t *out;                 /* owned; [out_at, out_end) is ciphertext that has not been sent */
     size_t out_at, out_end, out_capacity;
-    int fault;     /* first certificate verification error (X509_V_ERR_…), or 0 */
+    int verify_error;             /* first certificate verification error (X509_V_ERR_…), or 0 */
     struct peer_policy policy;
     struct identity peer;
-    struct err failure; /* reason for the failure; its code is OK if only errno is known */
+    struct err failure;           /* reason for the failure; its code is OK if only errno is known */
 };
 
 /* ---- the BIO between OpenSSL and the socket ---- */
@@ -169,9 +169,9 @@ static int verify_cb(int ok, X509_STORE_CTX *store)
     const SSL *session = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct channel_tls *tls = SSL_get_app_data(session);
     const X509 *cert = X509_STORE_CTX_get_current_cert(store);
-    if (!ok && !tls->fault) {
-        tls->fault = X509_STORE_CTX_get_error(store);
-        certificate_describe_error(&tls->policy, X509_STORE_CTX_get0_cert(store), cert, tls->fault, &tls->failure);
+    if (!ok && !tls->verify_error) {
+        tls->verify_error = X509_STORE_CTX_get_error(store);
+        certificate_describe_error(&tls->policy, X509_STORE_CTX_get0_cert(store), cert, tls->verify_error, &tls->failure);
     }
     if (tls->accepting)
         return 1;
@@ -181,9 +181,9 @@ static int verify_cb(int ok, X509_STORE_CTX *store)
         return 1;
     struct identity identity;
     if (certificate_identity(&identity, cert, &tls->failure) == MCOMP_OK && certificate_check_identity(&tls->policy, &identity, &tls->failure) == MCOMP_OK &&
-        context_check_revoked(session, &identity, &tls->failure) == MCOMP_OK)
+        tls_context_check_revoked(session, &identity, &tls->failure) == MCOMP_OK)
         return 1;
-    X509_STORE_CTX_set_error(store, tls->fault = X509_V_ERR_HOSTNAME_MISMATCH);
+    X509_STORE_CTX_set_error(store, tls->verify_error = X509_V_ERR_HOSTNAME_MISMATCH);
     return 0;
 }
 
@@ -197,7 +197,7 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
                        "grid \"%s\" accepts only clients with a certificate: make one with 'mcomp cert user NAME', and give "
                        "its two files to the client",
                        tls->policy.self.grid);
-    if (tls->fault)
+    if (tls->verify_error)
         return MCOMP_UNAUTHENTICATED; /* verify_cb() has stored the reason */
     if (SSL_get_verify_result(tls->session) != X509_V_OK) {
         certificate_describe_error(&tls->policy, cert, cert, (int)SSL_get_verify_result(tls->session), &tls->failure);
@@ -207,7 +207,7 @@ static enum mcomp_status verify_peer(struct channel_tls *tls)
     if (code == MCOMP_OK)
         code = certificate_check_identity(&tls->policy, &identity, &tls->failure);
     if (code == MCOMP_OK)
-        code = context_check_revoked(tls->session, &identity, &tls->failure);
+        code = tls_context_check_revoked(tls->session, &identity, &tls->failure);
     if (code == MCOMP_OK)
         tls->peer = identity;
     return code;
@@ -235,7 +235,7 @@ static void switch_record_layer(struct channel_tls *tls)
     }
 }
 
-static bool start_tls(struct channel *channel, struct context *context, bool accepting, uint32_t node)
+static bool start_tls(struct channel *channel, struct tls_context *context, bool accepting, uint32_t node)
 {
     struct channel_tls *tls = calloc(1, sizeof *tls);
     pthread_once(&method_once, create_bio_method);
@@ -244,7 +244,7 @@ static bool start_tls(struct channel *channel, struct context *context, bool acc
         free(tls);
         return false;
     }
-    tls->session = context_new_session(context, &tls->policy.self);
+    tls->session = tls_context_new_session(context, &tls->policy.self);
     if (!tls->session) {
         BIO_free(bio);
         free(tls);
@@ -267,12 +267,12 @@ static bool start_tls(struct channel *channel, struct context *context, bool acc
     return true;
 }
 
-bool channel_accept(struct channel *channel, struct context *context)
+bool channel_accept(struct channel *channel, struct tls_context *context)
 {
-    return start_tls(channel, context, true, CERTIFICATE_ANYBODY);
+    return start_tls(channel, context, true, CERTIFICATE_ANY_PEER);
 }
 
-bool channel_connect(struct channel *channel, struct context *context, uint32_t node)
+bool channel_connect(struct channel *channel, struct tls_context *context, uint32_t node)
 {
     return start_tls(channel, context, false, node);
 }
@@ -282,7 +282,7 @@ static const char *describe_ssl_reason(int reason)
 {
     switch (reason) {
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-    case SSL_R_TLSV1_ALERT_DECRYPT_ERROR: /* the peer knows a different CA with the same name */
+    case SSL_R_TLSV1_ALERT_DECRYPT_ERROR: /* the peer trusts a different CA that has the same name */
         return "the other side does not know the authority that issued our certificate: check that both sides have the same ca.crt";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
         return "the other side says that our certificate has expired, or is not valid yet: make a new one with 'mcomp cert', or set the clock that is wrong";
@@ -368,7 +368,7 @@ const struct identity *channel_peer(const struct channel *channel)
  *  must not act on that data. */
 static void flush_control_messages(struct channel_tls *tls)
 {
-    if (tls->out_at < tls->out_end && !tls->held)
+    if (tls->out_at < tls->out_end && !tls->last_byte_held)
         (void)flush(tls);
 }
 
@@ -381,7 +381,7 @@ static void queue_alert(struct channel_tls *tls, uint8_t alert)
 /** Fails the connection after an invalid record or a fatal alert from the peer. */
 static void fail_record_layer(struct channel_tls *tls)
 {
-    const struct records *records = tls->records;
+    const struct record_layer *records = tls->records;
     const char *known = records->alerted ? describe_ssl_reason(SSL_AD_REASON_OFFSET + records->alert) : NULL;
     tls->eof = true;
     tls->error = EPROTO;
@@ -517,7 +517,7 @@ static size_t receive_with_openssl(struct channel_tls *tls, uint8_t *to, size_t 
     return got;
 }
 
-bool channel_tls_wait(struct channel *channel)
+bool channel_tls_allow_blocking(struct channel *channel)
 {
     return channel->tls->may_block = channel->tls->records != NULL;
 }
@@ -635,8 +635,8 @@ ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, siz
         return 0;
     if (flush(tls) != 0)
         return -1;
-    if (tls->held) {
-        tls->held = false;
+    if (tls->last_byte_held) {
+        tls->last_byte_held = false;
         cursor_advance(&cursor, NULL, 1);
     }
     while (cursor.left > 0 && tls->out_at == tls->out_end) {
@@ -653,8 +653,8 @@ ssize_t channel_tls_send(struct channel *channel, const struct iovec *parts, siz
         }
     }
     release_output(tls, OUT_RETAINED_BYTES);
-    tls->held = cursor.left == 0 && tls->out_at < tls->out_end;
-    total -= cursor.left + tls->held;
+    tls->last_byte_held = cursor.left == 0 && tls->out_at < tls->out_end;
+    total -= cursor.left + tls->last_byte_held;
     if (total > 0)
         return (ssize_t)total;
     errno = EAGAIN;
@@ -672,7 +672,7 @@ bool channel_has_partial_record(const struct channel *channel)
     const SSL *session = tls ? tls->session : NULL;
     if (tls && tls->records)
         return tls->data_at < tls->data_end || tls->in_at < tls->in_end;
-    /* state "RB": a record's header may have arrived without its body */
+    /* OpenSSL's read state "RB" (read body) means that a record's header may have arrived without its body. */
     return session && (SSL_has_pending(session) || strcmp(SSL_rstate_string(session), "RB") == 0);
 }
 
@@ -728,7 +728,7 @@ void channel_close(struct channel *channel)
 {
     struct channel_tls *tls = channel->tls;
     if (tls) {
-        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets); /* still set if the handshake did not complete */
+        OPENSSL_cleanse(&tls->secrets, sizeof tls->secrets); /* the secrets are still set if the handshake did not complete */
         records_close(tls->records);
         SSL_free(tls->session);
         free(tls->in);

@@ -55,12 +55,12 @@ static inline struct channel channel_plain(int fd)
 }
 
 /** Starts TLS as the server on a connected socket. Returns false, leaving the channel unchanged, if out of memory. */
-MUST_CHECK bool channel_accept(struct channel *channel, struct context *context);
+MUST_CHECK bool channel_accept(struct channel *channel, struct tls_context *context);
 
 #define CHANNEL_ANY_NODE (UINT32_MAX - 1) /* accept any node of the grid as the peer */
 
 /** Starts TLS as the client. The peer must be `node` of the context's grid. Returns false if out of memory. */
-MUST_CHECK bool channel_connect(struct channel *channel, struct context *context, uint32_t node);
+MUST_CHECK bool channel_connect(struct channel *channel, struct tls_context *context, uint32_t node);
 
 /** Advances the handshake. On REFUSED or FAILED, *err has the reason and a remedy: UNAUTHENTICATED, or UNAVAILABLE if the connection was lost. */
 MUST_CHECK enum channel_step channel_handshake(struct channel *channel, struct err *err);
@@ -102,7 +102,7 @@ static inline ssize_t channel_send(struct channel *channel, const struct iovec *
 
 /** Lets the next channel_recv() on a TLS channel block, subject to the socket's O_NONBLOCK and SO_RCVTIMEO. A signal also results in
  *  EAGAIN. Returns false if the channel does not support blocking. */
-bool channel_tls_wait(struct channel *channel);
+bool channel_tls_allow_blocking(struct channel *channel);
 
 /** Returns true if channel_recv() may return buffered input even though the socket is not readable. */
 static inline bool channel_has_buffered_input(const struct channel *channel)

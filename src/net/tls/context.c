@@ -30,11 +30,11 @@ struct file_stamp {
     struct timespec changed;
 };
 
-struct context {
+struct tls_context {
     char grid[GRID_NAME_BYTES_MAX + 1];
     _Atomic uint32_t version;   /* incremented on each reload */
     pthread_mutex_t lock;       /* guards the fields below */
-    struct context_files files;
+    struct tls_context_files files;
     SSL_CTX *tls;               /* owned; sessions hold their own references */
     struct identity self;
     struct file_stamp stamp[FILES];
@@ -42,12 +42,12 @@ struct context {
 
 /* ---- files ---- */
 
-static const char *file_path(const struct context_files *files, size_t i)
+static const char *file_path(const struct tls_context_files *files, size_t i)
 {
     return i == 0 ? files->ca : i == 1 ? files->cert : files->key;
 }
 
-static void stat_files(const struct context_files *files, struct file_stamp stamp[FILES])
+static void stat_files(const struct tls_context_files *files, struct file_stamp stamp[FILES])
 {
     struct stat info;
     memset(stamp, 0, FILES * sizeof *stamp); /* zero the padding too, since stamps are compared with memcmp */
@@ -62,7 +62,7 @@ static void stat_files(const struct context_files *files, struct file_stamp stam
 }
 
 /** Checks that all three files can be opened, because OpenSSL's own message for a missing file is unhelpful. */
-static enum mcomp_status check_readable(const struct context_files *files, struct err *err)
+static enum mcomp_status check_readable(const struct tls_context_files *files, struct err *err)
 {
     static const char *const what[] = {"the authority's certificate", "the certificate", "the certificate's key"};
     for (size_t i = 0; i < FILES; i++) {
@@ -107,7 +107,7 @@ static enum mcomp_status load_key(SSL_CTX *tls, const char *path, struct err *er
     return report_bad_file(path, "no private key in PEM form without a passphrase", err);
 }
 
-static enum mcomp_status load_certificates(SSL_CTX *tls, const struct context_files *files, struct err *err)
+static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_context_files *files, struct err *err)
 {
     enum mcomp_status code = check_readable(files, err);
     if (code != MCOMP_OK)
@@ -124,7 +124,7 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct context_fi
 static void set_options(SSL_CTX *tls, enum config_records records)
 {
     SSL_CTX_set_options(tls, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE |
-                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames carry their length, so truncation is detected anyway */
+                             SSL_OP_IGNORE_UNEXPECTED_EOF); /* frames carry their length, so a truncated stream is detected without TLS's help */
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     if (records == CONFIG_RECORDS_MCOMP) /* without the keys, OpenSSL handles the records itself */
         SSL_CTX_set_keylog_callback(tls, channel_keylog_cb);
@@ -160,14 +160,14 @@ static bool set_revoked(SSL_CTX *tls, const char *revoked)
     return false;
 }
 
-enum mcomp_status context_check_revoked(const SSL *session, const struct identity *who, struct err *err)
+enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity, struct err *err)
 {
     const char *revoked = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(session), revoked_index);
-    return revoked ? identity_check_revoked(who, revoked, err) : MCOMP_OK;
+    return revoked ? identity_check_revoked(identity, revoked, err) : MCOMP_OK;
 }
 
 /** Creates an SSL_CTX from the files, and stores our identity in *self. */
-static enum mcomp_status create_ssl_ctx(const struct context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
+static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, const char *grid, SSL_CTX **out, struct identity *self, struct err *err)
 {
     SSL_CTX *tls = SSL_CTX_new(TLS_method());
     if (!tls || SSL_CTX_set_min_proto_version(tls, TLS1_3_VERSION) != 1 || SSL_CTX_set_num_tickets(tls, 0) != 1 ||
@@ -194,18 +194,18 @@ static enum mcomp_status create_ssl_ctx(const struct context_files *files, const
 
 /* ---- setup and teardown ---- */
 
-enum mcomp_status context_open(struct context **out, const struct context_files *files, const char *grid, struct err *err)
+enum mcomp_status tls_context_open(struct tls_context **out, const struct tls_context_files *files, const char *grid, struct err *err)
 {
-    struct context *context = calloc(1, sizeof *context);
+    struct tls_context *context = calloc(1, sizeof *context);
     if (!context)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for certificates");
     memcpy(context->grid, grid, strnlen(grid, GRID_NAME_BYTES_MAX));
     pthread_mutex_init(&context->lock, NULL);
-    enum mcomp_status code = context_reload(context, files, err);
+    enum mcomp_status code = tls_context_reload(context, files, err);
     if (code == MCOMP_OK)
         *out = context;
     else
-        context_close(context);
+        tls_context_close(context);
     return code;
 }
 
@@ -219,7 +219,7 @@ static enum mcomp_status check_same_node(const struct identity *before, const st
                    identity_text(now, text), before->node, before->node);
 }
 
-enum mcomp_status context_reload(struct context *context, const struct context_files *files, struct err *err)
+enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files, struct err *err)
 {
     SSL_CTX *tls = NULL;
     struct identity self, before;
@@ -228,7 +228,7 @@ enum mcomp_status context_reload(struct context *context, const struct context_f
     enum mcomp_status code = create_ssl_ctx(files, context->grid, &tls, &self, err);
     if (code != MCOMP_OK)
         return code;
-    context_get_identity(context, &before);
+    tls_context_get_identity(context, &before);
     code = check_same_node(&before, &self, files->cert, err);
     if (code != MCOMP_OK) {
         SSL_CTX_free(tls);
@@ -246,19 +246,19 @@ enum mcomp_status context_reload(struct context *context, const struct context_f
     return MCOMP_OK;
 }
 
-enum mcomp_status context_refresh(struct context *context, struct err *err)
+enum mcomp_status tls_context_refresh(struct tls_context *context, struct err *err)
 {
-    struct context_files files;
+    struct tls_context_files files;
     struct file_stamp stamp[FILES];
-    context_files(context, &files);
+    tls_context_get_files(context, &files);
     stat_files(&files, stamp);
     pthread_mutex_lock(&context->lock);
     bool same = memcmp(context->stamp, stamp, sizeof stamp) == 0;
     pthread_mutex_unlock(&context->lock);
-    return same ? MCOMP_OK : context_reload(context, &files, err);
+    return same ? MCOMP_OK : tls_context_reload(context, &files, err);
 }
 
-void context_close(struct context *context)
+void tls_context_close(struct tls_context *context)
 {
     if (!context)
         return;
@@ -269,33 +269,33 @@ void context_close(struct context *context)
 
 /* ---- accessors ---- */
 
-static struct context *process_context;
+static struct tls_context *process_context;
 
-void context_set_default(struct context *context)
+void tls_context_set_default(struct tls_context *context)
 {
     process_context = context;
 }
 
-struct context *context_get_default(void)
+struct tls_context *tls_context_get_default(void)
 {
     return process_context;
 }
 
-void context_files(struct context *context, struct context_files *files)
+void tls_context_get_files(struct tls_context *context, struct tls_context_files *files)
 {
     pthread_mutex_lock(&context->lock);
     *files = context->files;
     pthread_mutex_unlock(&context->lock);
 }
 
-void context_get_identity(struct context *context, struct identity *self)
+void tls_context_get_identity(struct tls_context *context, struct identity *self)
 {
     pthread_mutex_lock(&context->lock);
     *self = context->self;
     pthread_mutex_unlock(&context->lock);
 }
 
-enum mcomp_status context_recheck_peer(struct context *context, const struct identity *peer, uint32_t *version, struct err *err)
+enum mcomp_status tls_context_recheck_peer(struct tls_context *context, const struct identity *peer, uint32_t *version, struct err *err)
 {
     if (atomic_load_explicit(&context->version, memory_order_relaxed) == *version)
         return MCOMP_OK;
@@ -306,11 +306,11 @@ enum mcomp_status context_recheck_peer(struct context *context, const struct ide
     return code;
 }
 
-enum mcomp_status context_check_dates(struct context *context, struct err *err)
+enum mcomp_status tls_context_check_dates(struct tls_context *context, struct err *err)
 {
-    struct peer_policy policy = {.node = CERTIFICATE_ANYBODY};
-    struct context_files files;
-    context_files(context, &files);
+    struct peer_policy policy = {.node = CERTIFICATE_ANY_PEER};
+    struct tls_context_files files;
+    tls_context_get_files(context, &files);
     pthread_mutex_lock(&context->lock);
     SSL_CTX *tls = context->tls;
     SSL_CTX_up_ref(tls);
@@ -320,7 +320,7 @@ enum mcomp_status context_check_dates(struct context *context, struct err *err)
     return code == MCOMP_OK ? code : err_wrap(err, code, "%s", files.cert);
 }
 
-SSL *context_new_session(struct context *context, struct identity *self)
+SSL *tls_context_new_session(struct tls_context *context, struct identity *self)
 {
     pthread_mutex_lock(&context->lock);
     SSL *session = SSL_new(context->tls);

@@ -11,13 +11,13 @@ static enum mcomp_status report_path_too_long(struct err *err)
     return err_set(err, MCOMP_INVALID_ARGUMENT, "the path of a certificate is longer than %u bytes", CONFIG_PATH_BYTES - 1);
 }
 
-static void copy_settings(struct context_files *files, const struct config *config)
+static void copy_settings(struct tls_context_files *files, const struct config *config)
 {
     memcpy(files->revoked, config->security.revoked, sizeof files->revoked);
     files->records = config->security.records;
 }
 
-enum mcomp_status files_locate_node(struct context_files *files, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status tls_files_locate_node(struct tls_context_files *files, const struct config *config, uint32_t node, struct err *err)
 {
     memcpy(files->ca, config->security.ca, sizeof files->ca);
     copy_settings(files, config);
@@ -26,23 +26,23 @@ enum mcomp_status files_locate_node(struct context_files *files, const struct co
     return MCOMP_OK;
 }
 
-enum mcomp_status files_open_node(struct context **context, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status tls_files_open_node(struct tls_context **context, const struct config *config, uint32_t node, struct err *err)
 {
-    struct context_files files;
+    struct tls_context_files files;
     struct identity self;
     *context = NULL;
     if (!config->security.on)
         return MCOMP_OK;
-    enum mcomp_status code = files_locate_node(&files, config, node, err);
+    enum mcomp_status code = tls_files_locate_node(&files, config, node, err);
     if (code == MCOMP_OK)
-        code = context_open(context, &files, config->grid, err);
+        code = tls_context_open(context, &files, config->grid, err);
     if (code != MCOMP_OK)
         return code;
-    context_get_identity(*context, &self);
+    tls_context_get_identity(*context, &self);
     if (self.role == IDENTITY_NODE && self.node == node)
         return MCOMP_OK;
     char text[IDENTITY_TEXT_BYTES];
-    context_close(*context);
+    tls_context_close(*context);
     *context = NULL;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is the certificate of %s, not of node %" PRIu32 ": make one with 'mcomp cert node %" PRIu32 "'", files.cert,
                    identity_text(&self, text), node, node);
@@ -61,7 +61,7 @@ static bool copy_path(char out[CONFIG_PATH_BYTES], const char *path)
 }
 
 /** Fills in the default client paths, ~/.config/mcomp/GRID.crt and GRID.key. */
-static enum mcomp_status set_default_paths(struct context_files *files, const char *grid, struct err *err)
+static enum mcomp_status set_default_paths(struct tls_context_files *files, const char *grid, struct err *err)
 {
     const char *base = getenv_nonempty("XDG_CONFIG_HOME"), *home = getenv_nonempty("HOME");
     const char *suffix = base ? "" : "/.config";
@@ -73,9 +73,9 @@ static enum mcomp_status set_default_paths(struct context_files *files, const ch
     return cert < sizeof files->cert && key < sizeof files->key ? MCOMP_OK : report_path_too_long(err);
 }
 
-enum mcomp_status files_open_client(struct context **context, const struct config *config, const struct url *url, struct err *err)
+enum mcomp_status tls_files_open_client(struct tls_context **context, const struct config *config, const struct url *url, struct err *err)
 {
-    struct context_files files;
+    struct tls_context_files files;
     bool given = url && url->cert;
     const char *cert = given ? url->cert : getenv_nonempty("MCOMP_CERT"), *key = given ? url->key : getenv_nonempty("MCOMP_KEY");
     const char *ca = url && url->ca ? url->ca : getenv_nonempty("MCOMP_CA");
@@ -89,5 +89,5 @@ enum mcomp_status files_open_client(struct context **context, const struct confi
         return report_path_too_long(err);
     copy_settings(&files, config);
     enum mcomp_status code = cert ? MCOMP_OK : set_default_paths(&files, config->grid, err);
-    return code == MCOMP_OK ? context_open(context, &files, config->grid, err) : code;
+    return code == MCOMP_OK ? tls_context_open(context, &files, config->grid, err) : code;
 }

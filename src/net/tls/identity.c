@@ -14,12 +14,12 @@
 _Static_assert(IDENTITY_NAME_BYTES_MAX == GRID_NAME_BYTES_MAX, "names of grids and of people follow one rule");
 
 /** A substring of the URI. */
-struct span {
+struct text_span {
     const char *at;
     size_t bytes;
 };
 
-static bool is_valid_name(struct span span)
+static bool is_valid_name(struct text_span span)
 {
     if (span.bytes == 0 || span.bytes > IDENTITY_NAME_BYTES_MAX || span.at[0] == '.')
         return false;
@@ -33,7 +33,7 @@ static bool is_valid_name(struct span span)
 }
 
 /** Parses a node number in canonical form: no sign and no leading zeros. */
-static bool parse_node_number(uint32_t *node, struct span span)
+static bool parse_node_number(uint32_t *node, struct text_span span)
 {
     uint32_t value = 0;
     if (span.bytes == 0 || span.bytes > 3 || (span.bytes > 1 && span.at[0] == '0'))
@@ -48,25 +48,25 @@ static bool parse_node_number(uint32_t *node, struct span span)
 }
 
 /** Splits *rest at its first slash: *part is the text before it, and *rest the text after it. Returns false if there is no slash. */
-static bool split_at_slash(struct span *part, struct span *rest)
+static bool split_at_slash(struct text_span *part, struct text_span *rest)
 {
     const char *slash = rest->bytes ? memchr(rest->at, '/', rest->bytes) : NULL;
     if (!slash)
         return false;
-    *part = (struct span){rest->at, (size_t)(slash - rest->at)};
+    *part = (struct text_span){rest->at, (size_t)(slash - rest->at)};
     rest->at = slash + 1;
     rest->bytes -= part->bytes + 1;
     return true;
 }
 
-static bool span_equals(struct span span, const char *word)
+static bool span_equals(struct text_span span, const char *word)
 {
     return span.bytes == strlen(word) && memcmp(span.at, word, span.bytes) == 0;
 }
 
-static bool parse_uri_path(struct identity *identity, struct span rest)
+static bool parse_uri_path(struct identity *identity, struct text_span rest)
 {
-    struct span grid, role;
+    struct text_span grid, role;
     if (!split_at_slash(&grid, &rest) || !split_at_slash(&role, &rest) || !is_valid_name(grid))
         return false;
     memcpy(identity->grid, grid.at, grid.bytes);
@@ -88,13 +88,13 @@ bool identity_is_mcomp_uri(const char *uri, size_t bytes)
 
 enum mcomp_status identity_parse(struct identity *identity, const char *uri, size_t bytes, struct err *err)
 {
-    char shown[TEXT_QUOTE_BYTES];
+    char peer_cert[TEXT_QUOTE_BYTES];
     *identity = (struct identity){0};
-    if (identity_is_mcomp_uri(uri, bytes) && parse_uri_path(identity, (struct span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
+    if (identity_is_mcomp_uri(uri, bytes) && parse_uri_path(identity, (struct text_span){uri + SCHEME_BYTES, bytes - SCHEME_BYTES}))
         return MCOMP_OK;
     *identity = (struct identity){0};
-    text_escape(shown, sizeof shown, uri, bytes);
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" " EXPECTED_FORMAT, shown);
+    text_escape(peer_cert, sizeof peer_cert, uri, bytes);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" " EXPECTED_FORMAT, peer_cert);
 }
 
 const char *identity_text(const struct identity *identity, char text[IDENTITY_TEXT_BYTES])

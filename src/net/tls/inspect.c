@@ -50,30 +50,30 @@ static void format_key_type(const X509 *cert, char *out, size_t capacity)
         snprintf(out, capacity, "%s %d", EVP_PKEY_get0_type_name(key), EVP_PKEY_get_bits(key));
 }
 
-/** Verifies the chain for one purpose: as a client if `node` is CERTIFICATE_ANYBODY, otherwise as that node's server. */
+/** Verifies the chain for one purpose: as a client if `node` is CERTIFICATE_ANY_PEER, otherwise as that node's server. */
 static enum mcomp_status verify_chain(X509 *cert, STACK_OF(X509) *intermediates, X509_STORE *authorities, const char *grid, uint32_t node, struct err *err)
 {
     struct peer_policy policy = {.node = node};
     snprintf(policy.self.grid, sizeof policy.self.grid, "%s", grid);
     X509_STORE_CTX *context = X509_STORE_CTX_new();
-    int fault = X509_V_ERR_OUT_OF_MEM;
+    int verify_error = X509_V_ERR_OUT_OF_MEM;
     if (context && X509_STORE_CTX_init(context, authorities, cert, intermediates) == 1) {
-        X509_STORE_CTX_set_purpose(context, node == CERTIFICATE_ANYBODY ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER);
+        X509_STORE_CTX_set_purpose(context, node == CERTIFICATE_ANY_PEER ? X509_PURPOSE_SSL_CLIENT : X509_PURPOSE_SSL_SERVER);
         X509_STORE_CTX_set_flags(context, X509_V_FLAG_PARTIAL_CHAIN);
-        fault = X509_verify_cert(context) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(context);
+        verify_error = X509_verify_cert(context) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(context);
     }
-    if (fault != X509_V_OK)
-        certificate_describe_error(&policy, cert, context ? X509_STORE_CTX_get_current_cert(context) : cert, fault, err);
+    if (verify_error != X509_V_OK)
+        certificate_describe_error(&policy, cert, context ? X509_STORE_CTX_get_current_cert(context) : cert, verify_error, err);
     X509_STORE_CTX_free(context);
     ERR_clear_error();
-    return fault == X509_V_OK ? MCOMP_OK : MCOMP_UNAUTHENTICATED;
+    return verify_error == X509_V_OK ? MCOMP_OK : MCOMP_UNAUTHENTICATED;
 }
 
 /** Checks whether the grid would accept the certificate for the identity that it names. */
 static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermediates, const char *ca_path, const char *grid, struct certificate_info *info,
                                          struct err *err)
 {
-    struct peer_policy policy = {.node = CERTIFICATE_ANYBODY};
+    struct peer_policy policy = {.node = CERTIFICATE_ANY_PEER};
     snprintf(policy.self.grid, sizeof policy.self.grid, "%s", grid);
     enum mcomp_status code = info->authority ? MCOMP_OK : certificate_identity(&info->identity, cert, err);
     if (code == MCOMP_OK)
@@ -86,7 +86,7 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
         ERR_clear_error();
         return err_set(err, MCOMP_UNAUTHENTICATED, "%s has no certificate of an authority: copy it from where 'mcomp cert init' made it", ca_path);
     }
-    code = verify_chain(cert, intermediates, authorities, grid, CERTIFICATE_ANYBODY, err);
+    code = verify_chain(cert, intermediates, authorities, grid, CERTIFICATE_ANY_PEER, err);
     if (code == MCOMP_OK && info->identity.role == IDENTITY_NODE)
         code = verify_chain(cert, intermediates, authorities, grid, info->identity.node, err);
     X509_STORE_free(authorities);

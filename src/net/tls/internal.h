@@ -13,10 +13,10 @@
 #define SESSION_READ_BYTES (2u * 16406u + 16u)
 
 /** Creates a session with the current certificates, and stores our identity in *self. Returns NULL if out of memory. */
-SSL *context_new_session(struct context *context, struct identity *self);
+SSL *tls_context_new_session(struct tls_context *context, struct identity *self);
 
 /** Checks the peer's certificate against security.revoked. Errors: UNAUTHENTICATED if it is listed. */
-MUST_CHECK enum mcomp_status context_check_revoked(const SSL *session, const struct identity *who, struct err *err);
+MUST_CHECK enum mcomp_status tls_context_check_revoked(const SSL *session, const struct identity *identity, struct err *err);
 
 /* ---- channel.c ---- */
 
@@ -25,12 +25,12 @@ void channel_keylog_cb(const SSL *session, const char *line);
 
 /* ---- certificate.c ---- */
 
-#define CERTIFICATE_ANYBODY UINT32_MAX /* the peer need not be a node */
+#define CERTIFICATE_ANY_PEER UINT32_MAX /* the peer need not be a node */
 
 /** What a peer's certificate must match. */
 struct peer_policy {
     struct identity self; /* our own identity; the peer must be in the same grid */
-    uint32_t node;        /* node that the peer must be, CHANNEL_ANY_NODE, or CERTIFICATE_ANYBODY */
+    uint32_t node;        /* node that the peer must be, CHANNEL_ANY_NODE, or CERTIFICATE_ANY_PEER */
 };
 
 /** Extracts the identity from a certificate. Errors: UNAUTHENTICATED unless it has exactly one valid mcomp:// URI. */
@@ -39,9 +39,9 @@ MUST_CHECK enum mcomp_status certificate_identity(struct identity *identity, con
 /** Checks that the identity belongs to the expected grid and node. Errors: UNAUTHENTICATED. */
 MUST_CHECK enum mcomp_status certificate_check_identity(const struct peer_policy *policy, const struct identity *identity, struct err *err);
 
-/** Turns an OpenSSL verification error (X509_V_ERR_…) into a readable message. `shown` is the peer's certificate, and `cert` the one that
+/** Turns an OpenSSL verification error (X509_V_ERR_…) into a readable message. `peer_cert` is the peer's certificate, and `cert` the one that
  *  failed, which may be a CA's. Either may be NULL. */
-void certificate_describe_error(const struct peer_policy *policy, const X509 *shown, const X509 *cert, int fault, struct err *err);
+void certificate_describe_error(const struct peer_policy *policy, const X509 *peer_cert, const X509 *cert, int verify_error, struct err *err);
 
 /** Formats the serial number as in struct identity. */
 void certificate_serial(const X509 *cert, char out[2 * IDENTITY_SERIAL_BYTES_MAX + 1]);

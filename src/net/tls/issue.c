@@ -16,7 +16,7 @@
 #include "base/file_permissions.h"
 #include "net/tls/internal.h"
 
-#define SERIAL_BYTES 16u      /* serial numbers are random, so that no registry of them is needed */
+#define SERIAL_BYTES 16u      /* length of a serial number; they are random, so no registry of them is needed */
 #define DAY_S 86400
 #define BACKDATE_S (-DAY_S)    /* backdate certificates by a day, to tolerate clock skew */
 
@@ -34,16 +34,16 @@ static enum mcomp_status report_openssl_error(const char *action, struct err *er
 
 /* ---- PEM ---- */
 
-void issue_pem_free(struct issue_pem *pem)
+void pem_buffer_free(struct pem_buffer *pem)
 {
     if (pem->text)
         OPENSSL_cleanse(pem->text, pem->bytes);
     free(pem->text);
-    *pem = (struct issue_pem){0};
+    *pem = (struct pem_buffer){0};
 }
 
 /** Encodes `cert` as PEM, or `key` if `cert` is NULL. Returns false if out of memory. */
-static bool encode_pem(X509 *cert, EVP_PKEY *key, struct issue_pem *pem)
+static bool encode_pem(X509 *cert, EVP_PKEY *key, struct pem_buffer *pem)
 {
     BIO *out = BIO_new(BIO_s_secmem());
     char *text = NULL;
@@ -130,7 +130,7 @@ static bool add_extension(X509 *cert, X509 *issuer, int kind, const char *value)
     return done;
 }
 
-static bool sign(X509 *cert, EVP_PKEY *key)
+static bool sign_certificate(X509 *cert, EVP_PKEY *key)
 {
     int digest = NID_undef;
     bool none = EVP_PKEY_get_default_digest_nid(key, &digest) == 2 && digest == NID_undef; /* Ed25519 has a built-in digest */
@@ -148,27 +148,27 @@ static X509 *create_certificate(EVP_PKEY *key, uint32_t days, const X509 *author
 }
 
 /** Encodes the certificate and key as PEM if `done` is true. Always frees both; either may be NULL. */
-static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
+static enum mcomp_status export_and_free(X509 *cert, EVP_PKEY *key, bool done, struct pem_buffer *cert_pem, struct pem_buffer *key_pem, struct err *err)
 {
-    *cert_pem = *key_pem = (struct issue_pem){0};
+    *cert_pem = *key_pem = (struct pem_buffer){0};
     done = done && encode_pem(cert, NULL, cert_pem) && encode_pem(NULL, key, key_pem);
     X509_free(cert);
     EVP_PKEY_free(key);
     if (done)
         return MCOMP_OK;
-    issue_pem_free(cert_pem);
-    issue_pem_free(key_pem);
+    pem_buffer_free(cert_pem);
+    pem_buffer_free(key_pem);
     return report_openssl_error("make a certificate", err);
 }
 
-enum mcomp_status issue_authority(const char *grid, uint32_t days, struct issue_pem *cert_pem, struct issue_pem *key_pem, struct err *err)
+enum mcomp_status issue_ca_certificate(const char *grid, uint32_t days, struct pem_buffer *cert_pem, struct pem_buffer *key_pem, struct err *err)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
     X509 *cert = key ? create_certificate(key, days, NULL) : NULL;
     bool done = cert && set_name(X509_get_subject_name(cert), grid, "mcomp authority") && X509_set_issuer_name(cert, X509_get_subject_name(cert)) == 1 &&
                 add_extension(cert, cert, NID_basic_constraints, "critical,CA:TRUE") &&
                 add_extension(cert, cert, NID_key_usage, "critical,keyCertSign,cRLSign") && add_extension(cert, cert, NID_subject_key_identifier, "hash") &&
-                sign(cert, key);
+                sign_certificate(cert, key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
@@ -196,15 +196,15 @@ static bool add_alt_name(GENERAL_NAMES *names, int kind, const char *text, size_
 /** Adds the subject alternative names: the identity URI, and the host names that other tools check. */
 static bool add_alt_names(X509 *cert, const struct certificate_spec *spec)
 {
-    const struct identity *who = &spec->identity;
+    const struct identity *identity = &spec->identity;
     char text[GRID_NAME_BYTES_MAX + IDENTITY_NAME_BYTES_MAX + 32], role[IDENTITY_TEXT_BYTES];
-    identity_text(who, role);
+    identity_text(identity, role);
     *strchr(role, ' ') = '/';
     GENERAL_NAMES *names = sk_GENERAL_NAME_new_null();
-    int n = snprintf(text, sizeof text, "mcomp://%s/%s", who->grid, role);
+    int n = snprintf(text, sizeof text, "mcomp://%s/%s", identity->grid, role);
     bool done = names && add_alt_name(names, GEN_URI, text, (size_t)n);
-    if (done && who->role == IDENTITY_NODE) {
-        n = snprintf(text, sizeof text, "%s.mcomp", who->grid);
+    if (done && identity->role == IDENTITY_NODE) {
+        n = snprintf(text, sizeof text, "%s.mcomp", identity->grid);
         done = add_alt_name(names, GEN_DNS, text, (size_t)n);
     }
     for (const char *host = spec->hosts; done && host && *host; host += *host == ',') {
@@ -239,7 +239,7 @@ static enum mcomp_status check_ca_not_expired(const struct issuer *issuer, struc
                    "to all machines");
 }
 
-enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct issue_pem *cert_pem, struct issue_pem *key_pem,
+enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct pem_buffer *cert_pem, struct pem_buffer *key_pem,
                             struct err *err)
 {
     enum mcomp_status code = check_hosts(spec->hosts, err);
@@ -257,7 +257,7 @@ enum mcomp_status issue_certificate(const struct issuer *issuer, const struct ce
                 add_extension(cert, issuer->cert, NID_key_usage, "critical,digitalSignature") &&
                 add_extension(cert, issuer->cert, NID_ext_key_usage, node ? "serverAuth,clientAuth" : "clientAuth") &&
                 add_extension(cert, issuer->cert, NID_subject_key_identifier, "hash") &&
-                add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") && add_alt_names(cert, spec) && sign(cert, issuer->key);
+                add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid") && add_alt_names(cert, spec) && sign_certificate(cert, issuer->key);
     return export_and_free(cert, key, done, cert_pem, key_pem, err);
 }
 
@@ -330,10 +330,10 @@ static bool drop_extension(X509 *cert, int kind)
     return at >= 0;
 }
 
-enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert_pem, struct err *err)
+enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct pem_buffer *cert_pem, struct err *err)
 {
     X509 *cert = NULL;
-    *cert_pem = (struct issue_pem){0};
+    *cert_pem = (struct pem_buffer){0};
     enum mcomp_status code = certificate_read(old_path, &cert, NULL, err);
     if (code != MCOMP_OK)
         return code;
@@ -350,7 +350,7 @@ enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_pat
     }
     bool done = set_serial(cert) && set_dates(cert, days, is_ca ? NULL : issuer->cert) &&
                 (!drop_extension(cert, NID_authority_key_identifier) || is_ca || add_extension(cert, issuer->cert, NID_authority_key_identifier, "keyid")) &&
-                sign(cert, issuer->key) && encode_pem(cert, NULL, cert_pem);
+                sign_certificate(cert, issuer->key) && encode_pem(cert, NULL, cert_pem);
     X509_free(cert);
     return done ? MCOMP_OK : report_openssl_error("make a certificate", err);
 }

@@ -10,13 +10,13 @@
 #define ISSUE_DAYS_MAX 36500u
 #define ISSUE_NAMES_BYTES 512u
 
-/** PEM text. Free it with issue_pem_free(), which also wipes the memory. */
-struct issue_pem {
+/** PEM text. Free it with pem_buffer_free(), which also wipes the memory. */
+struct pem_buffer {
     char *text;
     size_t bytes;
 };
 
-void issue_pem_free(struct issue_pem *pem);
+void pem_buffer_free(struct pem_buffer *pem);
 
 /** A certificate authority (CA): its certificate and private key. */
 struct issuer;
@@ -29,7 +29,7 @@ struct certificate_spec {
 };
 
 /** Creates a self-signed CA for a grid. Owns: on OK the caller frees `cert` and `key`. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status issue_authority(const char *grid, uint32_t days, struct issue_pem *cert, struct issue_pem *key, struct err *err);
+MUST_CHECK enum mcomp_status issue_ca_certificate(const char *grid, uint32_t days, struct pem_buffer *cert, struct pem_buffer *key, struct err *err);
 
 /** Loads a CA from its files, prompting on the terminal if the key has a passphrase. Owns: on OK the caller calls issuer_close().
  *  Errors: those of open(2); INVALID_ARGUMENT if there is no CA certificate, no key, or they do not match. */
@@ -38,14 +38,15 @@ void issuer_close(struct issuer *issuer); /* accepts NULL */
 
 /** Generates a key and issues a certificate for it. Owns: on OK the caller frees `cert` and `key`.
  *  Errors: INVALID_ARGUMENT for invalid hosts; FAILED_PRECONDITION if the CA has expired; RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct issue_pem *cert, struct issue_pem *key,
+MUST_CHECK enum mcomp_status issue_certificate(const struct issuer *issuer, const struct certificate_spec *spec, struct pem_buffer *cert,
+                                               struct pem_buffer *key,
                                        struct err *err);
 
 /** Renews a certificate: same names and public key, new serial number and dates. The private key is not needed. Also works for the CA's own
  *  certificate.
  *  Errors: those of open(2); INVALID_ARGUMENT if the file has no certificate from this CA; FAILED_PRECONDITION if the CA has expired,
  *  unless it is the one being renewed. */
-MUST_CHECK enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct issue_pem *cert, struct err *err);
+MUST_CHECK enum mcomp_status issue_renewal(const struct issuer *issuer, const char *old_path, uint32_t days, struct pem_buffer *cert, struct err *err);
 
 struct certificate_info {
     struct identity identity;      /* the role is NONE for a CA or a foreign certificate; serial and not_after_s are always set */

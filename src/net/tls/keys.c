@@ -16,11 +16,11 @@ static uint8_t hex_value(char c)
     return (uint8_t)((c & 15) + 9 * (c >> 6 & 1));
 }
 
-void keys_parse_keylog_line(struct keys_secrets *secrets, const char *line)
+void keys_parse_keylog_line(struct traffic_secrets *secrets, const char *line)
 {
     static const char client[] = "CLIENT_TRAFFIC_SECRET_0 ", server[] = "SERVER_TRAFFIC_SECRET_0 ";
     const char *hex = strrchr(line, ' '); /* the secret follows the label and the client random */
-    struct keys_secret *secret = strncmp(line, client, sizeof client - 1) == 0   ? &secrets->client
+    struct traffic_secret *secret = strncmp(line, client, sizeof client - 1) == 0   ? &secrets->client
                                  : strncmp(line, server, sizeof server - 1) == 0 ? &secrets->server
                                                                                  : NULL;
     if (!secret || !hex)
@@ -32,7 +32,7 @@ void keys_parse_keylog_line(struct keys_secrets *secrets, const char *line)
 }
 
 /** HKDF-Expand-Label with an empty context. */
-static bool hkdf_expand_label(const struct keys *keys, const char *label, uint8_t *out, size_t bytes)
+static bool hkdf_expand_label(const struct traffic_keys *keys, const char *label, uint8_t *out, size_t bytes)
 {
     int mode = EVP_KDF_HKDF_MODE_EXPAND_ONLY;
     OSSL_PARAM params[] = {
@@ -52,7 +52,7 @@ static bool hkdf_expand_label(const struct keys *keys, const char *label, uint8_
 }
 
 /** Derives the key and IV from the secret. On failure the cipher is reset, so that the old key is never used with a repeated nonce. */
-static bool derive_key(struct keys *keys)
+static bool derive_key(struct traffic_keys *keys)
 {
     uint8_t key[EVP_MAX_KEY_LENGTH];
     keys->records = 0;
@@ -72,7 +72,7 @@ bool keys_supports_cipher(const SSL_CIPHER *cipher)
     return kind == NID_aes_128_gcm || kind == NID_aes_256_gcm;
 }
 
-bool keys_open(struct keys *keys, const SSL_CIPHER *cipher, const struct keys_secret *secret, bool sealing)
+bool keys_open(struct traffic_keys *keys, const SSL_CIPHER *cipher, const struct traffic_secret *secret, bool sealing)
 {
     memset(keys, 0, sizeof *keys);
     keys->cipher = EVP_CIPHER_CTX_new();
@@ -82,9 +82,9 @@ bool keys_open(struct keys *keys, const SSL_CIPHER *cipher, const struct keys_se
            EVP_CipherInit_ex2(keys->cipher, EVP_get_cipherbynid(SSL_CIPHER_get_cipher_nid(cipher)), NULL, NULL, sealing, NULL) == 1 && derive_key(keys);
 }
 
-bool keys_renew(struct keys *keys)
+bool keys_update(struct traffic_keys *keys)
 {
-    struct keys_secret next = {.count = keys->secret.count};
+    struct traffic_secret next = {.count = keys->secret.count};
     bool ok = hkdf_expand_label(keys, "traffic upd", next.bytes, next.count);
     keys->secret = next;
     OPENSSL_cleanse(&next, sizeof next);
@@ -93,7 +93,7 @@ bool keys_renew(struct keys *keys)
     return ok && derive_key(keys);
 }
 
-void keys_close(struct keys *keys)
+void keys_close(struct traffic_keys *keys)
 {
     EVP_CIPHER_CTX_free(keys->cipher); /* wipes the key */
     OPENSSL_cleanse(keys, sizeof *keys);
@@ -102,7 +102,7 @@ void keys_close(struct keys *keys)
 /* ---- encrypting and decrypting ---- */
 
 /** Sets the nonce and additional data for the next record. A nonce must never be reused with the same key. */
-static bool start_record(struct keys *keys, const uint8_t *header, size_t header_bytes)
+static bool start_record(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes)
 {
     uint8_t nonce[KEYS_NONCE_BYTES];
     int n;
@@ -113,7 +113,7 @@ static bool start_record(struct keys *keys, const uint8_t *header, size_t header
     return EVP_CipherInit_ex2(keys->cipher, NULL, NULL, nonce, -1, NULL) == 1 && EVP_CipherUpdate(keys->cipher, NULL, &n, header, (int)header_bytes) == 1;
 }
 
-bool keys_seal(struct keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t last, uint8_t *to)
+bool keys_seal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t last, uint8_t *to)
 {
     int n;
     if (count <= SHORT_BYTES && from != to)
@@ -131,7 +131,7 @@ bool keys_seal(struct keys *keys, const uint8_t *header, size_t header_bytes, co
            EVP_CIPHER_CTX_ctrl(keys->cipher, EVP_CTRL_AEAD_GET_TAG, KEYS_TAG_BYTES, to + count + 1) == 1;
 }
 
-bool keys_unseal(struct keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t *to)
+bool keys_unseal(struct traffic_keys *keys, const uint8_t *header, size_t header_bytes, const uint8_t *from, size_t count, uint8_t *to)
 {
     uint8_t tag[KEYS_TAG_BYTES];
     int n;

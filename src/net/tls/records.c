@@ -13,17 +13,17 @@ enum { NEW_SESSION_TICKET = 4, KEY_UPDATE = 24 };              /* post-handshake
 
 /* ---- setup and teardown ---- */
 
-struct records *records_open(const SSL *session, const struct keys_secrets *secrets, bool accepted)
+struct record_layer *records_open(const SSL *session, const struct traffic_secrets *secrets, bool accepted)
 {
     const SSL_CIPHER *cipher = SSL_get_current_cipher(session);
     bool limits_fragments = SSL_SESSION_get_max_fragment_length(SSL_get0_session(session)) != TLSEXT_max_fragment_length_DISABLED;
     if (SSL_version(session) != TLS1_3_VERSION || !keys_supports_cipher(cipher) || limits_fragments)
         return NULL;
-    struct records *records = calloc(1, sizeof *records);
+    struct record_layer *records = calloc(1, sizeof *records);
     if (!records)
         return NULL;
     records->key_max = RECORD_KEY_MAX;
-    records->connected = !accepted;
+    records->is_client = !accepted;
     if (keys_open(&records->in, cipher, accepted ? &secrets->client : &secrets->server, false) &&
         keys_open(&records->out, cipher, accepted ? &secrets->server : &secrets->client, true))
         return records;
@@ -32,7 +32,7 @@ struct records *records_open(const SSL *session, const struct keys_secrets *secr
     return NULL;
 }
 
-void records_close(struct records *records)
+void records_close(struct record_layer *records)
 {
     if (!records)
         return;
@@ -43,7 +43,7 @@ void records_close(struct records *records)
 
 /* ---- sending ---- */
 
-static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
+static size_t seal_record(struct record_layer *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
     /* the outer content type is always application data */
@@ -55,22 +55,22 @@ static size_t seal_record(struct records *records, uint8_t kind, const uint8_t *
     return 0;
 }
 
-size_t records_update_key(struct records *records, uint8_t *to)
+size_t records_update_key(struct record_layer *records, uint8_t *to)
 {
-    bool ask = records->in.records >= records->key_max && !records->asked;
+    bool ask = records->in.records >= records->key_max && !records->awaits_key_update;
     const uint8_t message[] = {KEY_UPDATE, 0, 0, 1, ask};
     size_t bytes = seal_record(records, KIND_HANDSHAKE, message, sizeof message, to);
-    records->renew = false;
-    records->asked |= ask;
-    return bytes && keys_renew(&records->out) ? bytes : 0;
+    records->must_update_key = false;
+    records->awaits_key_update |= ask;
+    return bytes && keys_update(&records->out) ? bytes : 0;
 }
 
-size_t records_seal(struct records *records, const uint8_t *from, size_t bytes, uint8_t *to)
+size_t records_seal(struct record_layer *records, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     return seal_record(records, KIND_DATA, from, bytes, to);
 }
 
-size_t records_seal_alert(struct records *records, uint8_t alert, uint8_t *to)
+size_t records_seal_alert(struct record_layer *records, uint8_t alert, uint8_t *to)
 {
     const uint8_t message[] = {alert == SSL_AD_CLOSE_NOTIFY ? ALERT_WARNING : ALERT_FATAL, alert};
     return seal_record(records, KIND_ALERT, message, sizeof message, to);
@@ -78,42 +78,42 @@ size_t records_seal_alert(struct records *records, uint8_t alert, uint8_t *to)
 
 /* ---- receiving ---- */
 
-static enum record_kind fail_with_alert(struct records *records, uint8_t alert)
+static enum record_kind fail_with_alert(struct record_layer *records, uint8_t alert)
 {
     records->alert = alert;
     return RECORD_FAILED;
 }
 
-static enum record_kind handle_alert(struct records *records, const uint8_t *at, size_t bytes)
+static enum record_kind handle_alert(struct record_layer *records, const uint8_t *at, size_t bytes)
 {
     if (bytes != 2)
         return fail_with_alert(records, SSL_AD_DECODE_ERROR);
     if (at[1] == SSL_AD_CLOSE_NOTIFY)
         return RECORD_END;
-    if (at[1] == SSL_AD_USER_CANCELLED) /* a close_notify follows */
-        return RECORD_NOTHING;
+    if (at[1] == SSL_AD_USER_CANCELLED) /* the peer sends a close_notify alert next */
+        return RECORD_CONTROL;
     records->alerted = true;
     return fail_with_alert(records, at[1]);
 }
 
 /** Handles a KeyUpdate by switching to the peer's next key. The message must be the last in its record, since anything after it would still
  *  use the old key. */
-static enum record_kind handle_key_update(struct records *records, uint8_t update_requested, bool last)
+static enum record_kind handle_key_update(struct record_layer *records, uint8_t update_requested, bool last)
 {
     if (!last)
         return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     if (update_requested > 1)
         return fail_with_alert(records, SSL_AD_ILLEGAL_PARAMETER);
-    records->renew |= update_requested;
-    records->asked = false;
-    return keys_renew(&records->in) ? RECORD_NOTHING : fail_with_alert(records, SSL_AD_INTERNAL_ERROR);
+    records->must_update_key |= update_requested;
+    records->awaits_key_update = false;
+    return keys_update(&records->in) ? RECORD_CONTROL : fail_with_alert(records, SSL_AD_INTERNAL_ERROR);
 }
 
 /** Parses post-handshake messages. A message may span records, and a record may hold several messages. */
-static enum record_kind handle_messages(struct records *records, const uint8_t *at, size_t bytes)
+static enum record_kind handle_messages(struct record_layer *records, const uint8_t *at, size_t bytes)
 {
-    enum record_kind result = bytes ? RECORD_NOTHING : fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
-    while (bytes > 0 && result == RECORD_NOTHING) {
+    enum record_kind result = bytes ? RECORD_CONTROL : fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
+    while (bytes > 0 && result == RECORD_CONTROL) {
         if (records->skip > 0) {
             size_t now = records->skip < bytes ? records->skip : bytes;
             records->skip -= (uint32_t)now;
@@ -127,7 +127,7 @@ static enum record_kind handle_messages(struct records *records, const uint8_t *
         if (records->message_bytes < MESSAGE_HEADER_BYTES)
             continue;
         uint32_t length = (uint32_t)message[1] << 16 | (uint32_t)message[2] << 8 | message[3];
-        if (message[0] == NEW_SESSION_TICKET && records->connected) { /* ignored, since we never resume sessions */
+        if (message[0] == NEW_SESSION_TICKET && records->is_client) { /* ignored, since we never resume sessions */
             records->skip = length;
             records->message_bytes = 0;
         } else if (message[0] != KEY_UPDATE) {
@@ -142,7 +142,7 @@ static enum record_kind handle_messages(struct records *records, const uint8_t *
     return result;
 }
 
-static enum record_kind dispatch_record(struct records *records, uint8_t kind, const uint8_t *at, size_t bytes, size_t *data)
+static enum record_kind dispatch_record(struct record_layer *records, uint8_t kind, const uint8_t *at, size_t bytes, size_t *data)
 {
     bool in_message = records->message_bytes > 0 || records->skip > 0;
     if (kind == KIND_HANDSHAKE)
@@ -154,10 +154,10 @@ static enum record_kind dispatch_record(struct records *records, uint8_t kind, c
     if (kind != KIND_DATA)
         return fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     *data = bytes;
-    return bytes ? RECORD_DATA : RECORD_NOTHING;
+    return bytes ? RECORD_DATA : RECORD_CONTROL;
 }
 
-enum record_kind records_unseal(struct records *records, const uint8_t *at, size_t bytes, uint8_t *to, size_t *data)
+enum record_kind records_unseal(struct record_layer *records, const uint8_t *at, size_t bytes, uint8_t *to, size_t *data)
 {
     *data = 0;
     if (at[0] != KIND_DATA)
@@ -177,5 +177,5 @@ enum record_kind records_unseal(struct records *records, const uint8_t *at, size
         return fail_with_alert(records, SSL_AD_RECORD_OVERFLOW);
     enum record_kind result = dispatch_record(records, to[count], to, count, data);
     records->idle = result == RECORD_DATA ? 0 : records->idle + 1;
-    return result == RECORD_NOTHING && records->idle > RECORD_IDLE_MAX ? fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE) : result;
+    return result == RECORD_CONTROL && records->idle > RECORD_IDLE_MAX ? fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE) : result;
 }

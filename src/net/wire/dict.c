@@ -13,26 +13,26 @@
 
 /* ---- writing ---- */
 
-static uint8_t *fixed_put(uint8_t *out, uint8_t tag, uint64_t value)
+static uint8_t *put_fixed64_field(uint8_t *out, uint8_t tag, uint64_t value)
 {
     *out = tag;
     le64_put(out + 1, value);
     return out + 1 + FIXED64_BYTES;
 }
 
-static uint64_t real_bits(double real)
+static uint64_t double_to_bits(double real)
 {
     uint64_t bits;
     memcpy(&bits, &real, sizeof bits);
     return bits;
 }
 
-static uint64_t zigzag(int64_t value)
+static uint64_t zigzag_encode(int64_t value)
 {
     return ((uint64_t)value << 1) ^ (value < 0 ? UINT64_MAX : 0);
 }
 
-static uint8_t *bytes_put(uint8_t *out, uint8_t tag, const uint8_t *data, size_t bytes)
+static uint8_t *put_bytes_field(uint8_t *out, uint8_t tag, const uint8_t *data, size_t bytes)
 {
     out = length_put(out, tag, bytes);
     if (bytes > 0)
@@ -41,29 +41,29 @@ static uint8_t *bytes_put(uint8_t *out, uint8_t tag, const uint8_t *data, size_t
 }
 
 /** Encodes a number as a oneof field, which is written even if it is 0. */
-static uint8_t *number_put(uint8_t *out, unsigned integer_field, const struct wire_value *value)
+static uint8_t *put_number_field(uint8_t *out, unsigned integer_field, const struct wire_value *value)
 {
     if (value->type == WIRE_VALUE_REAL)
-        return fixed_put(out, TAG_FIXED64(integer_field + 1), real_bits(value->real));
+        return put_fixed64_field(out, TAG_FIXED64(integer_field + 1), double_to_bits(value->real));
     *out = WIRE_TAG_VARINT(integer_field);
-    return varint_put(out + 1, zigzag(value->integer));
+    return varint_put(out + 1, zigzag_encode(value->integer));
 }
 
-static uint8_t *value_put(uint8_t *out, const struct wire_value *value)
+static uint8_t *put_value_message(uint8_t *out, const struct wire_value *value)
 {
     size_t width = varint_size(value->bytes);
     uint8_t *begin = out + width;
     if (value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL)
-        return length_fill(out, begin, number_put(begin, WIRE_VALUE_INTEGER, value), 0);
-    return length_fill(out, begin, bytes_put(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
+        return length_fill(out, begin, put_number_field(begin, WIRE_VALUE_INTEGER, value), 0);
+    return length_fill(out, begin, put_bytes_field(begin, (uint8_t)WIRE_TAG_BYTES(value->type), value->data, value->bytes), 0);
 }
 
-static uint8_t *part_put(uint8_t *out, const struct wire_part *part)
+static uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
 {
     uint8_t *begin = out + 1 + SHORT_BYTES;
     uint8_t *end = field_put(field_put(begin, TAG_VARINT_1, part->address), TAG_VARINT_2, part->length);
     *out = TAG_BYTES_1;
-    return length_fill(out + 1, begin, fixed_put(end, TAG_FIXED64(3), part->id), 0);
+    return length_fill(out + 1, begin, put_fixed64_field(end, TAG_FIXED64(3), part->id), 0);
 }
 
 size_t wire_step_max_bytes(const struct wire_step *step)
@@ -73,18 +73,18 @@ size_t wire_step_max_bytes(const struct wire_step *step)
 
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
 {
-    out = part_put(out, &step->part);
+    out = put_part_message(out, &step->part);
     *out++ = (uint8_t)WIRE_TAG_BYTES(step->kind);
     uint8_t *begin = out + varint_size(step->key_bytes + step->value.bytes);
     if (step->kind == WIRE_STEP_APPEND) {
         *begin = TAG_BYTES_1;
-        return length_fill(out, begin, value_put(begin + 1, &step->value), 0);
+        return length_fill(out, begin, put_value_message(begin + 1, &step->value), 0);
     }
-    uint8_t *end = bytes_put(begin, TAG_BYTES_1, step->key, step->key_bytes);
+    uint8_t *end = put_bytes_field(begin, TAG_BYTES_1, step->key, step->key_bytes);
     switch (step->kind) {
     case WIRE_STEP_PUT:
         *end = TAG_BYTES_2;
-        end = field_put(value_put(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
+        end = field_put(put_value_message(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
         end = field_put(end, TAG_VARINT_4, step->if_absent);
         end = field_put(end, WIRE_TAG_VARINT(5), step->if_present);
         end = field_put(end, WIRE_TAG_VARINT(7), step->want_before);
@@ -93,7 +93,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
         end = field_put(end, TAG_VARINT_3, step->want_before);
         break;
     case WIRE_STEP_ADD:
-        end = field_put(number_put(end, 2, &step->value), TAG_VARINT_4, step->expire_ms);
+        end = field_put(put_number_field(end, 2, &step->value), TAG_VARINT_4, step->expire_ms);
         break;
     case WIRE_STEP_ALLOW:
     case WIRE_STEP_ALLOW_STRICT:
@@ -108,7 +108,7 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
 
 uint8_t *wire_dict_get_put(uint8_t *out, const struct wire_part *part, const uint8_t *key, size_t key_bytes)
 {
-    return bytes_put(part_put(out, part), TAG_BYTES_2, key, key_bytes);
+    return put_bytes_field(put_part_message(out, part), TAG_BYTES_2, key, key_bytes);
 }
 
 uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const uint8_t *get, size_t bytes)
@@ -116,26 +116,26 @@ uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const
     uint8_t *frame = out + varint_size(bytes);
     uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
     *end = TAG_DICT_GET_LOW;
-    return length_fill(out, frame, bytes_put(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
+    return length_fill(out, frame, put_bytes_field(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
 }
 
 /* ---- reading: fields may come in any order, and unknown ones are skipped ---- */
 
-struct field {
+struct decoded_field {
     uint64_t number;
-    uint64_t value;             /* value of a varint or fixed-width field */
+    uint64_t value;            /* value of a varint or fixed-width field */
     struct field_cursor inner; /* contents of a length-delimited field */
 };
 
 /** Reads the next field. Returns false at the end of the message (in->at == in->end) or if it is malformed (in->at != in->end). */
-static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct field *field)
+static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct decoded_field *field)
 {
     uint64_t tag = 0;
     struct field_cursor after = *in;
     if (in->at == in->end || !cursor_varint(&after, &tag))
         return false;
     size_t fixed = (tag & 7) == 1 ? FIXED64_BYTES : 4;
-    *field = (struct field){.number = tag >> 3};
+    *field = (struct decoded_field){.number = tag >> 3};
     switch (tag & 7) {
     case 0:
         if (!cursor_varint(&after, &field->value))
@@ -161,7 +161,7 @@ static ALWAYS_INLINE bool next_field(struct field_cursor *in, struct field *fiel
 
 static bool decode_value(struct field_cursor in, struct wire_value *value)
 {
-    struct field field;
+    struct decoded_field field;
     *value = (struct wire_value){0};
     while (next_field(&in, &field)) {
         if (field.number < WIRE_VALUE_DATA || field.number > WIRE_VALUE_LIMITED_UNTIL)
@@ -180,7 +180,7 @@ static bool decode_value(struct field_cursor in, struct wire_value *value)
 
 static bool decode_entry(struct field_cursor in, struct wire_dict_result *result)
 {
-    struct field field;
+    struct decoded_field field;
     bool ok = true;
     while (ok && next_field(&in, &field))
         ok = field.number != 2 || decode_value(field.inner, &result->value);
@@ -189,12 +189,12 @@ static bool decode_entry(struct field_cursor in, struct wire_dict_result *result
 
 static bool decode_allowance(struct field_cursor in, struct wire_dict_result *result)
 {
-    struct field field;
+    struct decoded_field field;
     while (next_field(&in, &field)) {
         if (field.number == 1)
             result->allowed = field.value != 0;
         else if (field.number == 2)
-            result->left = (uint32_t)field.value;
+            result->remaining = (uint32_t)field.value;
         else if (field.number == 3)
             result->retry_after_ms = field.value;
     }
@@ -204,7 +204,7 @@ static bool decode_allowance(struct field_cursor in, struct wire_dict_result *re
 bool wire_decode_dict_get_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result)
 {
     struct field_cursor in = {message, message + bytes};
-    struct field field;
+    struct decoded_field field;
     bool ok = true;
     *result = (struct wire_dict_result){0};
     while (ok && next_field(&in, &field)) {
@@ -219,7 +219,7 @@ bool wire_decode_dict_get_result(const uint8_t *message, size_t bytes, struct wi
 bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result)
 {
     struct field_cursor in = {message, message + bytes};
-    struct field field;
+    struct decoded_field field;
     bool ok = true;
     *result = (struct wire_dict_result){0};
     while (ok && next_field(&in, &field)) {
@@ -250,7 +250,7 @@ bool wire_step_result_find(const uint8_t **message, size_t *bytes)
 bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wire_blob *found)
 {
     struct field_cursor in = {body, body + bytes};
-    struct field field;
+    struct decoded_field field;
     *found = (struct wire_blob){0};
     while (next_field(&in, &field))
         if (field.number == number && field.inner.at)

@@ -39,17 +39,17 @@ enum wire_step_kind { /* field numbers in message Step */
     WIRE_STEP_ALLOW = 5,
     WIRE_STEP_RENEW = 6,
     WIRE_STEP_APPEND = 13, /* appends to an event log, and has no key */
-    WIRE_STEP_ALLOW_STRICT = 14 /* Has the fields of ALLOW. */
+    WIRE_STEP_ALLOW_STRICT = 14 /* has the same fields as WIRE_STEP_ALLOW */
 };
 
 /** An operation on one key. Fields that do not apply to its kind are 0. */
 struct wire_step {
     enum wire_step_kind kind;
     struct wire_part part;
-    const uint8_t *key; /* borrowed */
+    const uint8_t *key;         /* borrowed */
     size_t key_bytes;
-    struct wire_value value; /* the value for PUT and APPEND, or the increment for ADD */
-    uint64_t expire_ms;      /* PUT, ADD, RENEW */
+    struct wire_value value;    /* the value for PUT and APPEND, or the increment for ADD */
+    uint64_t expire_ms;         /* PUT, ADD, RENEW */
     bool if_absent, if_present; /* PUT */
     bool want_before;           /* PUT, REMOVE */
     uint32_t count, limit;      /* ALLOW */
@@ -74,7 +74,7 @@ struct wire_dict_result {
     bool found;
     struct wire_value value; /* the entry's value, or the sum after an ADD */
     bool allowed;            /* this and the next two fields are the result of ALLOW */
-    uint32_t left;
+    uint32_t remaining;
     uint64_t retry_after_ms;
     uint64_t number;         /* event number assigned by APPEND */
 };

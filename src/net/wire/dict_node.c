@@ -28,7 +28,7 @@ static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryDat
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* points into the frame, and is never written */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* read-only; points into the frame */
     return true;
 }
 
@@ -41,7 +41,7 @@ static bool decode_flag(struct field_cursor *in, uint8_t tag, protobuf_c_boolean
     return true;
 }
 
-static int64_t unzigzag(uint64_t value)
+static int64_t zigzag_decode(uint64_t value)
 {
     return (int64_t)((value >> 1) ^ (value & 1 ? UINT64_MAX : 0));
 }
@@ -67,11 +67,11 @@ static bool decode_value(Mcomp__V1__Value *value, struct field_cursor in)
     case TAG_BYTES_1:
     case TAG_BYTES_2:
     case TAG_BYTES_5:
-        return decode_blob(&in, tag, &value->data) && in.at == in.end; /* the three fields share one union member */
+        return decode_blob(&in, tag, &value->data) && in.at == in.end; /* data, text and json share one union member */
     case TAG_VARINT_3:
         if (!take_varint(&in, tag, &number))
             return false;
-        value->integer = unzigzag(number);
+        value->integer = zigzag_decode(number);
         return in.at == in.end;
     case TAG_FIXED64(4):
         if (!decode_fixed64(&in, tag, &number))
@@ -93,7 +93,7 @@ static bool decode_put(Mcomp__V1__DictPut *put, Mcomp__V1__Value *value, struct 
         return false;
     if (cursor_is_at(&in, TAG_VARINT_4) || cursor_is_at(&in, WIRE_TAG_VARINT(5))) {
         put->only_case = (Mcomp__V1__DictPut__OnlyCase)(*in.at >> 3);
-        if (!decode_flag(&in, *in.at, &put->if_absent)) /* shares a union with if_present */
+        if (!decode_flag(&in, *in.at, &put->if_absent)) /* if_absent shares a union with if_present */
             return false;
     }
     return decode_flag(&in, WIRE_TAG_VARINT(7), &put->want_before) && in.at == in.end;
@@ -106,7 +106,7 @@ static bool decode_add(Mcomp__V1__DictAdd *add, struct field_cursor in)
     if (!decode_blob(&in, TAG_BYTES_1, &add->key) || !cursor_is_at(&in, TAG_VARINT_2) || !take_varint(&in, TAG_VARINT_2, &number))
         return false;
     add->delta_case = MCOMP__V1__DICT_ADD__DELTA_INTEGER;
-    add->integer = unzigzag(number);
+    add->integer = zigzag_decode(number);
     return take_varint(&in, TAG_VARINT_4, &add->expire_ms) && in.at == in.end;
 }
 
@@ -147,7 +147,7 @@ static bool decode_step(struct step_request *all, struct field_cursor in)
     if (!take_bytes(&in, tag, &inner) || in.at != in.end)
         return false;
     all->step.step_case = (Mcomp__V1__Step__StepCase)(tag >> 3);
-    all->step.dict_put = &all->put; /* shares a union with dict_add */
+    all->step.dict_put = &all->put; /* dict_put shares a union with dict_add */
     return tag == TAG_BYTES_2 ? decode_put(&all->put, &all->value, inner) : tag == TAG_BYTES_4 && decode_add(&all->add, inner);
 }
 
@@ -206,7 +206,7 @@ bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor 
 
 /* ---- results ---- */
 
-static uint8_t *put_ok(uint8_t *out, uint64_t id)
+static uint8_t *put_ok_header(uint8_t *out, uint64_t id)
 {
     return field_put(field_put(out, TAG_ID, id), TAG_STATUS, STATUS_OK_ON_WIRE);
 }
@@ -214,7 +214,7 @@ static uint8_t *put_ok(uint8_t *out, uint64_t id)
 uint8_t *wire_put_step_result(uint8_t *out, uint64_t id, int outcome, const uint8_t *step, size_t bytes)
 {
     size_t width = varint_size(bytes);
-    uint8_t *frame = out + width, *end = put_ok(frame, id);
+    uint8_t *frame = out + width, *end = put_ok_header(frame, id);
     *end++ = TAG_TXN_RESULT_LOW;
     *end++ = TAG_TXN_HIGH;
     uint8_t *length = end, *result = end + width;
@@ -264,7 +264,7 @@ uint8_t *wire_put_dict_get_result(uint8_t *out, uint64_t id, const Mcomp__V1__Di
     bool has_bytes = entry && entry->value->value_case != MCOMP__V1__VALUE__VALUE_INTEGER && entry->value->value_case != MCOMP__V1__VALUE__VALUE_REAL &&
                      entry->value->value_case != MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL;
     size_t width = varint_size(has_bytes ? entry->value->data.len : 0);
-    uint8_t *frame = out + width, *end = put_ok(frame, id);
+    uint8_t *frame = out + width, *end = put_ok_header(frame, id);
     *end++ = TAG_DICT_GET_LOW;
     *end++ = TAG_DICT_GET_HIGH;
     uint8_t *result_length = end, *result = end + width;

@@ -180,7 +180,7 @@ static ALWAYS_INLINE uint32_t delimited_field_size(uint32_t bytes)
     return 1 + (uint32_t)varint_size(bytes) + bytes;
 }
 
-static inline uint64_t zigzag(const uint8_t *number)
+static inline uint64_t zigzag_encode(const uint8_t *number)
 {
     uint64_t value = le64_get(number);
     return value << 1 ^ (value >> 63 ? UINT64_MAX : 0);
@@ -188,16 +188,16 @@ static inline uint64_t zigzag(const uint8_t *number)
 
 static inline uint32_t value_size(const struct wire_dict_entry *found)
 {
-    return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag(found->data))
+    return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag_encode(found->data))
            : found->type == WIRE_VALUE_REAL  ? 1 + FIXED64_BYTES
                                              : delimited_field_size(found->bytes);
 }
 
-static inline uint8_t *value_put(uint8_t *out, enum wire_value_type type, uint32_t bytes, const uint8_t *data)
+static inline uint8_t *put_value_message(uint8_t *out, enum wire_value_type type, uint32_t bytes, const uint8_t *data)
 {
     if (type == WIRE_VALUE_INTEGER) {
         *out = TAG_VARINT_3;
-        return varint_put(out + 1, zigzag(data));
+        return varint_put(out + 1, zigzag_encode(data));
     }
     if (type == WIRE_VALUE_REAL) {
         *out = TAG_FIXED64(4);
@@ -220,7 +220,7 @@ uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_byte
     if (!found)
         return out;
     out = length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value);
-    out = value_put(out, found->type, found->bytes, found->data);
+    out = put_value_message(out, found->type, found->bytes, found->data);
     return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
 }
 
@@ -231,7 +231,7 @@ void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint
     if (sum) {
         uint8_t *value = end + 2;
         *end = TAG_BYTES_4;
-        end = value_put(value, type, FIXED64_BYTES, sum);
+        end = put_value_message(value, type, FIXED64_BYTES, sum);
         value[-1] = (uint8_t)(end - value);
     }
     *record = (uint8_t)(end - record - 1);

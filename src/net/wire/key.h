@@ -9,15 +9,15 @@
 
 /** A decoded fast-path request. Points into the frame. */
 struct wire_key_request {
-    enum wire_step_kind kind; /* GET, PUT, ADD or APPEND */
-    uint32_t id_bytes;        /* encoded length of the field `id`, which starts the message */
+    enum wire_step_kind kind;        /* GET, PUT, ADD or APPEND */
+    uint32_t id_bytes;               /* encoded length of the field `id`, which starts the message */
     struct wire_part part;
-    struct lane_id lane;      /* unused for GET */
-    const uint8_t *key;       /* unused for APPEND */
+    struct lane_id lane;             /* transaction id; unused for GET */
+    const uint8_t *key;              /* unused for WIRE_STEP_APPEND */
     uint32_t key_bytes;
     uint32_t value_bytes;
     enum wire_value_type value_type; /* unused for GET */
-    const uint8_t *value;     /* for a numeric value, points to `number` */
+    const uint8_t *value;            /* for a numeric value, points to `number` */
     uint64_t number;
     uint64_t expire_ms;
 };

@@ -37,7 +37,7 @@ static bool decode_blob(struct field_cursor *in, uint8_t tag, ProtobufCBinaryDat
     struct field_cursor bytes = {0};
     if (!take_bytes(in, tag, &bytes))
         return false;
-    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* points into the frame, and is never written */
+    *value = (ProtobufCBinaryData){(size_t)(bytes.end - bytes.at), (uint8_t *)bytes.at}; /* read-only; points into the frame */
     return true;
 }
 

@@ -57,7 +57,7 @@ static ALWAYS_INLINE uint8_t *wire_put_short_write(uint8_t *out, uint64_t id, co
 }
 
 #define WIRE_LONG_DATA_MIN 128u /* smallest payload for which both lengths take two bytes */
-#define WIRE_LONG_DATA_MAX 16000u /* largest such payload, whatever the other fields */
+#define WIRE_LONG_DATA_MAX 16000u /* largest payload for which both lengths take two bytes, whatever the other fields */
 
 static ALWAYS_INLINE void wire_put_long_length(uint8_t *at, uint64_t length)
 {

@@ -15,7 +15,7 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
-#include "core/locks/owners.h"
+#include "core/locks/lockmgr.h"
 #include "net/tls/channel.h"
 #include "server/conn/connected_users.h"
 #include "server/conn/tenants.h"
@@ -98,7 +98,7 @@ struct conn {
     size_t tls_bytes; /* what the channel works with, as counted in server->buffers.tls */
     size_t unsent; /* as counted in server->buffers.out: of `out`, and encrypted bytes that the channel holds for a client that does not take them */
 
-    struct owners_conn contact; /* of lock_service.h; number 0: there is none */
+    struct lockmgr_conn contact; /* of lock_service.h; number 0: there is none */
     struct watch *watches; /* owned list, see watch.h */
     uint32_t watch_count, watched_pages;
 };

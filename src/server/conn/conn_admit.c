@@ -80,8 +80,8 @@ void conn_set_rights(struct conn *conn, struct rights *rights)
     conn->rights = rights;
     conn->caller.rights = rights;
     conn->caller.owner = rights ? rights->owner : 0;
-    conn->caller.may_monitor = !rights || rights->may & MAY_MONITOR;
-    conn->caller.is_node = rights && rights->may & MAY_BE_NODE;
+    conn->caller.may_monitor = !rights || rights->privileges & MAY_MONITOR;
+    conn->caller.is_node = rights && rights->privileges & MAY_BE_NODE;
 }
 
 bool conn_refresh_rights(struct conn *conn)
@@ -90,7 +90,7 @@ bool conn_refresh_rights(struct conn *conn)
     struct err err;
     if (!rights_are_stale(conn->rights))
         return true;
-    if (rights_create(&rights, &conn->rights->who, &err) != MCOMP_OK) {
+    if (rights_create(&rights, &conn->rights->identity, &err) != MCOMP_OK) {
         conn_log(conn, err.code, "close", err.text);
         atomic_fetch_add(&conn->revocations, 1);
         conn->broken = true;

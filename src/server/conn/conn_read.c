@@ -194,7 +194,7 @@ static __attribute__((noinline)) unsigned run_journaled_requests(struct conn *co
     unsigned done = run_plain_requests(conn, requests, count);
     for (unsigned i = 0; i < done && position != UINT64_MAX; i++) {
         const struct wire_request *message = &requests[i].message;
-        uint64_t seen = i < reads ? segment_journal_horizon(node->segment, message->address - node->base, message->length) : UINT64_MAX;
+        uint64_t seen = i < reads ? segment_journal_required_position(node->segment, message->address - node->base, message->length) : UINT64_MAX;
         position = seen > position ? seen : position;
     }
     conn_set_reply_position(conn, conn->io->out_used - before, position);

@@ -151,7 +151,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->excess = io->server->council && !conn->unproven && tenants_are_full(&io->server->tenants, conn->caller.tenant, 1);
     conn_note_unusual(conn);
     if (conn->rights) {
-        conn->caller.client.who = connected_users_assign_number(&conn->rights->who);
+        conn->caller.client.who = connected_users_assign_number(&conn->rights->identity);
         if (io->server->node.oplog)
             oplog_event(io->server->node.oplog, OPLOG_LOG_IN, &conn->caller.client, MCOMP_OK);
     }
@@ -159,7 +159,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
     conn->caller.connection = conn->user.connection;
     conn->caller.traffic = &conn->user.traffic;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on); /* these two calls cannot fail on TCP, and do not matter on other sockets */
-    (void)keep_alive(fd, KEEPALIVE_S);
+    (void)enable_tcp_keepalive(fd, KEEPALIVE_S);
     TAILQ_INSERT_HEAD(&io->conns, conn, link);
     ev_io_init(&conn->reader, reader_cb, fd, EV_READ);
     ev_io_init(&conn->writer, writer_cb, fd, EV_WRITE);
@@ -442,8 +442,8 @@ static bool is_idle(const struct conn *conn, uint64_t now_ns)
     uint64_t idle_ns = conn->io->server->config.server.idle_timeout_ns;
     if (conn->state != CONN_OPEN || conn->kept > 0 || conn->watches || conn->held || now_ns < conn->active_ns + QUIET_NS)
         return false;
-    enum owners_need need = conn->contact.number ? lock_service_conn_need(conn) : OWNERS_NEED_NOTHING;
-    return need == OWNERS_NEED_END || (idle_ns && now_ns - conn->active_ns > idle_ns && need == OWNERS_NEED_NOTHING);
+    enum lockmgr_conn_need need = conn->contact.number ? lock_service_conn_need(conn) : LOCKMGR_NEED_NOTHING;
+    return need == LOCKMGR_NEED_CLOSE || (idle_ns && now_ns - conn->active_ns > idle_ns && need == LOCKMGR_NEED_NOTHING);
 }
 
 /** Polls the socket once more before a timeout, in case it was this thread that stalled. Returns true if there was activity. */
@@ -459,7 +459,7 @@ static bool poll_once_more(struct conn *conn)
 /** Closes the connection if its certificate has expired, so that the client reconnects with a new one. A busy client gets a minute. */
 static void check_certificate_expiry(struct conn *conn)
 {
-    int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->who.not_after_s;
+    int64_t over_s = (int64_t)ev_now(conn->io->loop) - conn->rights->identity.not_after_s;
     if (over_s <= 0 || conn->state != CONN_OPEN)
         return;
     if (over_s > RIGHTS_EXPIRY_GRACE_S) {

@@ -36,14 +36,14 @@ enum mcomp_status listeners_bind(struct listeners *listeners, const struct confi
     code = metrics_bind(&listeners->metrics, listen_at, metrics_port, err);
     if (code != MCOMP_OK)
         listener_close(&listeners->listener);
-    else if (!context_get_default()) /* no Unix socket with TLS, so that local clients must use TLS too */
+    else if (!tls_context_get_default()) /* no Unix socket with TLS, so that local clients must use TLS too */
         bind_unix_socket(listeners);
     return code;
 }
 
 bool listeners_are_exposed(const struct listeners *listeners, const struct config *config)
 {
-    bool exposed = !context_get_default() && listener_is_public(&listeners->listener);
+    bool exposed = !tls_context_get_default() && listener_is_public(&listeners->listener);
     if (exposed)
         log_line(LOG_WARN, "secure", "start", "", "anyone who can connect to %s may read and change everything: add a section security to %s (mcomp "
                  "cert --help)",

@@ -56,7 +56,7 @@ struct council_member {
 
 static bool has_own_start_locked(const struct council_member *member)
 {
-    return member->row.start[member->options.side] == member->start_id;
+    return member->row.start_id[member->options.side] == member->start_id;
 }
 
 /** Picks a new start ID, so that the council sees a new process. */
@@ -127,12 +127,13 @@ static void fill_poll(void *arg, struct council_poll_request *request)
 {
     struct council_member *member = arg;
     LOCK_GUARD(&member->lock);
-    *request = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen = member->row.entry, .start = member->start_id,
+    *request = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen_entry = member->row.entry,
+    .start_id = member->start_id,
                                 .has_copy = member->options.has_copy, .generation = member->generation};
     if (!member->has_started)
-        request->wish = COUNCIL_START;
+        request->proposal = COUNCIL_START;
     else if (member->proposal_entry == member->row.entry)
-        request->wish = member->proposal;
+        request->proposal = member->proposal;
 }
 
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES])
@@ -174,7 +175,7 @@ static void run_leader(struct council_member *member)
     struct council_poll_request request;
     for (int i = 0; i < 2; i++) {
         fill_poll(member, &request);
-        request.word = council_leader_next_token(leader);
+        request.token = council_leader_next_token(leader);
         (void)council_voter_record_poll(member->voter, &request);
         council_voter_propose_due(member->voter);
         if (!council_leader_is_waiting_for(leader, request.node, request.side))

@@ -31,9 +31,9 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     sender.nodes = config->nodes;
     sender.segment_size = config->segment_size;
     ask.sender = is_first ? &sender : NULL;
-    ask.seen = fields.seen;
-    ask.wish = fields.wish;
-    ask.start = fields.start;
+    ask.seen = fields.seen_entry;
+    ask.wish = fields.proposal;
+    ask.start = fields.start_id;
     ask.has_copy = fields.has_copy;
     ask.generation = fields.generation;
     ask.word = poll->token;
@@ -123,8 +123,8 @@ void council_poll_suggest_leader(struct council_poll *poll, uint32_t leader)
 static void handle_row(struct council_poll *poll, uint32_t voter, const Result *result)
 {
     const Mcomp__Copies__V1__Row *from = result->row;
-    const struct council_row row = {.entry = from->entry, .reign = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
-                                    .has_backup = from->has_backup, .had_backup = from->had_backup, .start = {from->home_start, from->second_start}};
+    const struct council_row row = {.entry = from->entry, .primary_epoch = from->reign, .side = from->second ? COUNCIL_SECOND : COUNCIL_HOME,
+                                    .has_backup = from->has_backup, .had_backup = from->had_backup, .start_id = {from->home_start, from->second_start}};
     poll->leader = voter;
     poll->token = result->word;
     poll->wait_reason[0] = '\0';
@@ -186,7 +186,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 enum mcomp_status council_poll_open(struct council_poll *poll, struct err *err)
 {
-    const struct dialler_callbacks calls = {.greet = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
+    const struct dialler_callbacks calls = {.build_greeting = build_first_poll, .frame = frame_cb, .lost = lost_cb, .arg = poll};
     poll->leader = UINT32_MAX;
     poll->voters = consensus_voters(poll->config);
     snprintf(poll->wait_reason, sizeof poll->wait_reason, "it has not answered yet");

@@ -52,12 +52,12 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
     if (leader) {
         const struct council_row from = council_voter_row(service->voter, request->node);
         row.entry = from.entry;
-        row.reign = from.reign;
+        row.reign = from.primary_epoch;
         row.second = from.side == COUNCIL_SECOND;
         row.has_backup = from.has_backup;
         row.had_backup = from.had_backup;
-        row.home_start = from.start[COUNCIL_HOME];
-        row.second_start = from.start[COUNCIL_SECOND];
+        row.home_start = from.start_id[COUNCIL_HOME];
+        row.second_start = from.start_id[COUNCIL_SECOND];
         result.row = &row;
         result.word = council_leader_next_token(leader);
     } else {
@@ -89,7 +89,7 @@ static bool has_update(const struct council_service *service, const struct counc
     const struct council_leader *leader = council_voter_leader(service->voter);
     if (!leader)
         return !service->voter || service->leader != UINT32_MAX;
-    return council_voter_row(service->voter, request->node).entry > request->seen || council_leader_is_waiting_for(leader, request->node, request->side);
+    return council_voter_row(service->voter, request->node).entry > request->seen_entry || council_leader_is_waiting_for(leader, request->node, request->side);
 }
 
 /** Sends an error, as far as the socket accepts it, and closes the connection. */
@@ -114,9 +114,10 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
     struct council_poll_request *request = &poller->poll;
     if (poller->is_pending) /* a new poll supersedes the pending one */
         send_reply(poller);
-    *request = (struct council_poll_request){.node = request->node, .side = request->side, .seen = from->seen, .start = from->start, .has_copy = from->has_copy,
-                                .generation = from->generation, .word = from->word};
-    request->wish = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
+    *request = (struct council_poll_request){.node = request->node, .side = request->side, .seen_entry = from->seen, .start_id = from->start,
+    .has_copy = from->has_copy,
+                                .generation = from->generation, .token = from->word};
+    request->proposal = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     poller->id = id;
     poller->is_pending = true;
     bool can_wait = council_voter_leader(service->voter) ? council_voter_record_poll(service->voter, request) : service->voter && service->leader == UINT32_MAX;

@@ -58,7 +58,7 @@ static void entry_cb(void *arg, const void *bytes, size_t count)
     if (!council_entry_decode(&entry, bytes, count))
         entry = (struct council_entry){0}; /* apply it as a void entry, so that all voters number entries alike */
     LOCK_GUARD(&voter->lock);
-    (void)table_apply(&voter->table, &entry);
+    (void)council_table_apply(&voter->table, &entry);
     voter->changed(voter->arg);
 }
 
@@ -66,10 +66,10 @@ static bool save_cb(void *arg, void **bytes, size_t *count)
 {
     struct council_voter *voter = arg;
     LOCK_GUARD(&voter->lock);
-    *count = table_bytes(&voter->table);
+    *count = council_table_bytes(&voter->table);
     *bytes = malloc(*count);
     if (*bytes)
-        table_encode(&voter->table, *bytes);
+        council_table_encode(&voter->table, *bytes);
     return *bytes != NULL;
 }
 
@@ -77,7 +77,7 @@ static bool load_cb(void *arg, const void *bytes, size_t count)
 {
     struct council_voter *voter = arg;
     LOCK_GUARD(&voter->lock);
-    bool ok = table_decode(&voter->table, bytes, count);
+    bool ok = council_table_decode(&voter->table, bytes, count);
     voter->changed(voter->arg);
     return ok;
 }
@@ -96,7 +96,7 @@ static void leader_cb(void *arg, uint32_t node)
 static enum mcomp_status read_table(struct council_voter *voter, struct err *err)
 {
     char path[PATH_BYTES];
-    size_t bytes = table_bytes(&voter->table);
+    size_t bytes = council_table_bytes(&voter->table);
     snprintf(path, sizeof path, "%s/%s", voter->config->state, voter->file);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
@@ -108,7 +108,7 @@ static enum mcomp_status read_table(struct council_voter *voter, struct err *err
     if (!content)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
     else if (code == MCOMP_OK && ((size_t)length != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
-                                  !table_decode(&voter->table, content, bytes)))
+                                  !council_table_decode(&voter->table, content, bytes)))
         code = err_set(err, MCOMP_DATA_LOSS,
                        "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
                        "processes have them, remove it", path);
@@ -118,12 +118,12 @@ static enum mcomp_status read_table(struct council_voter *voter, struct err *err
 
 static bool write_table(struct council_voter *voter)
 {
-    size_t bytes = table_bytes(&voter->table);
+    size_t bytes = council_table_bytes(&voter->table);
     uint8_t *content = malloc(bytes + CHECKSUM_BYTES);
     struct err err;
     if (!content)
         return false;
-    table_encode(&voter->table, content);
+    council_table_encode(&voter->table, content);
     uint32_t checksum = crc32c(0, content, bytes);
     memcpy(content + bytes, &checksum, sizeof checksum);
     bool ok = durable_file_write(voter->config->state, voter->file, content, bytes + CHECKSUM_BYTES, &err) == MCOMP_OK;
@@ -140,7 +140,7 @@ static bool commit_locally(struct council_voter *voter, const struct council_ent
     LOCK_GUARD(&voter->lock);
     struct council_row *row = &voter->table.row[entry->node], old_row = *row;
     uint64_t old_last = voter->table.last;
-    (void)table_apply(&voter->table, entry);
+    (void)council_table_apply(&voter->table, entry);
     if (write_table(voter)) {
         voter->changed(voter->arg);
         return true;
@@ -246,7 +246,7 @@ enum mcomp_status council_voter_open(struct council_voter **out, const struct co
     struct council_voter *voter = malloc(sizeof *voter);
     if (voter)
         *voter = (struct council_voter){.config = config, .node = node, .changed = changed, .arg = arg, .leader = UINT32_MAX};
-    if (!voter || !table_open(&voter->table, config->nodes)) {
+    if (!voter || !council_table_open(&voter->table, config->nodes)) {
         free(voter);
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the council's table");
     }
@@ -266,7 +266,7 @@ void council_voter_close(struct council_voter *voter)
     if (voter->consensus)
         consensus_close(voter->consensus);
     council_leader_free(voter->council_leader);
-    table_close(&voter->table);
+    council_table_close(&voter->table);
     pthread_mutex_destroy(&voter->lock);
     free(voter);
 }

@@ -32,7 +32,7 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
     uint64_t all = segment_changes_end(segment) - begin, others = all > own ? all - own : 0;
     bool hold = others > own + (*held ? LEAD_BYTES / 2 : LEAD_BYTES);
     if (hold != *held)
-        segment_changes_hold(segment, hold);
+        segment_changes_block_writers(segment, hold);
     *held = hold;
 }
 
@@ -45,15 +45,15 @@ static void run_job(struct journal_base *base, enum journal_job job)
         if (job == JOURNAL_JOB_BASE && atomic_load(&base->stopping))
             break;
         atomic_store_explicit(&base->visited, stripe, memory_order_relaxed);
-        if (!(job == JOURNAL_JOB_GAP ? segment_journal_fill(segment, stripe) : segment_journal_fill_base(segment, stripe)))
+        if (!(job == JOURNAL_JOB_GAP ? segment_journal_record_missing(segment, stripe) : segment_journal_record_base_stripe(segment, stripe)))
             continue;
         own += stripe_bytes;
         throttle_clients(segment, begin, own, &held);
     }
     if (held)
-        segment_changes_hold(segment, false);
-    segment_fill_sessions(segment);
-    segment_journal_fill_header(segment);
+        segment_changes_block_writers(segment, false);
+    segment_record_sessions(segment);
+    segment_journal_record_header(segment);
 }
 
 static void *base_main(void *arg)
@@ -118,7 +118,7 @@ enum mcomp_status journal_base_start(struct journal_base **out, struct segment *
     base->segment = segment;
     base->recorded = recorded;
     base->arg = arg;
-    base->stripes = segment_stripes(segment);
+    base->stripes = segment_stripe_count(segment);
     pthread_mutex_init(&base->lock, NULL);
     pthread_cond_init(&base->changed, NULL);
     int rc = pthread_create(&base->thread, NULL, base_main, base);

@@ -62,7 +62,7 @@ enum mcomp_status journal_recovery_discard(struct journal_recovery *recovery, co
     if (code != MCOMP_OK)
         return code;
     struct journal_info info = *journal_get_info(file);
-    info.ended = true;
+    info.outdated = true;
     code = journal_write_info(file, &info, err);
     journal_close(file);
     if (code == MCOMP_OK)

@@ -48,7 +48,7 @@ static void check_identity(struct salvage *salvage)
     struct journal_scan *scan = &salvage->scan;
     const struct journal_info *info = journal_get_info(scan->file);
     const struct persistent_state *state = &salvage->state;
-    bool is_complete = info->base.offset && !info->ended; /* the server replaces an incomplete journal by itself */
+    bool is_complete = info->base.offset && !info->outdated; /* the server replaces an incomplete journal by itself */
     bool is_current = salvage->has_memory ? info->id == salvage->memory.journal : state->file_status != STATE_FILE_VALID || info->id == state->contents.journal;
     if (!is_current && (is_complete || (salvage->has_memory && salvage->memory.journal)))
         err_set(&scan->damage, MCOMP_DATA_LOSS, "the journal %s is outdated: the node has run without it", salvage->path);

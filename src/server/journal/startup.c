@@ -36,7 +36,7 @@ static enum mcomp_status open_file(struct journal **file, const struct config *c
 /** Returns true if the journal has a complete base and is not marked as outdated. */
 static bool is_complete(const struct journal *file)
 {
-    return file && journal_get_info(file)->base.offset != 0 && !journal_get_info(file)->ended;
+    return file && journal_get_info(file)->base.offset != 0 && !journal_get_info(file)->outdated;
 }
 
 /* ---- switching the journal off ---- */
@@ -67,7 +67,7 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
     }
     if (same) {
         struct journal_info info = *journal_get_info(file);
-        info.ended = true;
+        info.outdated = true;
         code = journal_write_info(file, &info, err);
     }
     if (code != MCOMP_OK)
@@ -138,11 +138,11 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
     if (mark)
         log_line(LOG_WARN, "journal", "replay", "", "all nodes go back to %s: later changes are missing, as journal = \"1s\" allows",
                  clock_format_utc(journal_mark_to_utc(self->file, mark->last_ns), when));
-    else if (info->lags)
+    else if (info->may_lag)
         log_line(LOG_WARN, "journal", "replay", "", "the last changes may be missing: up to one second with journal = \"1s\", or what --salvage-journal "
                  "has reported as lost");
-    if (mark || info->lags)
-        segment_replay_note_loss(segment);
+    if (mark || info->may_lag)
+        segment_replay_mark_loss(segment);
     segment_replay_end(segment, &(struct segment_journal){.id = info->id, .last = journal_synced_offset(self->file)});
     return MCOMP_OK;
 }
@@ -288,7 +288,7 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
         return report_foreign_journal(config, options->node, "the last memory", err);
     if (!recorded_id && state->file_status == STATE_FILE_VALID)
         return report_outdated_journal(config, options->node, err);
-    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->lags)
+    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->may_lag)
         return defer_replay(self, config, options->node, state, recovery, err);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
     if (code == MCOMP_OK)
@@ -371,8 +371,8 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
                                              .feed_capacity = feed_capacity(config)};
     if (self->is_new)
         segment_get_shape(segment, info.segment);
-    info.lags |= options.async; /* this flag must be durable before the first reply is sent */
-    bool knows_start = info.start[0].base.offset == info.base.offset && info.start[0].base.position == info.base.position;
+    info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
+    bool knows_start = info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */
         journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = info.base_end, .since_ns = journal_now(self->file)});
     enum mcomp_status code = journal_write_info(self->file, &info, err); /* always write it, to repair a damaged or outdated header page */

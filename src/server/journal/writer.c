@@ -256,7 +256,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
 {
     struct segment *segment = writer->options.segment;
     uint64_t until = segment_changes_end(segment), gap_end;
-    uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_FILL : 0;
+    uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_GAP_BEGIN : 0;
     enum mcomp_status code = MCOMP_OK;
     *end = atomic_load(&writer->receiver.consumed);
     while (code == MCOMP_OK && *end < until) {
@@ -269,7 +269,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
         *end += bytes;
     }
     if (code == MCOMP_OK && flags && journal_base_is_recorded(writer->base, &gap_end) && *end >= gap_end) {
-        code = journal_append(writer->options.journal, flags | JOURNAL_FULL, NULL, 0, err);
+        code = journal_append(writer->options.journal, flags | JOURNAL_GAP_END, NULL, 0, err);
         writer->job = code == MCOMP_OK ? JOURNAL_JOB_NONE : writer->job;
         set_marks_from(writer, *end);
     }
@@ -288,9 +288,9 @@ static void clear_lag_flag(struct journal_writer *writer)
 {
     struct journal_info info = *journal_get_info(writer->options.journal);
     struct err err;
-    if (!info.lags)
+    if (!info.may_lag)
         return;
-    info.lags = false;
+    info.may_lag = false;
     if (journal_write_info(writer->options.journal, &info, &err) != MCOMP_OK)
         log_err(LOG_WARN, "journal", "write", "", &err);
 }

@@ -546,7 +546,7 @@ enum mcomp_status metrics_start(struct metrics *metrics, const struct config *co
     if (code == MCOMP_OK)
         code = start_thread(metrics, main_loop, err);
     if (code == MCOMP_OK)
-        log_line(LOG_INFO, "metrics", "ready", "", "%s://%s/metrics", context_get_default() ? "https" : "http", metrics->listener.text);
+        log_line(LOG_INFO, "metrics", "ready", "", "%s://%s/metrics", tls_context_get_default() ? "https" : "http", metrics->listener.text);
     return code;
 }
 

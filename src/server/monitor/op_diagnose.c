@@ -115,7 +115,7 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
 static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t request_timeout_ms, struct arena *arena)
 {
     struct probe probe = {.arena = arena, .peers = peers, .pending = self->config->nodes - 1};
-    const struct dialler_callbacks calls = {.greet = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
+    const struct dialler_callbacks calls = {.build_greeting = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
     uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
     struct err ignored;
     for (uint32_t node = 0; node < self->config->nodes; node++) {

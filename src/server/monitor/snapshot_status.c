@@ -128,7 +128,7 @@ enum mcomp_status snapshot_status_open(struct snapshot_status_client **out, cons
     client->node = node;
     client->loop = loop;
     ev_init(&client->timeout, timeout_cb);
-    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
+    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = client};
     enum mcomp_status code = dialler_open(&client->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK)
         *out = client;

@@ -123,7 +123,7 @@ static void send_queries(struct snapshot_query *survey, uint32_t self, double se
 static void query_other_nodes(const struct config *config, uint32_t self, double seconds, struct snapshot_evidence *evidence)
 {
     struct snapshot_query survey = {.history = evidence};
-    const struct dialler_callbacks calls = {.greet = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
+    const struct dialler_callbacks calls = {.build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
     struct err ignored;
     *evidence = (struct snapshot_evidence){.is_complete = config->nodes == 1};
     if (config->nodes == 1)

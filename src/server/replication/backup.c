@@ -73,7 +73,7 @@ static enum mcomp_status check_sender(const struct backup_conn *conn, const Reco
         return err_set(err, MCOMP_UNAVAILABLE, "%s", backup->wait_reason);
     if (!backup->segment || sender->row > backup->row.entry)
         return err_set(err, MCOMP_UNAVAILABLE, "this process does not know yet which process serves the node; try again");
-    if (records->reign != backup->row.reign)
+    if (records->reign != backup->row.primary_epoch)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node has another primary by now, or this one in another reign");
     return MCOMP_OK;
 }
@@ -106,7 +106,7 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
     } else if (backup->partner != conn) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say whose records these are");
     }
-    if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.reign))
+    if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.primary_epoch))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not of the primary's reign");
     if (code == MCOMP_OK && records->anew)
         segment_follow(backup->segment, records->reign, records->first);
@@ -125,7 +125,7 @@ static struct outgoing *handle_records(struct backup_conn *conn, const Request *
     struct err err;
     if (apply_records(conn, request->records, &err) != MCOMP_OK) /* the primary logs the error */
         return build_error(request->id, err.code, err.text);
-    result.applied = segment_applied(backup->segment, &reign);
+    result.applied = segment_applied_position(backup->segment, &reign);
     result.follows = reign == request->records->reign;
     result.applied = result.follows ? result.applied : 0;
     result.differ = differ;
@@ -212,7 +212,7 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.uptime_ms = (clock_mono_ns() - backup->started_ns) / 1000000u;
     status.connections = backup->count;
     status.connections_accepted = backup->accepted;
-    status.secure = context_get_default() != NULL;
+    status.secure = tls_context_get_default() != NULL;
     fill_copies(backup, &status, text);
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
@@ -433,7 +433,7 @@ enum mcomp_status backup_follow(struct backup *backup, const struct council_row 
     if (code != MCOMP_OK)
         return code;
     if (is_equal)
-        segment_follow_equal(backup->segment, row->reign);
+        segment_follow_in_sync(backup->segment, row->primary_epoch);
     backup->row = *row;
     backup->wait_reason[0] = 0;
     backup->sweeps_without_primary = 0;
@@ -449,7 +449,7 @@ void backup_set_reason(struct backup *backup, const char *reason)
 
 bool backup_is_complete(const struct backup *backup)
 {
-    return backup->segment && !segment_is_filling(backup->segment);
+    return backup->segment && !segment_is_resyncing(backup->segment);
 }
 
 void backup_stop_following(struct backup *backup)

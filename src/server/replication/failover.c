@@ -90,7 +90,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     struct server *server = aligned_alloc(_Alignof(struct server), sizeof *server);
     if (!server)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the server");
-    if (options->config->security.on && row->reign != 0) /* only the previous primary may have been told to reload rights */
+    if (options->config->security.on && row->primary_epoch != 0) /* only the previous primary may have been told to reload rights */
         (void)rights_reload();
     *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = failover->council, .ring = &failover->ring,
                               .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended};
@@ -106,9 +106,9 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     failover->options.restore_path = NULL; /* restore only once */
     atomic_store(&server->exposed, failover->exposed);
     failover->server = failover->process.server = server;
-    failover->served_epoch = row->reign;
+    failover->served_epoch = row->primary_epoch;
     metrics_set_server(failover->listeners.metrics, server);
-    snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->reign, (clock_mono_ns() - begin_ns) / 1000);
+    snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->primary_epoch, (clock_mono_ns() - begin_ns) / 1000);
     log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node, options->config->grid,
              options->listen_at->text, row->has_backup ? "with a backup" : "alone");
     return MCOMP_OK;
@@ -156,7 +156,7 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
     const struct council_row *row = &failover->row;
     struct backup *backup = &failover->backup;
     if (row->side == failover->options.side) {
-        if (row->reign == failover->served_epoch) { /* a new server would restart the record positions of this epoch */
+        if (row->primary_epoch == failover->served_epoch) { /* a new server would restart the record positions of this epoch */
             rejoin_council(failover);
             return MCOMP_OK;
         }
@@ -166,10 +166,10 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
     cancel_restore(failover);
     uint64_t reign = 0;
     if (backup->segment)
-        reign = backup->row.reign;
+        reign = backup->row.primary_epoch;
     else if (failover->is_equal && row->has_backup)
-        reign = row->reign;
-    if (row->has_backup && (reign != row->reign || (backup->segment && !backup_is_complete(backup)))) {
+        reign = row->primary_epoch;
+    if (row->has_backup && (reign != row->primary_epoch || (backup->segment && !backup_is_complete(backup)))) {
         rejoin_council(failover);
         return MCOMP_OK;
     }
@@ -250,7 +250,7 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
             backup_set_reason(&failover->backup, waits);
         return;
     }
-    if (failover->row.entry == row.entry && failover->row.reign == row.reign) /* a new council restarts the entry numbers */
+    if (failover->row.entry == row.entry && failover->row.primary_epoch == row.primary_epoch) /* a new council restarts the entry numbers */
         return;
     failover->row = row;
     if (failover->switching && failover->stopping) {
@@ -272,7 +272,7 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
     }
     bool serves = failover->server && server_set_row(failover->server, &row);
     if (serves)
-        failover->served_epoch = row.reign; /* the first epoch, if we started serving before the council answered */
+        failover->served_epoch = row.primary_epoch; /* the first epoch, if we started serving before the council answered */
     else if (failover->server)
         stop_serving(failover);
     if (!serves)

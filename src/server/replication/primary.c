@@ -163,7 +163,7 @@ static bool can_drop_partner(const struct primary *primary)
 
 static bool is_deposed_by(const struct primary *primary, const struct council_row *row)
 {
-    return row->side != primary->options.side || (primary->row.reign != 0 && row->reign != primary->row.reign);
+    return row->side != primary->options.side || (primary->row.primary_epoch != 0 && row->primary_epoch != primary->row.primary_epoch);
 }
 
 void primary_set_row(struct primary *primary, const struct council_row *row)
@@ -226,7 +226,7 @@ static void connect_to_partner(struct primary *primary, const struct council_row
 {
     uint64_t now_ns = clock_mono_ns();
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    if (row->reign == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->disable_requested))))
+    if (row->primary_epoch == 0 || (alone && (atomic_load(&primary->stopping) || atomic_load(&primary->disable_requested))))
         return;
     if (alone && segment_lost_s(primary->options.segment)) /* the partner's copy may be more valuable than ours */
         schedule_retry(primary, LOST_MEMORY_POLL_S);

@@ -39,7 +39,7 @@ enum primary_mode {
 };
 
 /** Creates the primary. If the row names a backup, starts recording the epoch's changes; the backup must have identical data
- *  (segment_follow_equal()). Errors: RESOURCE_EXHAUSTED. */
+ *  (segment_follow_in_sync()). Errors: RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status primary_open(struct primary **primary, const struct primary_options *options, struct err *err);
 
 /** Starts the replication thread, which connects at once, and the resync thread. Errors: those of pthread_create(3). */
@@ -50,7 +50,7 @@ MUST_CHECK enum mcomp_status primary_start(struct primary *primary, struct err *
  *  Thread-safe. */
 void primary_set_row(struct primary *primary, const struct council_row *row);
 
-/** Returns true if the partner has identical data, so that this process can become the backup without a resync (segment_follow_equal()).
+/** Returns true if the partner has identical data, so that this process can become the backup without a resync (segment_follow_in_sync()).
  *  Call it after primary_stop(), when no thread writes to the segment. */
 bool primary_partner_is_identical(const struct primary *primary);
 

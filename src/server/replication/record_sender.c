@@ -191,7 +191,7 @@ static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
 
 bool record_sender_connect(struct record_sender *sender, const struct council_row *row)
 {
-    sender->epoch = row->reign;
+    sender->epoch = row->primary_epoch;
     sender->row = row->entry;
     return send_message(sender, 0, NULL, 0);
 }
@@ -204,7 +204,7 @@ const char *record_sender_partner_address(const struct record_sender *sender)
 
 enum mcomp_status record_sender_open(struct record_sender *sender, struct ev_loop *loop, struct err *err)
 {
-    const struct dialler_callbacks calls = {.greet = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
+    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = frame_cb, .lost = lost_cb, .arg = sender};
     enum lookup_of partners = sender->side == COUNCIL_HOME ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES;
     return dialler_open(&sender->dialler, sender->config, partners, loop, RESPONSE_BYTES_MAX, &calls, err);
 }

@@ -39,7 +39,7 @@ struct resync {
     uint64_t applied;        /* The copy has all records before this position. */
     uint64_t end;            /* The copy is complete once it reaches this position. UINT64_MAX if not known yet. */
     _Atomic bool comparing;  /* True while the other copy may still report stripes that differ from ours. */
-    uint32_t *written;       /* segment_fill_writes() of each stripe at the start. Stored after `differs`; private to the thread. */
+    uint32_t *written;       /* segment_stripe_write_count() of each stripe at the start. Stored after `differs`; private to the thread. */
     uint64_t differs[];      /* One bit per stripe. Private to the thread once `comparing` is cleared. */
 };
 
@@ -93,7 +93,7 @@ static bool compare_stripes(struct resync *resync)
         uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
         begin_step(resync);
         atomic_fetch_add(&resync->replicated_stripes, count); /* before sending, since resync_mark_differing() decrements it */
-        if (segment_fill_compare(resync->segment, key, first, count, &err) != MCOMP_OK) {
+        if (segment_resync_checksums(resync->segment, key, first, count, &err) != MCOMP_OK) {
             log_err(LOG_ERROR, "copies", "fill", "", &err);
             return false;
         }
@@ -110,9 +110,9 @@ static uint32_t send_batch(struct resync *resync, uint32_t first, uint32_t write
     uint32_t sent = 0;
     for (uint64_t bits = resync->differs[first / BITS] >> first % BITS & ((UINT64_C(1) << SEND_BATCH) - 1); bits; bits &= bits - 1) {
         uint32_t stripe = first + (uint32_t)__builtin_ctzll(bits);
-        if (segment_fill_writes(segment, stripe) - resync->written[stripe] > writes)
+        if (segment_stripe_write_count(segment, stripe) - resync->written[stripe] > writes)
             continue;
-        segment_fill_stripe(segment, stripe);
+        segment_resync_stripe(segment, stripe);
         resync->differs[first / BITS] &= ~(UINT64_C(1) << stripe % BITS);
         atomic_fetch_add(&resync->replicated_stripes, 1);
         sent++;
@@ -144,18 +144,18 @@ static void run_resync(struct resync *resync)
     char keys[96];
     atomic_store(&resync->replicated_stripes, 0);
     for (uint32_t stripe = 0; stripe < resync->stripes; stripe++)
-        resync->written[stripe] = segment_fill_writes(segment, stripe);
-    segment_fill_begin(segment);
+        resync->written[stripe] = segment_stripe_write_count(segment, stripe);
+    segment_resync_begin(segment);
     if (!compare_stripes(resync))
         return;
     pthread_mutex_lock(&resync->lock);
     resync->comparing = false;
     pthread_mutex_unlock(&resync->lock);
     uint32_t sent = send_stripes(resync);
-    segment_fill_sessions(segment);
+    segment_record_sessions(segment);
     if (!wait_for_partner(resync, 0, 0))
         return;
-    segment_fill_end(segment);
+    segment_resync_end(segment);
     uint64_t end = segment_changes_end(segment);
     pthread_mutex_lock(&resync->lock);
     resync->end = end;
@@ -218,7 +218,7 @@ void resync_mark_differing(struct resync *resync, const uint32_t *stripes, size_
             continue;
         *word |= bit;
         atomic_fetch_sub(&resync->replicated_stripes, 1);
-        segment_fill_mark_mismatch(resync->segment, stripes[i]);
+        segment_resync_mark_mismatch(resync->segment, stripes[i]);
     }
 }
 
@@ -249,7 +249,7 @@ static void resync_free(struct resync *resync)
 
 enum mcomp_status resync_start(struct resync **out, struct segment *segment, void (*recorded)(void *arg), void *arg, struct err *err)
 {
-    uint32_t stripes = segment_stripes(segment), words = stripes / BITS + 1;
+    uint32_t stripes = segment_stripe_count(segment), words = stripes / BITS + 1;
     struct resync *resync = calloc(1, sizeof *resync + words * sizeof *resync->differs + stripes * sizeof *resync->written);
     if (!resync)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the filling of the second copy");

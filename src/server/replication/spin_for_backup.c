@@ -10,7 +10,7 @@
 static bool should_keep_spinning(struct io_thread *io)
 {
     struct spin *spin = &io->spin_for_backup.spin;
-    if (ev_pending_count(io->loop) > 0 || !spin->began_ns) /* other work is pending, or something was confirmed */
+    if (ev_pending_count(io->loop) > 0 || !spin->started_ns) /* other work is pending, or something was confirmed */
         return spin_begin(spin, clock_mono_ns());
     return spin_continue(spin, clock_mono_ns());
 }
@@ -45,7 +45,7 @@ bool spin_for_backup_start(struct io_thread *io)
         return true;
     if (!io->server->node.primary || primary_mode(io->server->node.primary) != PARTNER_PAIRED)
         return false;
-    if (spin_for_backup->spin.began_ns || !spin_begin(&spin_for_backup->spin, clock_mono_ns()))
+    if (spin_for_backup->spin.started_ns || !spin_begin(&spin_for_backup->spin, clock_mono_ns()))
         return false;
     atomic_store(&spin_for_backup->on, true);
     ev_idle_start(io->loop, &spin_for_backup->idle);
@@ -54,6 +54,6 @@ bool spin_for_backup_start(struct io_thread *io)
 
 void spin_for_backup_stop(struct io_thread *io)
 {
-    if (io->spin_for_backup.spin.began_ns)
+    if (io->spin_for_backup.spin.started_ns)
         spin_end(&io->spin_for_backup.spin, clock_mono_ns());
 }

@@ -129,7 +129,7 @@ static bool creates_structure(const struct wire_request *request)
 
 static uint64_t journal_position_of_part(const struct node *node, const Mcomp__V1__Part *part)
 {
-    return segment_journal_horizon(node->segment, part->address - node->base, part->length);
+    return segment_journal_required_position(node->segment, part->address - node->base, part->length);
 }
 
 static bool is_read_only(const struct wire_txn *txn)
@@ -141,7 +141,7 @@ static uint64_t journal_position_of_reads(const struct node *node, const struct 
 {
     uint64_t position = 0;
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++) {
-        uint64_t seen = segment_journal_horizon(node->segment, item->address - node->base, item->length);
+        uint64_t seen = segment_journal_required_position(node->segment, item->address - node->base, item->length);
         position = seen > position ? seen : position;
     }
     return position;
@@ -161,7 +161,7 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_NEW_REGION_EPOCH: return 0; /* memory recovered from the journal gets a new epoch */
     case WIRE_OP_KEEP_OWNER: return request->full->keep_owner->end ? UINT64_MAX : 0; /* its locks are already durable; a slow disk must not expire them */
     case WIRE_OP_RECOVER: return request->full->recover->choice || request->full->recover->back_file ? UINT64_MAX : 0;
-    case WIRE_OP_READ: return segment_journal_horizon(node->segment, request->address - node->base, request->length);
+    case WIRE_OP_READ: return segment_journal_required_position(node->segment, request->address - node->base, request->length);
     case WIRE_OP_MULTI: return is_read_only(request->txn) ? journal_position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
     case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */

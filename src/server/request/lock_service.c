@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/lock_guard.h"
-#include "core/locks/owners.h"
+#include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/changes.h"
@@ -25,7 +25,7 @@
 struct lock_service {
     const struct node *node; /* borrowed */
     pthread_mutex_t lock;    /* Guards the fields below. */
-    struct owners *owners;
+    struct lockmgr *owners;
     struct alarm tick;       /* Fires when a lock timer is due. */
     uint64_t tick_ns;        /* When `tick` fires, or UINT64_MAX if it is not set. */
     uint64_t closed_until_ns;
@@ -45,9 +45,9 @@ static enum mcomp_status check_lock_word(const struct node *node, uint64_t addre
 
 static enum mcomp_status check_owner(const ProtobufCBinaryData *owner, struct err *err)
 {
-    if (owner->len == OWNERS_ID_BYTES)
+    if (owner->len == LOCKMGR_ID_BYTES)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "an owner is %u random bytes, not %zu", OWNERS_ID_BYTES, owner->len);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "an owner is %u random bytes, not %zu", LOCKMGR_ID_BYTES, owner->len);
 }
 
 static enum mcomp_status check_ticket(const struct node *node, uint64_t address, const ProtobufCBinaryData *owner, uint64_t ticket, struct err *err)
@@ -64,11 +64,12 @@ enum mcomp_status check_take(const struct node *node, const struct wire_request 
     enum mcomp_status code = check_ticket(node, take->address, &take->owner, take->ticket, err);
     if (code != MCOMP_OK)
         return code;
-    if (take->lease_ms && (take->lease_ms < OWNERS_LEASE_MS_MIN || take->lease_ms > OWNERS_LEASE_MS_MAX))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, OWNERS_LEASE_MS_MIN, OWNERS_LEASE_MS_MAX);
+    if (take->lease_ms && (take->lease_ms < LOCKMGR_LEASE_MS_MIN || take->lease_ms > LOCKMGR_LEASE_MS_MAX))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "lease_ms %" PRIu32 " is not between %u and %u", take->lease_ms, LOCKMGR_LEASE_MS_MIN,
+                       LOCKMGR_LEASE_MS_MAX);
     size_t name_bytes = strlen(take->name);
-    if (name_bytes > OWNERS_NAME_BYTES_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u", name_bytes, OWNERS_NAME_BYTES_MAX);
+    if (name_bytes > LOCKMGR_NAME_BYTES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the name of the holder has %zu bytes; the maximum is %u", name_bytes, LOCKMGR_NAME_BYTES_MAX);
     return MCOMP_OK;
 }
 
@@ -86,8 +87,8 @@ enum mcomp_status check_keep_owner(const struct node *node UNUSED, const struct 
 enum mcomp_status check_holders(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__Holders *holders = request->full->holders;
-    if (holders->wait_ms > OWNERS_WATCH_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", holders->wait_ms, OWNERS_WATCH_MS_MAX);
+    if (holders->wait_ms > LOCKMGR_WATCH_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", holders->wait_ms, LOCKMGR_WATCH_MS_MAX);
     return check_lock_word(node, holders->address, err);
 }
 
@@ -98,45 +99,47 @@ static const struct {
     enum mcomp_status status;
     const char *text;
 } refusals[] = {
-    [OWNERS_FULL] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no room for more locks, owners or requests that wait for locks; try again later"},
-    [OWNERS_TOO_MANY] = {MCOMP_FAILED_PRECONDITION, "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
+    [LOCKMGR_NO_MEMORY] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no room for more locks, owners or requests that wait for locks; try again later"},
+    [LOCKMGR_TOO_MANY_TICKETS] = {MCOMP_FAILED_PRECONDITION,
+    "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
                                                 "another client"},
-    [OWNERS_LATER] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
+    [LOCKMGR_RETRY] = {MCOMP_UNAVAILABLE, "the request was not executed: the lock cannot be changed at this moment, the owner's lease is over, or the node is "
                                          "stopping; send it again"},
-    [OWNERS_REPLACED] = {MCOMP_NOT_FOUND, "the lock may be elsewhere by now: its bytes were replaced after the client had begun to ask for it, by a restore or "
+    [LOCKMGR_REPLACED] = {MCOMP_NOT_FOUND,
+    "the lock may be elsewhere by now: its bytes were replaced after the client had begun to ask for it, by a restore or "
                                           "by a program that wrote there; look up its name again"},
-    [OWNERS_MOVED] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
-    [OWNERS_GONE] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
-    [OWNERS_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
+    [LOCKMGR_NEWER_CONNECTION] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
+    [LOCKMGR_DISCONNECTED] = {MCOMP_FAILED_PRECONDITION, "the owner has sent requests on a newer connection: use one at a time"},
+    [LOCKMGR_MISUSE] = {MCOMP_FAILED_PRECONDITION, "the owner has used this ticket for another lock, or in another way: use each number once"},
 };
 
-static enum execute_result reply_error(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum owners_result outcome)
+static enum execute_result reply_error(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum lockmgr_result outcome)
 {
     return reply_fail(executor->node, request, reply, refusals[outcome].status, refusals[outcome].text);
 }
 
-static Mcomp__V1__TakeResult build_take_result(const struct owners_grant *grant)
+static Mcomp__V1__TakeResult build_take_result(const struct lockmgr_grant *grant)
 {
     Mcomp__V1__TakeResult result = MCOMP__V1__TAKE_RESULT__INIT;
-    result.taken = grant->taken;
+    result.taken = grant->acquired;
     result.value = grant->value;
     result.lease_ms = grant->lease_ms;
-    result.memory = grant->memory;
+    result.memory = grant->memory_id;
     result.holder = grant->holder;
     return result;
 }
 
-/** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for OWNERS_DONE. If out of memory, the
+/** Builds the reply to a waiting request and hands it back to its I/O thread. `result` is used only for LOCKMGR_DONE. If out of memory, the
  *  connection is closed instead. */
-static void reply_to_waiter(struct lock_service *locks, struct retained_request *retained, enum owners_result outcome, Mcomp__V1__Response__ResultCase which,
+static void reply_to_waiter(struct lock_service *locks, struct retained_request *retained, enum lockmgr_result outcome, Mcomp__V1__Response__ResultCase which,
                             void *result)
 {
     const Mcomp__V1__Response response = wire_response_ok(retained->request.message.id, which, result);
     retained->status = refusals[outcome].status;
-    size_t capacity = outcome == OWNERS_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
+    size_t capacity = outcome == LOCKMGR_DONE ? wire_message_frame_bytes(&response.base) : REPLY_SMALL_BYTES;
     retained->reply = malloc(capacity);
     if (retained->reply) {
-        const uint8_t *end = outcome == OWNERS_DONE ? wire_put_message(retained->reply, &response.base)
+        const uint8_t *end = outcome == LOCKMGR_DONE ? wire_put_message(retained->reply, &response.base)
                                                  : reply_put_error(locks->node, retained->reply, &retained->request.message, retained->status,
                                                                    refusals[outcome].text);
         retained->reply_bytes = (size_t)(end - retained->reply);
@@ -145,20 +148,20 @@ static void reply_to_waiter(struct lock_service *locks, struct retained_request 
     request_return(retained);
 }
 
-static void lock_granted_cb(void *arg, void *request, enum owners_result outcome, const struct owners_grant *grant)
+static void lock_granted_cb(void *arg, void *request, enum lockmgr_result outcome, const struct lockmgr_grant *grant)
 {
     Mcomp__V1__TakeResult result = build_take_result(grant);
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
-static void holders_ready_cb(void *arg, void *request, enum owners_result outcome, const struct owners_lock *lock)
+static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outcome, const struct lockmgr_lock *lock)
 {
     struct retained_request *retained = request;
-    struct owners_view view;
-    struct owners_holder holder[OWNERS_REPLY_MAX];
-    owners_describe_lock(lock, &view, holder);
+    struct lockmgr_lock_info view;
+    struct lockmgr_holder holder[LOCKMGR_REPLY_MAX];
+    lockmgr_describe_lock(lock, &view, holder);
     Mcomp__V1__HoldersResult result = MCOMP__V1__HOLDERS_RESULT__INIT;
-    Mcomp__V1__Holder *one = malloc((view.count + 1) * sizeof *one), *list[OWNERS_REPLY_MAX];
+    Mcomp__V1__Holder *one = malloc((view.count + 1) * sizeof *one), *list[LOCKMGR_REPLY_MAX];
     uint64_t now_ns = clock_mono_ns();
     for (size_t i = 0; one && i < view.count; i++) {
         list[i] = &one[i];
@@ -177,8 +180,8 @@ static void holders_ready_cb(void *arg, void *request, enum owners_result outcom
     result.unclaimed = view.unclaimed;
     const struct node *node = ((struct lock_service *)arg)->node;
     if (node->journal)
-        retained->position = segment_journal_horizon(node->segment, retained->request.message.address - node->base, 8);
-    reply_to_waiter(arg, retained, one ? outcome : OWNERS_FULL, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
+        retained->position = segment_journal_required_position(node->segment, retained->request.message.address - node->base, 8);
+    reply_to_waiter(arg, retained, one ? outcome : LOCKMGR_NO_MEMORY, MCOMP__V1__RESPONSE__RESULT_HOLDERS, &result);
     free(one);
 }
 
@@ -192,7 +195,7 @@ static void acquire_service(struct lock_service *locks, uint32_t writer)
 
 static void release_service(struct lock_service *locks)
 {
-    uint64_t due_ns = owners_due_ns(locks->owners);
+    uint64_t due_ns = lockmgr_next_due_ns(locks->owners);
     due_ns = due_ns > locks->closed_until_ns ? due_ns : locks->closed_until_ns;
     if (due_ns < locks->tick_ns && !locks->stopping) {
         locks->tick_ns = due_ns;
@@ -227,7 +230,7 @@ static bool read_cb(void *arg, uint64_t address, uint64_t *found)
     return true;
 }
 
-static bool may_hold_cb(void *arg UNUSED, const struct owners_conn *lock_conn, uint64_t address)
+static bool may_hold_cb(void *arg UNUSED, const struct lockmgr_conn *lock_conn, uint64_t address)
 {
     const struct conn *conn = (const struct conn *)(const void *)((const char *)lock_conn - offsetof(struct conn, contact));
     struct err err;
@@ -237,15 +240,15 @@ static bool may_hold_cb(void *arg UNUSED, const struct owners_conn *lock_conn, u
 
 /* ---- request handlers ---- */
 
-static struct owners_id owner_id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
+static struct lock_owner_id owner_id_of(const struct caller *caller, const ProtobufCBinaryData *owner)
 {
-    struct owners_id id = {.user = caller->owner};
-    memcpy(id.bytes, owner->data, OWNERS_ID_BYTES);
+    struct lock_owner_id id = {.user = caller->owner};
+    memcpy(id.bytes, owner->data, LOCKMGR_ID_BYTES);
     return id;
 }
 
 /** Returns the connection's lock state, marking it as in use. */
-static struct owners_conn *lock_conn_of(const struct caller *caller)
+static struct lockmgr_conn *lock_conn_of(const struct caller *caller)
 {
     caller->conn->contact.number = caller->connection;
     return &caller->conn->contact;
@@ -267,62 +270,64 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
     struct lock_service *locks = executor->node->locks;
     const struct caller *caller = reply->caller;
     const Mcomp__V1__Take *params = request->full->take;
-    const struct owners_request args = {.id = owner_id_of(caller, &params->owner), .ticket = params->ticket, .address = params->address, .value = params->value,
-                                        .memory = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
+    const struct lockmgr_request args = {.id = owner_id_of(caller, &params->owner), .ticket = params->ticket, .address = params->address,
+        .value = params->value,
+                                        .memory_id = params->memory, .shared = params->shared, .wait_ms = params->wait_ms, .lease_ms = params->lease_ms,
                                         .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0, .name = params->name,
                                         .user = caller->client.who};
-    struct owners_grant grant = {0};
-    struct owners_ticket *ticket;
+    struct lockmgr_grant grant = {0};
+    struct lockmgr_ticket *ticket;
     uint64_t now_ns = clock_mono_ns();
     acquire_service(locks, executor->writer);
-    enum owners_result outcome = owners_acquire(locks->owners, lock_conn_of(caller), &args, now_ns, &grant, &ticket);
-    if (outcome == OWNERS_WAITING) {
+    enum lockmgr_result outcome = lockmgr_acquire(locks->owners, lock_conn_of(caller), &args, now_ns, &grant, &ticket);
+    if (outcome == LOCKMGR_WAITING) {
         struct retained_request *retained = retain_request(executor, request, reply);
         bool held;
         if (retained)
-            owners_attach(ticket, retained);
+            lockmgr_attach_request(ticket, retained);
         else
-            outcome = owners_release(locks->owners, lock_conn_of(caller), &args, now_ns, &held) == OWNERS_DONE ? OWNERS_FULL : OWNERS_LATER;
+            outcome = lockmgr_release(locks->owners, lock_conn_of(caller), &args, now_ns, &held) == LOCKMGR_DONE ? LOCKMGR_NO_MEMORY : LOCKMGR_RETRY;
     }
     release_service(locks);
-    if (outcome == OWNERS_WAITING)
+    if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
     Mcomp__V1__TakeResult result = build_take_result(&grant);
-    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_take_result(reply->at, request->id, &result)) : reply_error(executor, request, reply, outcome);
 }
 
 enum execute_result run_release(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__Release *params = request->full->release;
-    const struct owners_request args = {.id = owner_id_of(reply->caller, &params->owner), .ticket = params->ticket, .address = params->address,
-                                        .value = params->value, .memory = params->memory};
+    const struct lockmgr_request args = {.id = owner_id_of(reply->caller, &params->owner), .ticket = params->ticket, .address = params->address,
+                                        .value = params->value, .memory_id = params->memory};
     bool held;
     acquire_service(locks, executor->writer);
-    enum owners_result outcome = owners_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
+    enum lockmgr_result outcome = lockmgr_release(locks->owners, lock_conn_of(reply->caller), &args, clock_mono_ns(), &held);
     release_service(locks);
-    return outcome == OWNERS_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_end(reply, wire_put_release_result(reply->at, request->id, held)) : reply_error(executor, request, reply, outcome);
 }
 
 uint64_t keep_owner_reply_size(const struct wire_request *request UNUSED)
 {
-    return REPLY_SMALL_BYTES + OWNERS_REPLY_MAX * TICKET_BYTES;
+    return REPLY_SMALL_BYTES + LOCKMGR_REPLY_MAX * TICKET_BYTES;
 }
 
 enum execute_result run_keep_owner(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     struct lock_service *locks = executor->node->locks;
     const Mcomp__V1__KeepOwner *params = request->full->keep_owner;
-    const struct owners_id id = owner_id_of(reply->caller, &params->owner);
+    const struct lock_owner_id id = owner_id_of(reply->caller, &params->owner);
     Mcomp__V1__KeepOwnerResult result = MCOMP__V1__KEEP_OWNER_RESULT__INIT;
-    uint64_t lost[OWNERS_REPLY_MAX];
+    uint64_t lost[LOCKMGR_REPLY_MAX];
     bool known;
     acquire_service(locks, executor->writer);
-    enum owners_result outcome = owners_renew(locks->owners, lock_conn_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
+    enum lockmgr_result outcome = lockmgr_renew(locks->owners, lock_conn_of(reply->caller), &id, params->end, clock_mono_ns(), &known, lost, &result.n_lost);
     release_service(locks);
     result.known = known;
     result.lost = lost;
-    return outcome == OWNERS_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) : reply_error(executor, request, reply, outcome);
+    return outcome == LOCKMGR_DONE ? reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_KEEP_OWNER, &result) :
+           reply_error(executor, request, reply, outcome);
 }
 
 enum execute_result run_holders(const struct executor *executor, const struct wire_request *request, struct reply *reply)
@@ -331,12 +336,12 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
     const Mcomp__V1__Holders *params = request->full->holders;
     struct retained_request *retained = retain_request(executor, request, reply);
     if (!retained)
-        return reply_error(executor, request, reply, OWNERS_FULL);
+        return reply_error(executor, request, reply, LOCKMGR_NO_MEMORY);
     acquire_service(locks, executor->writer);
-    enum owners_result outcome =
-        owners_watch(locks->owners, lock_conn_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), retained);
+    enum lockmgr_result outcome =
+        lockmgr_watch(locks->owners, lock_conn_of(reply->caller), params->address, params->seen, params->wait_ms, clock_mono_ns(), retained);
     release_service(locks);
-    if (outcome == OWNERS_WAITING)
+    if (outcome == LOCKMGR_WAITING)
         return EXECUTED_RETAINED;
     waiting_remove_lock_waiter(executor->node->waiting, retained);
     request_free(retained);
@@ -344,7 +349,7 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
 }
 
 /** Calls `what` under the mutex, if the connection has used locks. */
-static void notify_owners(struct conn *conn, void (*what)(struct owners *owners, struct owners_conn *lock_conn, uint64_t now_ns))
+static void notify_owners(struct conn *conn, void (*what)(struct lockmgr *owners, struct lockmgr_conn *lock_conn, uint64_t now_ns))
 {
     struct lock_service *locks = conn->io->server->node.locks;
     if (!conn->contact.number)
@@ -356,19 +361,19 @@ static void notify_owners(struct conn *conn, void (*what)(struct owners *owners,
 
 void lock_service_disconnect(struct conn *conn)
 {
-    notify_owners(conn, owners_disconnected);
+    notify_owners(conn, lockmgr_on_disconnect);
     conn->contact.number = 0;
 }
 
 void lock_service_renew_rights(struct conn *conn)
 {
-    notify_owners(conn, owners_recheck_rights);
+    notify_owners(conn, lockmgr_recheck_rights);
 }
 
-enum owners_need lock_service_conn_need(const struct conn *conn)
+enum lockmgr_conn_need lock_service_conn_need(const struct conn *conn)
 {
     LOCK_GUARD(&conn->io->server->node.locks->lock);
-    return owners_need(&conn->contact);
+    return lockmgr_connection_need(&conn->contact);
 }
 
 /* ---- timers ---- */
@@ -397,10 +402,10 @@ static void run_timers(struct task *task, const struct executor *executor)
     acquire_service(locks, executor->writer);
     uint64_t now_ns = clock_mono_ns();
     if (ticket && !locks->stopping) {
-        owners_tick(locks->owners, now_ns);
+        lockmgr_tick(locks->owners, now_ns);
     } else if (!ticket) { /* during a restore, leases cannot be renewed and lock words cannot be written */
         locks->closed_until_ns = now_ns + RESTORE_POLL_NS;
-        owners_extend_leases(locks->owners, now_ns + OWNERS_RECONNECT_NS);
+        lockmgr_extend_leases(locks->owners, now_ns + LOCKMGR_RECONNECT_NS);
     }
     atomic_store(&locks->tick.fired, false);
     locks->tick_ns = UINT64_MAX;
@@ -435,14 +440,14 @@ static bool is_unrestored_copy(const struct segment *segment)
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer)
 {
     acquire_service(locks, writer);
-    owners_restored(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
+    lockmgr_on_restore(locks->owners, memory_id_of(locks->node->segment), clock_mono_ns());
     release_service(locks);
 }
 
-struct owners_counts lock_service_get_counts(struct lock_service *locks)
+struct lockmgr_counts lock_service_get_counts(struct lock_service *locks)
 {
     LOCK_GUARD(&locks->lock);
-    return owners_count(locks->owners);
+    return lockmgr_get_counts(locks->owners);
 }
 
 enum mcomp_status lock_service_start(struct lock_service **out, const struct node *node, enum lock_memory memory, struct err *err)
@@ -451,9 +456,9 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
     if (!locks)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for locks");
     uint64_t now_ns = clock_mono_ns();
-    const struct owners_options options = {.calls = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .taken = lock_granted_cb,
-                                                     .seen = holders_ready_cb, .may_hold = may_hold_cb, .arg = locks},
-                                           .memory = memory_id_of(node->segment),
+    const struct lockmgr_options options = {.callbacks = {.swap = swap_cb, .read = read_cb, .reserve = reserve_cb, .on_acquire_result = lock_granted_cb,
+                                                     .on_watch_result = holders_ready_cb, .may_hold = may_hold_cb, .arg = locks},
+                                           .memory_id = memory_id_of(node->segment),
                                            .never_restored = memory == LOCK_MEMORY_KEPT && is_unrestored_copy(node->segment),
                                            .utc_ns = clock_utc_ns(),
                                            .grace_ns = memory == LOCK_MEMORY_KEPT ? GRACE_NS : 0,
@@ -461,7 +466,7 @@ enum mcomp_status lock_service_start(struct lock_service **out, const struct nod
                                            .bytes_max = BYTES_MAX,
                                            .seed = now_ns ^ (uintptr_t)locks};
     *locks = (struct lock_service){.node = node, .tick.task.run = run_timers, .tick_ns = UINT64_MAX};
-    enum mcomp_status code = owners_open(&locks->owners, &options, now_ns, err);
+    enum mcomp_status code = lockmgr_open(&locks->owners, &options, now_ns, err);
     if (code != MCOMP_OK) {
         free(locks);
         return code;
@@ -476,7 +481,7 @@ void lock_service_stop(struct lock_service *locks)
     if (!locks)
         return;
     LOCK_GUARD(&locks->lock);
-    owners_shut_down(locks->owners);
+    lockmgr_shut_down(locks->owners);
     locks->stopping = true;
     waiting_set_alarm(locks->node->waiting, &locks->tick, UINT64_MAX);
 }
@@ -485,7 +490,7 @@ void lock_service_free(struct lock_service *locks)
 {
     if (!locks)
         return;
-    owners_close(locks->owners);
+    lockmgr_close(locks->owners);
     pthread_mutex_destroy(&locks->lock);
     free(locks);
 }

@@ -29,7 +29,7 @@ void lock_service_free(struct lock_service *locks);
 void lock_service_disconnect(struct conn *conn);
 
 /** Returns whether an idle connection must stay open, or be closed, for the sake of its client's locks. */
-enum owners_need lock_service_conn_need(const struct conn *conn);
+enum lockmgr_conn_need lock_service_conn_need(const struct conn *conn);
 
 /** The client's rights have changed: its waiting requests are to be sent again, and it loses the locks that it may no longer hold. */
 void lock_service_renew_rights(struct conn *conn);
@@ -37,6 +37,6 @@ void lock_service_renew_rights(struct conn *conn);
 /** Revokes all locks after a restore, before the new memory is served. No operation may be running. */
 void lock_service_revoke_all(struct lock_service *locks, uint32_t writer);
 
-struct owners_counts lock_service_get_counts(struct lock_service *locks);
+struct lockmgr_counts lock_service_get_counts(struct lock_service *locks);
 
 #endif

@@ -9,7 +9,7 @@
 #include "net/wire/check.h"
 
 struct buffers;
-struct dict_reads;
+struct dict_read_bitmap;
 struct journal_writer;
 struct structure_table;
 struct waiting;
@@ -39,7 +39,7 @@ struct node {
     struct buffers *buffers;
     struct waiting *waiting;
     struct structure_table *structures; /* NULL if structures are not tracked. */
-    struct dict_reads *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
+    struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };
 

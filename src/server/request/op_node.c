@@ -19,7 +19,7 @@
 static bool may_read_directly(const struct node *node, const struct rights *rights)
 {
     struct err err;
-    return !context_get_default() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
+    return !tls_context_get_default() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
 }
 
 /** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
@@ -71,7 +71,7 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
 uint64_t status_reply_size(const struct wire_request *request)
 {
     uint64_t addresses = request->full->status->snapshot_addresses ? 2u * GRID_NODES_MAX * STATUS_ADDRESS_BYTES : 0;
-    return small_reply_size(request) + (context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
+    return small_reply_size(request) + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */

@@ -555,7 +555,7 @@ static void *waiting_main(void *arg)
     (void)pthread_setname_np(pthread_self(), "waiting");
     pthread_mutex_lock(&list->lock);
     while (!list->stopping) {
-        uint64_t now_ns = clock_mono_ns(), due_ns = timers_due_ns(&list->timers);
+        uint64_t now_ns = clock_mono_ns(), due_ns = timers_next_due_ns(&list->timers);
         uint64_t scan_ns = scanned_ns + (atomic_load(&list->scan_requested) ? pace_ns : SCAN_INTERVAL_MAX_NS);
         if (atomic_load(&waiting->watching) == 0)
             scan_ns = UINT64_MAX;

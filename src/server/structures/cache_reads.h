@@ -7,7 +7,7 @@
 #include "server/request/node.h"
 
 /** Returns the read bitmap of the block at this segment offset, or NULL if reads are not tracked. */
-static inline struct dict_reads *cache_reads_of(const struct node *node, const struct dict *dict, uint64_t offset)
+static inline struct dict_read_bitmap *cache_reads_of(const struct node *node, const struct dict *dict, uint64_t offset)
 {
     return dict->cache && node->cache_reads ? &node->cache_reads[offset / DICT_BLOCK_BYTES] : NULL;
 }

@@ -39,12 +39,12 @@ struct key_location {
 struct batch {
     const struct executor *executor;
     const struct caller *caller;
-    struct structure_time time;   /* Latest clock reading. It is later than any reply the client saw before it sent this batch. */
-    const uint8_t *time_region;   /* The region whose clock was read, or NULL. */
-    uint32_t session;             /* Session whose activity was last recorded, or UINT32_MAX. */
-    uint32_t gets, changes;       /* Number of requests executed. */
+    struct structure_time time;     /* Latest clock reading. It is later than any reply the client saw before it sent this batch. */
+    const uint8_t *time_region;     /* The region whose clock was read, or NULL. */
+    uint32_t session;               /* Session whose activity was last recorded, or UINT32_MAX. */
+    uint32_t gets, changes;         /* Number of requests executed. */
     uint64_t read_bytes, written_bytes;
-    struct dict_reads *reads;     /* The node's read bitmaps, or NULL if no request is for a cache. */
+    struct dict_read_bitmap *reads; /* The node's read bitmaps, or NULL if no request is for a cache. */
     struct batch_target target;
 };
 
@@ -112,7 +112,7 @@ static void locate_key(struct batch *batch, const struct wire_key_request *key, 
     uint64_t word = target->structure.offset + dict_slot_offset(slot);
     if (word / DICT_BLOCK_BYTES != target->structure.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->seq_check, word, DICT_WORD_BYTES))
         return;
-    uint32_t block = dict_block_of(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
+    uint32_t block = dict_block_of_slot(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
     atomic_signal_fence(memory_order_seq_cst); /* The table slot may change, so the compiler must not load it again. */
     if (block >= dict->used)
         return;
@@ -173,12 +173,12 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
         return false;
     if (status == DICT_DONE)
         found = (struct wire_dict_entry){(enum wire_value_type)entry.value.type, entry.value.bytes, entry.value.data, entry.version, 0};
-    if (status == DICT_DONE && entry.end_ms) { /* Most entries never expire, and need no clock. */
+    if (status == DICT_DONE && entry.expiry_ms) { /* Most entries never expire, and need no clock. */
         if (!read_clock(batch, key, location))
             return false;
         uint64_t now_ms = batch->time.now_us / 1000;
-        found.left_ms = entry.end_ms - now_ms;
-        status = entry.end_ms > now_ms ? DICT_DONE : DICT_REFUSED;
+        found.left_ms = entry.expiry_ms - now_ms;
+        status = entry.expiry_ms > now_ms ? DICT_DONE : DICT_REFUSED;
     }
     uint8_t *end = wire_put_get_response(*out, request->body, key->id_bytes, status == DICT_DONE ? &found : NULL);
     if (!segment_stood_still(segment, &location->seq_check))
@@ -201,7 +201,7 @@ static bool execute_change(const struct batch *batch, const struct fast_step *ch
     struct dict_change changes;
     struct dict_step_result answer;
     if (!segment_stood_still(change->segment, &location->seq_check) || /* The key may have moved to another block. */
-        dict_eval_step(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.gone.id)
+        dict_eval_step(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.released.id)
         return false;
     for (uint32_t i = 0; i < changes.store_count; i++)
         stores[i] = (struct step_store){location->offset + changes.store[i].at, changes.store[i].bytes, changes.store[i].data};

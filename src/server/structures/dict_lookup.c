@@ -81,7 +81,7 @@ const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, const uint8_
             return NULL;
     }
     lookup->moved =
-        dict->slots != slots || dict_block_of(dict, slot, le32_get(region + dict_slot_offset(slot))) != lookup->block || lookup->block >= dict->used;
+        dict->slots != slots || dict_block_of_slot(dict, slot, le32_get(region + dict_slot_offset(slot))) != lookup->block || lookup->block >= dict->used;
     return lookup->moved ? NULL : region + dict_block_offset(dict, lookup->block);
 }
 
@@ -132,7 +132,7 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
                                    region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->garbage.id, state->garbage.count,
                                    cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)), long_id_is_claimed};
     state->status = dict_free_space(dict, &full, lookup->now_us / US_PER_MS, room);
-    if (state->status != DICT_DONE || room->needed_count > 0)
+    if (state->status != DICT_DONE || room->referenced_count > 0)
         return STEP_NOTHING;
     step->store[step->store_count++] = (struct step_store){(uint64_t)(from - bytes), room->from_bytes, room->from};
     if (room->to_bytes == 0)
@@ -186,7 +186,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     state->garbage.count = 0;
     state->to = dict_choose_target_block(&lookup->dict, lookup->block, lookup->hash, read_candidate, state);
     uint64_t offset = lookup->structure->offset, block_at = offset + dict_block_offset(&lookup->dict, lookup->block);
-    struct dict_reads *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
+    struct dict_read_bitmap *reads = cache_reads_of(executor->node, &lookup->dict, block_at);
     struct segment_step step = {.span = {{offset, dict_table_end(&lookup->dict), true},
                                          {block_at, DICT_BLOCK_BYTES, true}},
                                 .span_count = 2, .store_bytes = DICTIONARY_MESSAGE_BYTES_MIN, .run = run_free_space, .arg = state};
@@ -194,14 +194,14 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         step.span[step.span_count++] = (struct step_span){offset + dict_block_offset(&lookup->dict, state->to), DICT_BLOCK_BYTES, true};
     struct segment_items items = {.step = &step};
     struct lane_view view;
-    state->compaction.needed_count = 0;
+    state->compaction.referenced_count = 0;
     enum segment_outcome outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
     if (outcome == SEGMENT_DONE && reads)
         dict_reads_replace(reads, &state->compaction.reads);
-    if (outcome == SEGMENT_UNDONE && state->compaction.needed_count > 0)
-        outcome = long_garbage_evict_owners(lookup, state->compaction.needed, state->compaction.needed_count);
+    if (outcome == SEGMENT_UNDONE && state->compaction.referenced_count > 0)
+        outcome = long_garbage_evict_owners(lookup, state->compaction.referenced, state->compaction.referenced_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
         dict_lookup_set_damaged(executor, block_at, lookup->err);
     if (state->status == DICT_REFUSED && state->skipped_block)

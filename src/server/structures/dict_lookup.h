@@ -85,8 +85,8 @@ MUST_CHECK const uint8_t *dict_lookup_locked_block(struct dict_lookup *lookup, c
 /** Records that an entry of a cache was read. `key` points to its key in the block. Does nothing for other dictionaries. */
 static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const uint8_t *block, const uint8_t *key)
 {
-    struct dict_reads *reads = cache_reads_of(lookup->executor->node, &lookup->dict, lookup->structure->offset + dict_block_offset(&lookup->dict,
-                                                                                                                                   lookup->block));
+    struct dict_read_bitmap *reads = cache_reads_of(lookup->executor->node, &lookup->dict, lookup->structure->offset + dict_block_offset(&lookup->dict,
+                                                                                                                                         lookup->block));
     if (reads)
         dict_reads_mark(reads, block, key);
 }

@@ -166,7 +166,7 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
         return status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
     if (__builtin_expect(context->lookup.dict.has_pieces, 0) &&
         !long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, context->lookup.hash, answer.has_value ? &answer.value : NULL,
-                          &answer.gone))
+                          &answer.released))
         return STEP_NOTHING;
     if (context->step->dict.kind == DICT_RENEW && answer.has_value)
         dict_lookup_mark_read(&context->lookup, block, answer.value.data - context->lookup.key_bytes);
@@ -210,10 +210,10 @@ static bool try_optimistic_get(struct key_context *context)
         dict_lookup_mark_read(lookup, bytes, value->entry.key);
     value->entry.value.data = value->bytes;
     *context->found = status == DICT_DONE;
-    if (status == DICT_DONE && value->entry.end_ms != 0) { /* Most entries never expire, and need no clock. */
+    if (status == DICT_DONE && value->entry.expiry_ms != 0) { /* Most entries never expire, and need no clock. */
         structure_table_register(lookup->executor->node->structures, dict->id, lookup->structure->offset, lookup->structure->length);
         value->time = structure_time_of(&clock);
-        *context->found = value->entry.end_ms > value->time.now_us / US_PER_MS;
+        *context->found = value->entry.expiry_ms > value->time.now_us / US_PER_MS;
     }
     return true;
 }
@@ -234,9 +234,9 @@ static uint64_t journal_position(const struct key_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
     struct segment *segment = lookup->executor->node->segment;
-    uint64_t region = lookup->structure->offset, header = segment_journal_horizon(segment, region, DICT_HEADER_BYTES);
-    uint64_t word = segment_journal_horizon(segment, region + dict_slot_offset(lookup->slot), DICT_WORD_BYTES);
-    uint64_t block = segment_journal_horizon(segment, region + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
+    uint64_t region = lookup->structure->offset, header = segment_journal_required_position(segment, region, DICT_HEADER_BYTES);
+    uint64_t word = segment_journal_required_position(segment, region + dict_slot_offset(lookup->slot), DICT_WORD_BYTES);
+    uint64_t block = segment_journal_required_position(segment, region + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
     uint64_t last = header > word ? header : word;
     return block > last ? block : last;
 }
@@ -343,8 +343,8 @@ static enum segment_outcome read_words_and_block(const struct executor *executor
 /** Shortens the run to the slots that map to the same block as its first slot, and returns that block. */
 static uint32_t trim_run(struct dictionary_run *run, const uint8_t *words)
 {
-    uint32_t slot = run->slot, block = dict_block_of(&run->dict, slot, le32_get(words));
-    while (slot < run->until && dict_block_of(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
+    uint32_t slot = run->slot, block = dict_block_of_slot(&run->dict, slot, le32_get(words));
+    while (slot < run->until && dict_block_of_slot(&run->dict, slot, le32_get(words + (slot - run->slot) * DICT_WORD_BYTES)) == block)
         slot++;
     run->until = slot;
     return block;
@@ -372,7 +372,7 @@ enum segment_outcome dictionary_read_run(const struct executor *executor, const 
             return outcome;
         if (trim_run(run, answer) != block)
             return dictionary_read_run(executor, structure, run, err); /* The slot has moved meanwhile. */
-        if (!dict_count(answer + words_bytes, &counts))
+        if (!dict_parse_counts(answer + words_bytes, &counts))
             break;
         if (counts.entries == 0)
             return SEGMENT_DONE;

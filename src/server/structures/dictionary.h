@@ -56,7 +56,7 @@ MUST_CHECK enum segment_outcome dictionary_require_step_features(const struct ex
 struct dictionary_value {
     struct dict_entry entry; /* The entry's key pointer is not valid. */
     struct structure_time time; /* When it was read. May be all zero if the entry never expires. */
-    uint64_t position;       /* Journal position of the last change to the data read (see segment_journal_horizon). */
+    uint64_t position;       /* Journal position of the last change to the data read (see segment_journal_required_position). */
     uint8_t bytes[DICT_STORED_BYTES_MAX];
 };
 /** Looks up a key and copies its entry to *value. Sets *found to whether the key exists. */

@@ -107,7 +107,7 @@ static enum segment_outcome attempt_append(void *arg, enum step_retry *retry)
 struct advance_context {
     struct dict_lookup *lookup;
     struct events_ring ring;
-    struct events_block closed, opened;
+    struct events_block_header closed, opened;
 };
 
 static enum step_result run_advance(struct segment_step *step, const uint8_t *bytes)
@@ -178,7 +178,7 @@ static bool read_block_header(void *arg, uint32_t block, uint8_t header[DICT_BLO
 }
 
 /** Reads the header of the current block. Returns UNDONE without an error if the log has advanced meanwhile. */
-static enum segment_outcome read_newest(struct dict_lookup *lookup, struct events_block *newest)
+static enum segment_outcome read_newest(struct dict_lookup *lookup, struct events_block_header *newest)
 {
     struct copy_source source = {lookup->executor, lookup->structure->offset, SEGMENT_DONE};
     enum structure_status status = structure_read_log_block((struct structure_source){copy_source_read, &source}, &lookup->dict, lookup->dict.current, newest);
@@ -198,13 +198,14 @@ static enum segment_outcome report_no_memory(const struct dict_lookup *lookup)
 /** Returns the later of `position` and the journal position of the block's last change. */
 static uint64_t journal_position(const struct dict_lookup *lookup, uint32_t block, uint64_t position)
 {
-    uint64_t seen = lookup->executor->node->journal ? segment_journal_horizon(lookup->executor->node->segment, block_offset(lookup, block), DICT_BLOCK_BYTES) :
+    uint64_t seen = lookup->executor->node->journal ? segment_journal_required_position(lookup->executor->node->segment, block_offset(lookup, block),
+                                                                                        DICT_BLOCK_BYTES) :
         0;
     return seen > position ? seen : position;
 }
 
 /** Copies entries of a block without locks, which nearly always works. Returns false if the caller must read with locks. */
-static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run, uint8_t **copy)
+static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_range *run, uint8_t **copy)
 {
     const struct segment *segment = lookup->executor->node->segment;
     struct segment_glance glance = {0};
@@ -215,7 +216,7 @@ static bool try_optimistic_select(const struct dict_lookup *lookup, uint32_t blo
     return segment_stood_still(segment, &glance);
 }
 
-static enum segment_outcome select_entries(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_run *run,
+static enum segment_outcome select_entries(const struct dict_lookup *lookup, uint32_t block, uint64_t number, uint32_t entries, struct events_range *run,
                                            uint8_t **copy)
 {
     const struct executor *executor = lookup->executor;
@@ -238,11 +239,11 @@ static enum segment_outcome select_entries(const struct dict_lookup *lookup, uin
 static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event_log_query *query)
 {
     uint64_t number = query->after + 1;
-    struct events_run run;
+    struct events_range run;
     uint8_t *copy = NULL;
     uint32_t block = lookup->dict.current;
     if (number < query->newest.first)
-        block = events_find(&lookup->dict, number, read_block_header, lookup);
+        block = events_find_block(&lookup->dict, number, read_block_header, lookup);
     if (block == DICT_NO_BLOCK)
         return SEGMENT_BUSY;
     enum segment_outcome outcome = select_entries(lookup, block, number, query->max_entries, &run, &copy);
@@ -270,12 +271,12 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
  * Returns UNDONE without an error if the log has moved on to another block. */
 static enum segment_outcome verify_position(struct dict_lookup *lookup, struct event_log_query *query)
 {
-    struct events_run run;
+    struct events_range run;
     struct event event;
     uint8_t *copy = NULL;
     if (query->after == 0 || (query->after_ms == 0 && (query->entries > 0 || !query->wants_after_ms)))
         return SEGMENT_DONE;
-    uint32_t block = query->after < query->newest.first ? events_find(&lookup->dict, query->after, read_block_header, lookup) : lookup->dict.current;
+    uint32_t block = query->after < query->newest.first ? events_find_block(&lookup->dict, query->after, read_block_header, lookup) : lookup->dict.current;
     if (block == DICT_NO_BLOCK)
         return SEGMENT_BUSY;
     enum segment_outcome outcome = select_entries(lookup, block, query->after, 1, &run, &copy);
@@ -317,7 +318,7 @@ static enum segment_outcome try_query(struct dict_lookup *lookup, void *arg)
 static enum segment_outcome try_usage(struct dict_lookup *lookup, void *arg)
 {
     struct copy_source source = {lookup->executor, lookup->structure->offset, SEGMENT_DONE};
-    struct events_block newest;
+    struct events_block_header newest;
     struct dict_lookup now = *lookup;
     enum segment_outcome outcome = read_newest(lookup, &newest);
     if (outcome != SEGMENT_DONE)

@@ -35,8 +35,8 @@ struct event_log_query {
     const uint8_t *end;
     uint64_t next;                       /* Number that the next appended entry will get. */
     uint64_t append_offset, page_writes; /* Segment offset that the next append writes, and its segment_page_writes() before the read. */
-    uint64_t position;                   /* Journal position of the last change to the data read (see segment_journal_horizon). */
-    struct events_block newest;
+    uint64_t position;                   /* Journal position of the last change to the data read (see segment_journal_required_position). */
+    struct events_block_header newest;
 };
 /** Reads entries of a log. Errors: as dictionary_read_header(), and OUT_OF_RANGE if entry `after` does not exist yet or has a different time. */
 MUST_CHECK enum segment_outcome event_log_read(const struct executor *executor, const struct structure_ref *structure, struct event_log_query *query,

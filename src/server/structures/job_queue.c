@@ -47,7 +47,7 @@ static bool is_take(const struct job_context *context)
 }
 
 /** Fills in the view from the locked bytes and returns the block. Returns NULL if the lookup is out of date or an error was set. */
-static const uint8_t *load_view(struct job_context *context, const uint8_t *bytes, struct jobs_view *view)
+static const uint8_t *load_view(struct job_context *context, const uint8_t *bytes, struct jobs_step_input *view)
 {
     struct dict_lookup *lookup = &context->lookup;
     const uint8_t *region = bytes + lookup->structure->offset;
@@ -77,7 +77,7 @@ static void add_stores(const struct job_context *context, const uint8_t *bytes, 
     const struct jobs_change *change = &context->change;
     const struct dict_lookup *lookup = &context->lookup;
     for (uint32_t i = 0; i < change->block.store_count; i++) {
-        const struct dict_store *one = &change->block.store[i];
+        const struct dict_block_write *one = &change->block.store[i];
         step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
     }
     step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
@@ -92,20 +92,20 @@ static bool record_long_values(struct job_context *context)
 {
     struct jobs_change *change = &context->change;
     uint8_t key[JOBS_KEY_BYTES];
-    jobs_key(is_take(context) ? change->job.number : context->number, key);
+    jobs_encode_key(is_take(context) ? change->job.number : context->number, key);
     return long_refs_record(&context->step->refs, context->lookup.executor->may_sleep, dict_hash(&context->lookup.dict, key, sizeof key),
-                          is_take(context) ? &change->job.value : NULL, &change->gone);
+                          is_take(context) ? &change->job.value : NULL, &change->released);
 }
 
 static enum step_result run_step(struct segment_step *step, const uint8_t *bytes)
 {
     struct job_context *context = step->arg;
-    struct jobs_view view;
+    struct jobs_step_input view;
     const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
     enum dict_status status = jobs_eval_step(&view, &context->step->job, &context->change);
-    context->needs_tidying = status == DICT_TIDY;
+    context->needs_tidying = status == DICT_STALE_DUE_TIME;
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
@@ -123,11 +123,11 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
 static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes)
 {
     struct job_context *context = step->arg;
-    struct jobs_view view;
+    struct jobs_step_input view;
     const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
-    if (jobs_tidy(&view, &context->change) != DICT_DONE) {
+    if (jobs_correct_due_time(&view, &context->change) != DICT_DONE) {
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
     }
@@ -219,13 +219,13 @@ static enum segment_outcome find_block(void *arg)
             return outcome;
         context->number = header.last + 1;
     }
-    jobs_key(context->number, context->key);
+    jobs_encode_key(context->number, context->key);
     return dict_lookup_find(&context->lookup);
 }
 
 /* ---- transactions ---- */
 
-/** Runs jobs_tidy() on the block, in a separate transaction that no session records. */
+/** Runs jobs_correct_due_time() on the block, in a separate transaction that no session records. */
 static enum segment_outcome tidy_block(struct job_context *context)
 {
     const struct executor *executor = context->lookup.executor;

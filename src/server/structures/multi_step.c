@@ -68,7 +68,7 @@ struct txn_context {
     uint32_t region_count, block_count, copy_count;
     uint64_t *sum;         /* The new value of each add item. */
     struct step_span *span;
-    struct step_span *held_span; /* Spans that stay locked after a prepare (see struct step_wide). */
+    struct step_span *held_span; /* Spans that stay locked after a prepare (see struct step_arrays). */
     struct step_store *store;
     uint32_t span_count, held_count, store_count;
     bool moved;            /* A lookup is out of date and must be repeated. */
@@ -126,7 +126,7 @@ static enum segment_outcome find_step_block(struct txn_context *context, struct 
     const struct job_step *job = &state->step->job;
     if (is_job(state)) {
         state->number = job->kind == JOB_PUT && !job->number ? ++state->region->last : job->number;
-        jobs_key(state->number, state->key);
+        jobs_encode_key(state->number, state->key);
     }
     enum segment_outcome outcome = (is_append(state) ? event_log_find : dict_lookup_find)(&state->lookup);
     if (outcome != SEGMENT_DONE)
@@ -246,14 +246,14 @@ static uint8_t *eval_items(struct txn_context *context, const uint8_t *bytes)
 static uint32_t used_bytes(const struct step_state *state, const uint8_t *block)
 {
     struct dict_counts counts;
-    struct events_block events;
+    struct events_block_header events;
     if (is_append(state))
         return events_parse_header(block, &events) ? events.end : DICT_BLOCK_BYTES;
-    return dict_count(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
+    return dict_parse_counts(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
 }
 
 /** Queues a step's writes to its block, and applies them to the block's private copy if it has one. */
-static void apply_stores(struct txn_context *context, struct step_state *state, const struct dict_store *stores, uint32_t count)
+static void apply_stores(struct txn_context *context, struct step_state *state, const struct dict_block_write *stores, uint32_t count)
 {
     struct block_state *block = state->block;
     uint32_t end = used_bytes(state, block->current);
@@ -262,7 +262,7 @@ static void apply_stores(struct txn_context *context, struct step_state *state, 
         memcpy(block->copy, block->current, end);
         block->current = block->copy;
     }
-    for (const struct dict_store *store = stores; store < stores + count; store++) {
+    for (const struct dict_block_write *store = stores; store < stores + count; store++) {
         if (block->copy && store->bytes > 0)
             memcpy(block->copy + store->at, store->data, store->bytes);
         if (store->bytes > 0)
@@ -278,18 +278,18 @@ static bool record_long_values(const struct step_state *state, struct dict_value
     return !lookup->dict.has_pieces || long_refs_record(&state->step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
 }
 
-/** Evaluates a queue step. Like the next function, returns DICT_TIDY if a long value keeps the step from proceeding. */
+/** Evaluates a queue step. Like the next function, returns DICT_STALE_DUE_TIME if a long value keeps the step from proceeding. */
 static enum dict_status eval_job(struct txn_context *context, struct step_state *state, uint32_t *refusal)
 {
     struct block_state *block = state->block;
     struct region_state *region = state->region;
     struct jobs_change *change = &state->change.job;
-    const struct jobs_view view = {.dict = &state->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
+    const struct jobs_step_input view = {.dict = &state->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
                                    .now_us = state->lookup.now_us, .started_us = job_queue_started_us(context->executor->node, &region->time)};
     enum dict_status status = jobs_eval_step(&view, &state->step->job, change);
     *refusal = change->block.refusal;
-    if (status != DICT_DONE || !record_long_values(state, NULL, &change->gone))
-        return status == DICT_DONE ? DICT_TIDY : status;
+    if (status != DICT_DONE || !record_long_values(state, NULL, &change->released))
+        return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;
     state->step->encode(state->step, NULL, &change->job);
     apply_stores(context, state, change->block.store, change->block.store_count);
     block->due_us = change->due_us;
@@ -303,8 +303,8 @@ static enum dict_status eval_entry(struct txn_context *context, struct step_stat
     struct dict_step_result answer;
     enum dict_status status = dict_eval_step(state->block->current, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
-    if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.gone))
-        return status == DICT_DONE ? DICT_TIDY : status;
+    if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.released))
+        return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;
     state->step->encode(state->step, &answer, NULL);
     apply_stores(context, state, state->change.dict.store, state->change.dict.store_count);
     return DICT_DONE;
@@ -466,7 +466,7 @@ static enum segment_outcome attempt_steps(void *arg, enum step_retry *retry)
     collect_spans(context);
     struct segment_step step = {.span_count = context->span_count, .answer_bytes = txn->answer_bytes, .store_bytes = store_bytes(txn),
                                 .run = run_transaction, .arg = context};
-    const struct step_wide wide = {context->span, context->store, context->held_span};
+    const struct step_arrays wide = {context->span, context->store, context->held_span};
     struct segment_items items = {.step = &step, .wide = &wide, .answer = txn->answer};
     context->moved = false;
     context->full = NULL;
@@ -485,7 +485,7 @@ static enum step_result run_abort(struct segment_step *step, const uint8_t *byte
 enum segment_outcome multi_step_abort(const struct executor *executor, struct step_txn *txn)
 {
     struct segment_step step = {.run = run_abort};
-    struct segment_items items = {.step = &step, .wide = &(struct step_wide){0}};
+    struct segment_items items = {.step = &step, .wide = &(struct step_arrays){0}};
     return step_txn_submit(executor, txn, &items);
 }
 

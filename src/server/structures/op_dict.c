@@ -170,7 +170,7 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
     struct err err;
     bool found = false;
     enum segment_outcome outcome = dictionary_get(executor, &structure, get->key.data, (uint32_t)get->key.len, &value, &found, &err);
-    if (outcome == SEGMENT_DONE && found && dict_is_long(&value.entry.value))
+    if (outcome == SEGMENT_DONE && found && dict_value_is_long(&value.entry.value))
         outcome = load_long_value(executor, &structure, get, reply, &value, &found, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(node, request, reply, outcome, &err);

@@ -49,7 +49,7 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
         return MCOMP_OK;
     case MCOMP__V1__STEP__STEP_JOB_RETRY:
         set_job_id(from->job_retry->number, from->job_retry->token, step);
-        step->unused = from->job_retry->unused;
+        step->refund_attempt = from->job_retry->unused;
         return parse_delay(from->job_retry->delay_ms, step, err);
     default:
         return MCOMP_UNIMPLEMENTED;

@@ -216,7 +216,7 @@ static void encode(const struct step *step, const struct dict_step_result *answe
     }
     if (dict_step_is_allow(&step->dict)) {
         allowance.allowed = answer->allowed;
-        allowance.left = answer->left;
+        allowance.left = answer->remaining;
         allowance.retry_after_ms = answer->retry_ms;
         result.allowance = &allowance;
     }

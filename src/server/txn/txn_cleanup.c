@@ -204,7 +204,7 @@ static void submit_if_resolved(struct txn_cleanup *cleanup, struct in_doubt_txn 
 /** Returns the owner on whose behalf other nodes are queried, so that a client cannot use this node to affect other users' transactions. */
 static uint64_t owner_of(const struct txn_cleanup *cleanup, uint32_t session)
 {
-    return context_get_default() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
+    return tls_context_get_default() ? txn_sessions_owner(cleanup->node->sessions, session) : 0;
 }
 
 static void send_queries(struct txn_cleanup *cleanup, uint64_t now_ns)

@@ -152,7 +152,7 @@ void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *config, uint32_t self, struct ev_loop *loop, peer_response_cb *answer, void *arg,
                                  struct feed *feed, struct err *err)
 {
-    const struct dialler_callbacks calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed, .peer = calloc(config->nodes, sizeof *peers->peer)};
     if (!peers->peer)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);

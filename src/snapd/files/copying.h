@@ -61,7 +61,7 @@ struct files {
     struct open_file open_file;
     struct offer offer;
     struct fetch fetch;
-    struct copies copies;
+    struct copy_scheduler copies;
     struct past *past;        /* owned */
 };
 

@@ -121,7 +121,7 @@ static void handle_pull(struct files *files, struct task *task)
     struct snapshot_reader *reader;
     struct snapshot_ranges ranges;
     struct err err;
-    (void)snapshot_ranges_of_pull(params, &ranges); /* checked when the request arrived */
+    (void)snapshot_ranges_from_request(params, &ranges); /* checked when the request arrived */
     enum mcomp_status code = files_open(files, params->name, &reader, &err);
     if (code == MCOMP_OK && params->header) {
         task->reply = build_header_reply(reader, task->id);
@@ -318,8 +318,8 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     ev_init(&files->due, due_cb);
     files->due.data = files;
     files->past = past_create(snapd, &files->inbox);
-    copies_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
-    struct dialler_callbacks calls = {.greet = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
+    copy_scheduler_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
+    struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK && !files->past)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

@@ -24,10 +24,10 @@ static void log_outcome(struct files *files, enum copies_outcome outcome, const 
     struct offer *offer = &files->offer;
     char keys[64];
     snprintf(keys, sizeof keys, "node=%" PRIu32, offer->node);
-    if (outcome == COPIES_KEPT) {
+    if (outcome == COPIES_STORED) {
         log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too", offered_name(files));
         offer->failed = false;
-    } else if (outcome == COPIES_FAILED || (outcome == COPIES_GONE && err->code != MCOMP_NOT_FOUND)) { /* NOT_FOUND is normal after retention */
+    } else if (outcome == COPIES_FAILED || (outcome == COPIES_SOURCE_MISSING && err->code != MCOMP_NOT_FOUND)) { /* NOT_FOUND is normal after retention */
         log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files), err->text);
         offer->failed = true;
     }
@@ -40,8 +40,8 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
     log_outcome(files, outcome, err);
     offer->in_progress = false;
     offer->id = 0;
-    copies_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
-    board_post_copies(&files->snapd->board, copies_missing(&files->copies), offer->failed && err ? err->text : "");
+    copy_scheduler_on_result(&files->copies, offer->file, offer->node, outcome, now_ns);
+    board_post_copies(&files->snapd->board, copy_scheduler_count_missing(&files->copies), offer->failed && err ? err->text : "");
 }
 
 /** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
@@ -73,7 +73,7 @@ static void send_offer(struct files *files, uint64_t now_ns)
     if (code == MCOMP_OK)
         code = files_open(files, offered_name(files), &reader, &err);
     if (code != MCOMP_OK) {
-        finish_offer(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_GONE, &err, now_ns);
+        finish_offer(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_SOURCE_MISSING, &err, now_ns);
         return;
     }
     Mcomp__Snapshot__V1__Header header = *snapshot_reader_header(reader);
@@ -99,14 +99,14 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "list", "", &err);
-    copies_set_files(&files->copies, entries, count, now_ns);
+    copy_scheduler_set_files(&files->copies, entries, count, now_ns);
     free(entries);
 }
 
 void offer_on_timer(struct files *files, uint64_t now_ns)
 {
     struct offer *offer = &files->offer;
-    bool leads = atomic_load(&files->leads) && files->copies.wanted > 0;
+    bool leads = atomic_load(&files->leads) && files->copies.target > 0;
     struct err err;
     if (offer->in_progress && now_ns < offer->due_ns)
         return;
@@ -119,9 +119,9 @@ void offer_on_timer(struct files *files, uint64_t now_ns)
         if (atomic_exchange(&files->rescan, false)) {
             if (leads)
                 scan_directory(files, now_ns);
-            board_post_copies(&files->snapd->board, leads ? copies_missing(&files->copies) : 0, leads ? NULL : "");
+            board_post_copies(&files->snapd->board, leads ? copy_scheduler_count_missing(&files->copies) : 0, leads ? NULL : "");
         }
-        if (!leads || !copies_next(&files->copies, now_ns, &offer->file, &offer->node))
+        if (!leads || !copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
             return;
     }
     send_offer(files, now_ns);
@@ -131,7 +131,7 @@ uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
 {
     if (files->offer.in_progress)
         return files->offer.due_ns;
-    return atomic_load(&files->leads) && files->copies.wanted > 0 ? copies_next_ns(&files->copies, now_ns) : UINT64_MAX;
+    return atomic_load(&files->leads) && files->copies.target > 0 ? copy_scheduler_next_due_ns(&files->copies, now_ns) : UINT64_MAX;
 }
 
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)
@@ -139,7 +139,7 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     struct err err;
     files->offer.id = 0;
     if (response->status == MCOMP_UNIMPLEMENTED) {
-        finish_offer(files, COPIES_UNABLE, NULL, now_ns);
+        finish_offer(files, COPIES_UNSUPPORTED, NULL, now_ns);
         return;
     }
     CopyResult *result = NULL;
@@ -150,15 +150,15 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     else if (!result)
         err_set(&err, MCOMP_INTERNAL, "its answer does not match the request");
     if (!result) {
-        finish_offer(files, response->status == MCOMP_DATA_LOSS ? COPIES_GONE : COPIES_FAILED, &err, now_ns);
+        finish_offer(files, response->status == MCOMP_DATA_LOSS ? COPIES_SOURCE_MISSING : COPIES_FAILED, &err, now_ns);
         return;
     }
     if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING)
         files->offer.due_ns = now_ns + POLL_NS;
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT)
-        finish_offer(files, COPIES_KEPT, NULL, now_ns);
+        finish_offer(files, COPIES_STORED, NULL, now_ns);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED)
-        finish_offer(files, COPIES_SHARED, NULL, now_ns);
+        finish_offer(files, COPIES_SAME_DIRECTORY, NULL, now_ns);
     else
         finish_offer(files, COPIES_UNWANTED, NULL, now_ns);
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);

@@ -33,7 +33,8 @@ uint64_t past_since_ns(const struct snapd *snapd)
     struct err ignored;
     if (journal_source_find(&source, snapd->config, snapd->node, &ignored) != MCOMP_OK)
         return 0;
-    return journal_get_past(source.directory, source.name, snapd->config->nodes > 1, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
+    return journal_get_history_start(source.directory, source.name, snapd->config->nodes > 1, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ?
+           since_ns : 0;
 }
 
 /* ---- replies ---- */
@@ -157,7 +158,7 @@ static bool try_reply(struct past *past, struct task *task, uint64_t now_ns, boo
     struct snapshot_ranges ranges;
     struct err err;
     (void)snapshot_is_time(task->request->pull_file->name, &time_ns);
-    (void)snapshot_ranges_of_pull(task->request->pull_file, &ranges);
+    (void)snapshot_ranges_from_request(task->request->pull_file, &ranges);
     const struct timeline_query query = {.utc_ns = time_ns, .relative = task->request->pull_file->relative};
     bool ready = ensure_rebuild(past, query, &ranges, now_ns, &percent, &err);
     if (ready && past->rebuild) {

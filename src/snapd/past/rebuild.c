@@ -20,7 +20,7 @@
 #define LAG_NS UINT64_C(1000000000) /* with journal = "1s", acknowledged changes reach the disk within this time */
 #define MARK_LAG_NS (JOURNAL_MARK_NS + LAG_NS) /* marks, which multi-node grids need, reach the disk within this time */
 
-_Static_assert(SEGMENT_PAST_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
+_Static_assert(PAST_SEGMENT_PART_BYTES == SNAPSHOT_CHUNK_BYTES, "a chunk for each part");
 
 struct rebuild {
     const struct snapd *snapd;   /* borrowed */
@@ -42,7 +42,7 @@ struct rebuild {
     struct journal_mark mark; /* an interval in which the data did not change */
     uint64_t restore_ns;      /* if the data is in the middle of a restore, the time of the block that started it */
     uint64_t last_block_ns;   /* time of the last block that was applied */
-    struct segment_past past;
+    struct past_segment past;
     struct window_store *store; /* owned */
     uint64_t pages;
     struct err err; /* code is MCOMP_OK on success */
@@ -97,9 +97,9 @@ static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *jour
         first_ns = first_ns ? first_ns : block.time_ns;
         rebuild->last_block_ns = block.time_ns;
         update_progress(rebuild, first_ns, block.time_ns);
-        if (segment_past_is_consistent(&rebuild->past))
+        if (past_segment_is_consistent(&rebuild->past))
             rebuild->restore_ns = block.time_ns;
-        code = segment_past_apply(&rebuild->past, block.records, block.bytes, err);
+        code = past_segment_apply(&rebuild->past, block.records, block.bytes, err);
         if (code == MCOMP_OK)
             code = window_store_check(rebuild->store, err);
         if (code != MCOMP_OK)
@@ -113,7 +113,7 @@ static void close_store(struct rebuild *rebuild)
 {
     window_store_close(rebuild->store);
     rebuild->store = NULL;
-    rebuild->past = (struct segment_past){0};
+    rebuild->past = (struct past_segment){0};
 }
 
 static enum mcomp_status refuse_future(const struct rebuild *rebuild, struct err *err)
@@ -134,8 +134,8 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
         return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
     rebuild->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
     if (!by_marks)
-        return time->is_future ? refuse_future(rebuild, err) : journal_open_past(journal, source->directory, source->name, time->steady_ns, err);
-    code = journal_open_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark, is_final, err);
+        return time->is_future ? refuse_future(rebuild, err) : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
+    code = journal_open_at_last_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark, is_final, err);
     if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) { /* also in the future for the leader */
         journal_close(*journal);
         return refuse_future(rebuild, err);
@@ -180,7 +180,7 @@ static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *
 {
     const struct config *config = rebuild->config;
     close_store(rebuild);
-    enum mcomp_status code = segment_past_init(&rebuild->past, journal_get_info(journal)->segment, err);
+    enum mcomp_status code = past_segment_init(&rebuild->past, journal_get_info(journal)->segment, err);
     if (code == MCOMP_OK && (rebuild->past.size != config->segment_size || rebuild->past.nodes != config->nodes))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the journal is of a grid with another segment_size or number of nodes");
     if (code == MCOMP_OK)
@@ -204,9 +204,10 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     if (code == MCOMP_OK)
         code = apply_journal(rebuild, journal, err);
     /* A time during a restore resolves to the last point before the restore, as it does with marks. */
-    while (code == MCOMP_OK && !segment_past_is_consistent(&rebuild->past)) {
+    while (code == MCOMP_OK && !past_segment_is_consistent(&rebuild->past)) {
         rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
-        if (rebuild->config->nodes > 1 || journal_open_past(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns, err) != MCOMP_OK)
+        if (rebuild->config->nodes > 1 || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns,
+                                                               err) != MCOMP_OK)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
                            "under way");
         code = apply_journal(rebuild, journal, err);

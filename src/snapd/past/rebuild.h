@@ -31,7 +31,7 @@ bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query)
 bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent);
 
 /** Sets *store to the result of a finished rebuild. Errors: FAILED_PRECONDITION if there is no journal or the node had no data at that time;
- *  INVALID_ARGUMENT if the time is in the future; RESOURCE_EXHAUSTED if the disk is full; those of journal_find_time() and journal_open_past(). */
+ *  INVALID_ARGUMENT if the time is in the future; RESOURCE_EXHAUSTED if the disk is full; those of journal_find_time() and journal_open_at_time(). */
 MUST_CHECK enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct window_store **store, struct err *err);
 
 /** Returns the effective time of the result for a client that requested `time_ns`. If all nodes report the same time, their results are consistent.

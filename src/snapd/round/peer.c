@@ -234,7 +234,7 @@ void peers_trim(struct peers *peers)
 enum mcomp_status peers_open(struct peers *peers, struct snapd *snapd, struct ev_loop *loop, const struct peers_calls *callbacks, struct err *err)
 {
     const struct config *config = snapd->config;
-    const struct dialler_callbacks calls = {.greet = greet, .frame = frame_cb, .lost = lost_cb, .arg = peers};
+    const struct dialler_callbacks calls = {.build_greeting = greet, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct peers){.snapd = snapd, .config = config, .callbacks = *callbacks};
     peers->peer = calloc(config->nodes, sizeof *peers->peer);
     if (!peers->peer)

@@ -34,7 +34,7 @@ struct runner {
     char file[SNAPSHOT_NAME_BYTES]; /* its name in the directory */
     struct collect collect;
     uint64_t preserved[GRID_NODES_MAX]; /* pages, as each node said last */
-    struct losses losses;           /* that the nodes tell of */
+    struct loss_list losses;        /* that the nodes tell of */
     uint64_t cut_utc_ns;
     char user[SNAPSHOT_USER_BYTES]; /* who asked for the round that runs; empty: not only a user */
     uint64_t file_bytes;            /* so far */

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The steady clock that stamps blocks and bases, and the parts of the header that relate steady times to the wall clock. */
+/* Journal timestamps: the steady clock that stamps blocks and checkpoints, and the header fields that map steady times to wall-clock times. */
 #include <string.h>
 
 #include "base/steady_clock.h"
 #include "base/system_time.h"
 #include "storage/journal/internal.h"
 
-static uint64_t later_of(uint64_t a_ns, uint64_t b_ns)
+static uint64_t max_time(uint64_t a_ns, uint64_t b_ns)
 {
     return a_ns > b_ns ? a_ns : b_ns;
 }
@@ -21,11 +21,11 @@ static bool is_same_boot(const struct journal_clocks *clocks, uint64_t boot_id, 
 uint64_t journal_now(struct journal *journal)
 {
     struct journal_clocks *clocks = &journal->clocks;
-    uint64_t last_ns = later_of(journal->now_ns, journal->last_ns);
+    uint64_t last_ns = max_time(journal->now_ns, journal->last_ns);
     bool measured = true;
     if (!journal->has_clock) {
         uint64_t boot_id = system_boot_id();
-        last_ns = later_of(later_of(last_ns, journal->facts.start[0].since_ns), timeline_newest_ns(&clocks->blocks));
+        last_ns = max_time(max_time(last_ns, journal->info.checkpoints[0].since_ns), timeline_newest_ns(&clocks->blocks));
         measured = is_same_boot(clocks, boot_id, last_ns);
         clocks->boot_id = boot_id;
         journal->has_clock = true;
@@ -64,21 +64,21 @@ void journal_set_mark_timeline(struct journal *journal, const struct timeline *t
 uint64_t journal_get_mark_timeline(const struct journal *journal, struct timeline *timeline)
 {
     *timeline = journal->clocks.marks;
-    return later_of(journal->newest_mark_ns, timeline_newest_ns(timeline));
+    return max_time(journal->newest_mark_ns, timeline_newest_ns(timeline));
 }
 
 enum mcomp_status journal_record_times(struct journal *journal, struct err *err)
 {
-    const struct journal_checkpoint *newest = &journal->facts.start[0];
+    const struct journal_checkpoint *newest = &journal->info.checkpoints[0];
     uint64_t now_ns = journal_now(journal);
     bool begins_serving = newest->base.offset && !newest->served_ns && !journal->paused;
     bool has_first_mark = newest->base.offset && !newest->first_mark_ns && journal->last_mark.first_ns && journal->last_mark.position >= newest->end;
     if (!begins_serving && !has_first_mark && !journal->clocks_changed)
         return MCOMP_OK;
-    struct journal_info facts = journal->facts;
+    struct journal_info info = journal->info;
     if (begins_serving)
-        facts.start[0].served_ns = now_ns;
+        info.checkpoints[0].served_ns = now_ns;
     if (has_first_mark)
-        facts.start[0].first_mark_ns = journal->last_mark.first_ns;
-    return journal_write_info(journal, &facts, err);
+        info.checkpoints[0].first_mark_ns = journal->last_mark.first_ns;
+    return journal_write_info(journal, &info, err);
 }

@@ -9,18 +9,18 @@
 #include "storage/journal/journal.h"
 
 #define JOURNAL_PAGE 4096u /* block lengths are multiples of this */
-#define JOURNAL_FIRST (2 * JOURNAL_PAGE) /* offset of the first block */
+#define JOURNAL_FIRST_BLOCK_AT (2 * JOURNAL_PAGE) /* offset of the first block */
 #define JOURNAL_FORMAT 1u
 #define JOURNAL_HEADER_MAGIC UINT64_C(0x0a314c4e524a434d) /* the bytes "MCJRNL1\n" */
 #define JOURNAL_BLOCK_MAGIC UINT64_C(0x0a314b4c424a434d)  /* the bytes "MCJBLK1\n" */
 
-struct journal_stored_start {
+struct journal_stored_checkpoint {
     uint64_t offset, position, end, since_ns;
-    uint32_t before;
+    uint32_t previous_checksum;
     uint32_t follows_damage;
 };
 
-/** Fields of a base that were added after version 0.3.0. */
+/** Timestamps of a checkpoint, stored separately because version 0.3.0 did not have them. */
 struct journal_stored_times {
     uint64_t served_ns, first_mark_ns;
 };
@@ -30,34 +30,34 @@ struct journal_clocks {
     uint64_t boot_id;       /* id of the boot for which origin_ns is valid */
     uint64_t origin_ns;     /* origin of the steady clock that stamps blocks and bases */
     struct timeline blocks; /* steps of this node's wall clock */
-    struct timeline marks;  /* steps of the wall clocks of the leaders that created the marks */
+    struct timeline marks;  /* steps of the wall clocks of the snapshot leaders, which timestamp the marks */
 };
 
 /** Stored in both of the first two pages. An update writes and syncs one page after the other, so a power cut can tear only one, and either page alone is
  *  current after a completed update. If both are valid, the higher sequence wins. Version 0.3.0 updated only the older page, and left file_bytes zero. */
 struct journal_header {
     uint64_t magic;
-    uint32_t checksum; /* CRC-32C of the rest of the page */
+    uint32_t checksum;          /* CRC-32C of the rest of the page */
     uint32_t format;
-    uint64_t needs;    /* feature bits that a reader must understand; none are defined yet */
-    uint64_t sequence; /* incremented by each update */
+    uint64_t required_features; /* feature bits that a reader must understand; none are defined yet */
+    uint64_t sequence;          /* incremented by each update */
     uint64_t id;
     uint64_t bytes_id;
     uint64_t redo_bytes;
     uint64_t base_offset;
     uint64_t base_position;
     uint64_t base_end;
-    uint32_t base_before;
-    uint32_t ended;
-    uint32_t lags;
+    uint32_t base_previous_checksum;
+    uint32_t outdated;
+    uint32_t may_lag;
     uint32_t padding;
-    uint64_t file_bytes;      /* size of the file; a shorter file was truncated */
-    uint64_t synced_position; /* all records before this position were durable; blocks that end earlier are damaged, not torn */
-    uint64_t synced_ns;       /* when the last of these records was written; only for messages */
+    uint64_t file_bytes;        /* size of the file; a shorter file was truncated */
+    uint64_t synced_position;   /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
+    uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */
     uint8_t unused[392];
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
-    struct journal_stored_start start[JOURNAL_STARTS]; /* all zero in files from development versions */
-    struct journal_stored_times moments[JOURNAL_STARTS];
+    struct journal_stored_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* all zero in files from development versions */
+    struct journal_stored_times checkpoint_times[JOURNAL_CHECKPOINTS];
     struct journal_clocks clocks;
     uint8_t unused_too[112];
 };
@@ -66,24 +66,24 @@ _Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct 
 /** The header of a block. It is followed by records, and padded with zeros to `length`. */
 struct journal_block_header {
     uint64_t magic;
-    uint32_t checksum; /* CRC-32C of the rest of the block */
-    uint32_t before;   /* checksum of the previous block */
-    uint32_t length;   /* length of the block, a multiple of JOURNAL_PAGE */
-    uint32_t bytes;    /* length of the records */
-    uint32_t flags;    /* enum journal_flags; readers refuse a journal with unknown flags */
+    uint32_t checksum;          /* CRC-32C of the rest of the block */
+    uint32_t previous_checksum; /* checksum of the previous block */
+    uint32_t length;            /* length of the block, a multiple of JOURNAL_PAGE */
+    uint32_t bytes;             /* length of the records */
+    uint32_t flags;             /* enum journal_flags; readers refuse a journal with unknown flags */
     uint32_t reserved;
-    uint64_t id;       /* id of the journal; clients do not know it, so their data cannot imitate a block */
+    uint64_t id;                /* id of the journal; clients do not know it, so their data cannot imitate a block */
     uint64_t position;
-    uint64_t promised; /* durable position when the block was written; never inside an unfinished gap */
-    uint64_t time_ns;  /* steady time of the write; never less than in the previous block */
+    uint64_t durable_position;  /* position up to which the journal was durable when this block was written; never inside an unfinished gap */
+    uint64_t time_ns;           /* steady time of the write; never less than in the previous block */
     struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero */
-    uint64_t newest_mark_ns; /* time of the newest mark up to this block; zero in files of version 0.3.0 */
-    uint32_t paused;         /* 1 if the node was not serving clients, as during a restore */
+    uint64_t newest_mark_ns;    /* time of the newest mark up to this block; zero in files of version 0.3.0 */
+    uint32_t paused;            /* 1 if the node was not serving clients, as during a restore */
     uint32_t unused;
 };
 _Static_assert(sizeof(struct journal_block_header) == 128, "format");
 
-#define JOURNAL_FLAGS_KNOWN (JOURNAL_FILL | JOURNAL_FULL | JOURNAL_WRAP)
+#define JOURNAL_FLAGS_KNOWN (JOURNAL_GAP_BEGIN | JOURNAL_GAP_END | JOURNAL_WRAP)
 #define JOURNAL_CHECKED_FROM 12u /* offset of the first checksummed byte, in the header and in a block */
 
 #endif

@@ -6,51 +6,51 @@
 #include "storage/journal/format.h"
 
 #define JOURNAL_PATH_BYTES 4352u
-#define JOURNAL_STAGING (JOURNAL_BLOCK_BYTES + JOURNAL_PAGE) /* size of the largest block, unless it holds one oversized record */
+#define JOURNAL_STAGING_BYTES (JOURNAL_BLOCK_BYTES + JOURNAL_PAGE) /* size of the largest block, unless it holds one oversized record */
 
 /** The read or write cursor of a journal. */
 struct journal_cursor {
     struct journal_location next; /* location of the next block */
-    uint64_t last;             /* offset of the previous block, or 0 */
-    bool fills;                /* the cursor is inside a gap, after FILL and before FULL */
+    uint64_t last; /* offset of the previous block, or 0 */
+    bool in_gap;   /* the cursor is between JOURNAL_GAP_BEGIN and JOURNAL_GAP_END */
 };
 
 struct journal {
     int fd;
-    int direct;                    /* the same file opened with O_DIRECT, or -1 if that is unsupported */
-    uint8_t *staging;              /* owned; aligned buffer of JOURNAL_STAGING bytes for direct I/O */
+    int direct;                      /* the same file opened with O_DIRECT, or -1 if that is unsupported */
+    uint8_t *staging;                /* owned; aligned buffer of JOURNAL_STAGING_BYTES for direct I/O */
     char path[JOURNAL_PATH_BYTES];
-    struct journal_header header;  /* the newest durable header */
-    struct journal_info facts;    /* `header`, decoded */
-    uint32_t header_page;          /* a page that holds `header`; the other one is written first */
-    bool allows_damage;            /* opened for salvage: a truncated file or a doubtful header is no error */
-    uint64_t expected_position;    /* from journal_expect_position() */
-    uint64_t bytes;                /* file size */
-    struct journal_cursor tip;
-    struct journal_cursor synced;     /* `tip` as of the last sync */
-    uint64_t promised;             /* durable position; a replay that stops earlier has found damage */
-    uint64_t fresh;                /* from this offset on, the file may be allocated but unwritten */
-    uint64_t last_ns;              /* time of the last block that was read, or written with records */
-    uint64_t lost_position, lost_ns; /* after DATA_LOSS: the end and the time of the newest block known to have existed */
-    uint64_t read;                 /* total length of the blocks read, to detect a cycle */
-    bool is_past;                  /* opened read-only, while another process may write */
-    uint64_t until_ns;             /* reading stops at the first block after this time; UINT64_MAX for no limit */
-    bool is_over;                  /* reading has stopped at until_ns */
-    uint64_t until_position;       /* reading stops at this position; UINT64_MAX for no limit */
+    struct journal_header header;    /* the newest durable header */
+    struct journal_info info;        /* `header`, decoded */
+    uint32_t header_page;            /* index of a header page that is known to be current; an update writes the other page first */
+    bool allows_damage;              /* opened for salvage, so a truncated file or a possibly outdated header is not an error */
+    uint64_t expected_position;      /* position that the journal must reach; set by journal_expect_position() */
+    uint64_t bytes;                  /* file size */
+    struct journal_cursor cursor;
+    struct journal_cursor synced;    /* `cursor` as of the last sync */
+    uint64_t durable_position;       /* a replay that stops before this position has found damage */
+    uint64_t unwritten_offset;       /* from this offset on, the file may be allocated but unwritten */
+    uint64_t last_ns;                /* time of the last block that was read, or written with records */
+    uint64_t lost_position, lost_ns; /* after DATA_LOSS: end position and time of the newest block that is known to have existed */
+    uint64_t read;                   /* total length of the blocks read, to detect a cycle */
+    bool is_read_only;               /* opened read-only, while another process may write */
+    uint64_t until_ns;               /* reading stops at the first block after this time; UINT64_MAX for no limit */
+    bool reached_limit;              /* reading has stopped at until_ns */
+    uint64_t until_position;         /* reading stops at this position; UINT64_MAX for no limit */
     struct journal_mark mark[JOURNAL_MARKS]; /* marks for the next block */
     uint32_t marks;
-    struct journal_mark last_mark; /* the last mark that was appended successfully */
-    uint64_t newest_mark_ns;       /* copied to the next block */
-    bool paused;                   /* copied to the next block */
-    struct journal_clocks clocks;  /* current values, written with each header */
-    bool clocks_changed;           /* `clocks` differs from the header on disk */
-    bool has_clock;                /* journal_now() has been called */
-    uint64_t now_ns;               /* last result of journal_now() */
+    struct journal_mark last_mark;   /* the last mark that was appended successfully */
+    uint64_t newest_mark_ns;         /* time of the newest mark; copied into the next block's header */
+    bool paused;                     /* the node is not serving clients; copied into the next block's header */
+    struct journal_clocks clocks;    /* current values, written with each header */
+    bool clocks_changed;             /* `clocks` differs from the header on disk */
+    bool has_clock;                  /* journal_now() has been called */
+    uint64_t now_ns;                 /* last result of journal_now() */
     /* Read buffer. */
-    bool unbuffered;               /* read only the bytes that are needed */
-    uint8_t *buffer;               /* owned */
-    uint64_t buffer_bytes;         /* capacity of `buffer` */
-    uint64_t buffer_at, buffer_end; /* range of the file that is in `buffer` */
+    bool unbuffered;                 /* read only the bytes that are needed */
+    uint8_t *buffer;                 /* owned */
+    uint64_t buffer_bytes;           /* capacity of `buffer` */
+    uint64_t buffer_at, buffer_end;  /* range of the file that is in `buffer` */
 };
 
 /** Reads exactly `bytes`. Returns false and sets errno on failure, to EIO if the file is too short. */
@@ -60,16 +60,17 @@ bool journal_pread(int fd, void *to, size_t bytes, uint64_t offset);
 MUST_CHECK enum mcomp_status journal_read_header(struct journal *journal, struct err *err);
 
 /** Like journal_open(), but accepts any file with one valid header page. *damage gets the error that journal_open() would have returned, or MCOMP_OK. */
-MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *folder, const char *name, struct err *damage, struct err *err);
+MUST_CHECK enum mcomp_status journal_open_damaged(struct journal **journal, const char *directory, const char *name, struct err *damage, struct err *err);
 
 /** Opens the file without locking it, and reads its header. Errors: as journal_open(). */
-MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, const char *folder, const char *name, struct err *err);
+MUST_CHECK enum mcomp_status journal_open_read_only(struct journal **journal, const char *directory, const char *name, struct err *err);
 
 /** Appends a block of another journal, with its flags, time and marks. Errors: as journal_append(). */
 MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err);
 
-/** Sets *found to the valid block that continues the chain at `place`, or NULL. It is valid until the next call. Errors: UNIMPLEMENTED; those of read(2). */
-MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *place, const struct journal_block_header **found,
+/** Sets *found to the block at `location` if it is valid and follows the previous block, else to NULL. The pointer is valid until the next call.
+ *  Errors: UNIMPLEMENTED; those of read(2). */
+MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
                                           struct err *err);
 
 /** Discards the read buffer, so that the next read sees the current file. */
@@ -82,6 +83,6 @@ static inline void journal_drop_buffer(struct journal *journal)
 void journal_rewind(struct journal *journal);
 
 /** Returns the location of the block that follows `block`. */
-struct journal_location journal_location_after(const struct journal_location *place, const struct journal_block_header *block);
+struct journal_location journal_location_after(const struct journal_location *location, const struct journal_block_header *block);
 
 #endif

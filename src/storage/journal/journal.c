@@ -20,7 +20,7 @@
 #include "storage/journal/internal.h"
 
 #define AHEAD_PAGES 256u /* pages that are zeroed at once ahead of the cursor */
-#define AHEAD_BLOCK_BYTES (64u << 10) /* only blocks up to this length trigger that */
+#define AHEAD_BLOCK_BYTES (64u << 10) /* only blocks up to this length trigger zeroing ahead of the cursor */
 
 static const uint8_t zeros[JOURNAL_PAGE];
 
@@ -74,7 +74,7 @@ static bool write_parts(int fd, struct iovec *parts, int count, uint64_t offset)
 static bool write_pages(struct journal *journal, struct iovec *parts, int count, size_t bytes, uint64_t offset)
 {
     struct iovec staged = {journal->staging, 0};
-    if (journal->direct < 0 || bytes > JOURNAL_STAGING)
+    if (journal->direct < 0 || bytes > JOURNAL_STAGING_BYTES)
         return write_parts(journal->fd, parts, count, offset);
     for (int i = 0; i < count; i++) {
         if (parts[i].iov_len == 0) /* iov_base may be NULL */
@@ -87,7 +87,7 @@ static bool write_pages(struct journal *journal, struct iovec *parts, int count,
         return true;
     if (errno != EINVAL)
         return false;
-    close(journal->direct); /* the file system has stricter alignment rules */
+    close(journal->direct); /* direct I/O failed because the file system needs stricter alignment, so stop using it */
     journal->direct = -1;
     return write_parts(journal->fd, parts, count, offset);
 }
@@ -108,57 +108,57 @@ static uint32_t header_checksum(const struct journal_header *header)
     return crc32c(0, (const uint8_t *)header + JOURNAL_CHECKED_FROM, sizeof *header - JOURNAL_CHECKED_FROM);
 }
 
-static void encode_header(struct journal_header *header, const struct journal_info *facts, uint64_t sequence)
+static void encode_header(struct journal_header *header, const struct journal_info *info, uint64_t sequence)
 {
     memset(header, 0, sizeof *header);
     header->magic = JOURNAL_HEADER_MAGIC;
     header->format = JOURNAL_FORMAT;
     header->sequence = sequence;
-    header->id = facts->id;
-    header->bytes_id = facts->bytes_id;
-    header->redo_bytes = facts->redo_bytes;
-    header->base_offset = facts->base.offset;
-    header->base_position = facts->base.position;
-    header->base_before = facts->base.before;
-    header->base_end = facts->base_end;
-    header->ended = facts->ended;
-    header->lags = facts->lags;
-    for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
-        const struct journal_checkpoint *start = &facts->start[i];
-        header->start[i] = (struct journal_stored_start){.offset = start->base.offset,
+    header->id = info->id;
+    header->bytes_id = info->bytes_id;
+    header->redo_bytes = info->redo_bytes;
+    header->base_offset = info->base.offset;
+    header->base_position = info->base.position;
+    header->base_previous_checksum = info->base.previous_checksum;
+    header->base_end = info->base_end;
+    header->outdated = info->outdated;
+    header->may_lag = info->may_lag;
+    for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
+        const struct journal_checkpoint *start = &info->checkpoints[i];
+        header->checkpoints[i] = (struct journal_stored_checkpoint){.offset = start->base.offset,
                                                          .position = start->base.position,
                                                          .end = start->end,
                                                          .since_ns = start->since_ns,
-                                                         .before = start->base.before,
+                                                         .previous_checksum = start->base.previous_checksum,
                                                          .follows_damage = start->follows_damage};
-        header->moments[i] = (struct journal_stored_times){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
+        header->checkpoint_times[i] = (struct journal_stored_times){.served_ns = start->served_ns, .first_mark_ns = start->first_mark_ns};
     }
-    memcpy(header->segment, facts->segment, sizeof header->segment);
+    memcpy(header->segment, info->segment, sizeof header->segment);
 }
 
 static void decode_header(struct journal *journal)
 {
     const struct journal_header *header = &journal->header;
-    struct journal_info *facts = &journal->facts;
-    *facts = (struct journal_info){.id = header->id,
+    struct journal_info *info = &journal->info;
+    *info = (struct journal_info){.id = header->id,
                                     .bytes_id = header->bytes_id,
                                     .redo_bytes = header->redo_bytes,
-                                    .base = {header->base_offset, header->base_position, header->base_before},
+                                    .base = {header->base_offset, header->base_position, header->base_previous_checksum},
                                     .base_end = header->base_end,
-                                    .ended = header->ended != 0,
-                                    .lags = header->lags != 0};
-    for (uint32_t i = 0; i < JOURNAL_STARTS; i++) {
-        const struct journal_stored_start *start = &header->start[i];
-        facts->start[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->before},
+                                    .outdated = header->outdated != 0,
+                                    .may_lag = header->may_lag != 0};
+    for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
+        const struct journal_stored_checkpoint *start = &header->checkpoints[i];
+        info->checkpoints[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->previous_checksum},
                                                  .end = start->end,
                                                  .since_ns = start->since_ns,
-                                                 .served_ns = header->clocks.origin_ns ? header->moments[i].served_ns : start->since_ns,
-                                                 .first_mark_ns = header->moments[i].first_mark_ns,
+                                                 .served_ns = header->clocks.origin_ns ? header->checkpoint_times[i].served_ns : start->since_ns,
+                                                 .first_mark_ns = header->checkpoint_times[i].first_mark_ns,
                                                  .follows_damage = start->follows_damage != 0};
     }
     journal->clocks = header->clocks;
     journal->clocks_changed = false;
-    memcpy(facts->segment, header->segment, sizeof facts->segment);
+    memcpy(info->segment, header->segment, sizeof info->segment);
 }
 
 static bool write_header_page(const struct journal *journal, struct journal_header *header, uint32_t page)
@@ -168,15 +168,15 @@ static bool write_header_page(const struct journal *journal, struct journal_head
 }
 
 /** Writes both pages, starting with the one that may be outdated or damaged. */
-static enum mcomp_status write_header(struct journal *journal, const struct journal_info *facts, uint64_t sequence, struct err *err)
+static enum mcomp_status write_header(struct journal *journal, const struct journal_info *info, uint64_t sequence, struct err *err)
 {
     const struct journal_header *old = &journal->header;
-    bool advances = journal->promised > old->synced_position;
+    bool advances = journal->durable_position > old->synced_position;
     struct journal_header header;
-    encode_header(&header, facts, sequence);
+    encode_header(&header, info, sequence);
     header.clocks = journal->clocks;
     header.file_bytes = journal->bytes;
-    header.synced_position = advances ? journal->promised : old->synced_position;
+    header.synced_position = advances ? journal->durable_position : old->synced_position;
     header.synced_ns = advances && journal->last_ns ? journal->last_ns : old->synced_ns;
     header.checksum = header_checksum(&header);
     bool written = write_header_page(journal, &header, !journal->header_page);
@@ -198,7 +198,7 @@ static bool is_valid_header(const struct journal_header *header)
 
 static bool is_block_offset(const struct journal *journal, uint64_t offset)
 {
-    return offset >= JOURNAL_FIRST && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
+    return offset >= JOURNAL_FIRST_BLOCK_AT && offset % JOURNAL_PAGE == 0 && offset <= journal->bytes - JOURNAL_PAGE;
 }
 
 /** Returns true if the valid page may be older than the invalid one. That is possible only in files last written by version 0.3.0. */
@@ -219,15 +219,15 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
     journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
     journal->header = pages[journal->header_page];
-    if (header->format != JOURNAL_FORMAT || header->needs)
+    if (header->format != JOURNAL_FORMAT || header->required_features)
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
-                       header->format, header->needs);
+                       header->format, header->required_features);
     decode_header(journal);
     if (journal->allows_damage)
         return MCOMP_OK;
-    if (!valid[!journal->header_page] && !journal->is_past && may_be_outdated(header, &pages[!journal->header_page]))
+    if (!valid[!journal->header_page] && !journal->is_read_only && may_be_outdated(header, &pages[!journal->header_page]))
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged, and its second copy may be outdated", journal->path);
-    if (!journal->is_past && journal->bytes < header->file_bytes)
+    if (!journal->is_read_only && journal->bytes < header->file_bytes)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it was truncated from %" PRIu64 " to %" PRIu64 " bytes", journal->path,
                        header->file_bytes, journal->bytes);
     if (header->id == 0 || (header->base_offset != 0 && !is_block_offset(journal, header->base_offset)))
@@ -242,7 +242,7 @@ uint64_t journal_recorded_position(const struct journal *journal)
 
 uint64_t journal_durable_position(const struct journal *journal)
 {
-    return journal->promised;
+    return journal->durable_position;
 }
 
 enum mcomp_status journal_expect_position(struct journal *journal, uint64_t position, struct err *err)
@@ -271,21 +271,21 @@ enum mcomp_status journal_verify_file(const struct journal *journal, struct err 
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *facts, struct err *err)
+enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *info, struct err *err)
 {
-    MC_ASSERT(facts->id == journal->facts.id && (facts->base.offset == 0 || is_block_offset(journal, facts->base.offset)));
-    return write_header(journal, facts, journal->header.sequence + 1, err);
+    MC_ASSERT(info->id == journal->info.id && (info->base.offset == 0 || is_block_offset(journal, info->base.offset)));
+    return write_header(journal, info, journal->header.sequence + 1, err);
 }
 
-void journal_info_add_base(struct journal_info *facts, const struct journal_checkpoint *start)
+void journal_info_add_base(struct journal_info *info, const struct journal_checkpoint *start)
 {
-    memmove(&facts->start[1], &facts->start[0], sizeof facts->start - sizeof facts->start[0]);
-    facts->start[0] = *start;
+    memmove(&info->checkpoints[1], &info->checkpoints[0], sizeof info->checkpoints - sizeof info->checkpoints[0]);
+    info->checkpoints[0] = *start;
 }
 
 const struct journal_info *journal_get_info(const struct journal *journal)
 {
-    return &journal->facts;
+    return &journal->info;
 }
 
 /* ---- space ---- */
@@ -293,10 +293,10 @@ const struct journal_info *journal_get_info(const struct journal *journal)
 /** Returns the offset of the first retained block. */
 static uint64_t retained_offset(const struct journal *journal)
 {
-    return journal->facts.base.offset ? journal->facts.base.offset : JOURNAL_FIRST;
+    return journal->info.base.offset ? journal->info.base.offset : JOURNAL_FIRST_BLOCK_AT;
 }
 
-/** Returns true if a block fits with a page to spare. That page holds a WRAP block, and keeps a full ring from looking empty. */
+/** Returns true if a block fits with a page to spare. The spare page is for a JOURNAL_WRAP block, and keeps a full ring from looking empty. */
 static bool block_fits(const struct journal *journal, uint64_t offset, uint64_t length)
 {
     uint64_t kept = retained_offset(journal), limit = offset >= kept ? journal->bytes : kept;
@@ -305,13 +305,13 @@ static bool block_fits(const struct journal *journal, uint64_t offset, uint64_t 
 
 uint64_t journal_bytes(const struct journal *journal)
 {
-    return journal->bytes - JOURNAL_FIRST;
+    return journal->bytes - JOURNAL_FIRST_BLOCK_AT;
 }
 
 uint64_t journal_free_bytes(const struct journal *journal)
 {
-    uint64_t kept = retained_offset(journal), at = journal->tip.next.offset;
-    uint64_t room = at >= kept ? journal->bytes - at + kept - JOURNAL_FIRST : kept - at;
+    uint64_t kept = retained_offset(journal), at = journal->cursor.next.offset;
+    uint64_t room = at >= kept ? journal->bytes - at + kept - JOURNAL_FIRST_BLOCK_AT : kept - at;
     return room > 2 * JOURNAL_PAGE ? room - 2 * JOURNAL_PAGE : 0;
 }
 
@@ -343,22 +343,24 @@ static enum mcomp_status grow_file(struct journal *journal, uint64_t bytes, stru
     enum mcomp_status code = allocate_file(journal->fd, journal->path, journal->bytes, bytes, err);
     if (code != MCOMP_OK)
         return code;
-    if (!sync_file(journal->fd)) /* the header must never claim more than the file has */
+    if (!sync_file(journal->fd)) /* sync first: the header must never record a larger size than the file has */
         return err_sys(err, errno, "extend %s", journal->path);
     journal->bytes = bytes;
-    return journal_write_info(journal, &journal->facts, err);
+    return journal_write_info(journal, &journal->info, err);
 }
 
-/** The records from the newest base on lie before `bytes`. Bases from an earlier lap of the ring depend on the end of the file, and are dropped with it. */
+/** Truncates the file to `bytes`. The newest checkpoint and all later records must be before that offset. Older checkpoints whose records wrap around
+ *  the end of the ring are dropped. */
 static enum mcomp_status shrink_file(struct journal *journal, uint64_t bytes, struct err *err)
 {
-    struct journal_info facts = journal->facts;
+    struct journal_info info = journal->info;
     uint32_t kept = 1;
-    while (kept < JOURNAL_STARTS && facts.start[kept].base.offset != 0 && facts.start[kept].base.offset <= facts.start[kept - 1].base.offset)
+    while (kept < JOURNAL_CHECKPOINTS && info.checkpoints[kept].base.offset != 0 &&
+           info.checkpoints[kept].base.offset <= info.checkpoints[kept - 1].base.offset)
         kept++;
-    memset(facts.start + kept, 0, (JOURNAL_STARTS - kept) * sizeof facts.start[0]);
+    memset(info.checkpoints + kept, 0, (JOURNAL_CHECKPOINTS - kept) * sizeof info.checkpoints[0]);
     journal->bytes = bytes;
-    enum mcomp_status code = journal_write_info(journal, &facts, err);
+    enum mcomp_status code = journal_write_info(journal, &info, err);
     if (code == MCOMP_OK && ftruncate(journal->fd, (off_t)bytes) != 0)
         return err_sys(err, errno, "make %s shorter", journal->path);
     return code;
@@ -370,38 +372,38 @@ enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN);
     if (bytes > journal->bytes)
         return grow_file(journal, bytes, err);
-    bool wrapped = journal->tip.next.offset < retained_offset(journal);
-    if (bytes == journal->bytes || wrapped || journal->tip.next.offset + JOURNAL_PAGE > bytes)
-        return MCOMP_OK; /* a later start may find the ring in a better position */
+    bool wrapped = journal->cursor.next.offset < retained_offset(journal);
+    if (bytes == journal->bytes || wrapped || journal->cursor.next.offset + JOURNAL_PAGE > bytes)
+        return MCOMP_OK; /* the retained blocks are in the way; try to shrink again at the next start */
     return shrink_file(journal, bytes, err);
 }
 
 /* ---- writing ---- */
 
-struct journal_location journal_location_after(const struct journal_location *place, const struct journal_block_header *block)
+struct journal_location journal_location_after(const struct journal_location *location, const struct journal_block_header *block)
 {
-    return (struct journal_location){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST : place->offset + block->length,
-                                  .position = place->position + block->bytes,
-                                  .before = block->checksum};
+    return (struct journal_location){.offset = block->flags & JOURNAL_WRAP ? JOURNAL_FIRST_BLOCK_AT : location->offset + block->length,
+                                  .position = location->position + block->bytes,
+                                  .previous_checksum = block->checksum};
 }
 
-/** Writes a block at the tip, where there must be space for it. Fills in the fields of *block that link it into this journal. */
+/** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this journal. */
 static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records)
 {
     size_t rest = block->length - sizeof *block - block->bytes;
-    block->before = journal->tip.next.before;
-    block->id = journal->facts.id;
-    block->position = journal->tip.next.position;
-    block->promised = journal->promised;
+    block->previous_checksum = journal->cursor.next.previous_checksum;
+    block->id = journal->info.id;
+    block->position = journal->cursor.next.position;
+    block->durable_position = journal->durable_position;
     block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
     block->checksum = crc32c(crc32c(block->checksum, records, block->bytes), zeros, rest);
     struct iovec parts[3] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {(void *)(uintptr_t)zeros, rest}};
-    if (!write_pages(journal, parts, 3, block->length, journal->tip.next.offset))
+    if (!write_pages(journal, parts, 3, block->length, journal->cursor.next.offset))
         return false;
     journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
-    journal->tip.last = journal->tip.next.offset;
-    journal->tip.next = journal_location_after(&journal->tip.next, block);
-    journal->tip.fills = (journal->tip.fills || block->flags & JOURNAL_FILL) && !(block->flags & JOURNAL_FULL);
+    journal->cursor.last = journal->cursor.next.offset;
+    journal->cursor.next = journal_location_after(&journal->cursor.next, block);
+    journal->cursor.in_gap = (journal->cursor.in_gap || block->flags & JOURNAL_GAP_BEGIN) && !(block->flags & JOURNAL_GAP_END);
     return true;
 }
 
@@ -429,7 +431,7 @@ static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *
 /** Drops the blocks since the last sync, and their marks. */
 static void discard_unsynced(struct journal *journal)
 {
-    journal->tip = journal->synced;
+    journal->cursor = journal->synced;
     journal->marks = 0;
     journal->last_mark = (struct journal_mark){0};
 }
@@ -444,17 +446,17 @@ static enum mcomp_status fail_write(struct journal *journal, const char *what, s
 
 /** Writes zeros ahead of the cursor. Syncing an unwritten extent also updates file system metadata and takes twice as long, so this pays that cost once for
  *  many short blocks. */
-static bool write_ahead(struct journal *journal, size_t length)
+static bool write_zeros_ahead(struct journal *journal, size_t length)
 {
     struct iovec parts[AHEAD_PAGES];
-    uint64_t from = journal->tip.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
-    if (from <= journal->fresh || length > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
-        journal->fresh = from > journal->fresh ? from : journal->fresh;
+    uint64_t from = journal->cursor.next.offset, until = from + sizeof zeros * AHEAD_PAGES;
+    if (from <= journal->unwritten_offset || length > AHEAD_BLOCK_BYTES || from < retained_offset(journal) || until > journal->bytes) {
+        journal->unwritten_offset = from > journal->unwritten_offset ? from : journal->unwritten_offset;
         return true;
     }
     for (uint32_t i = 0; i < AHEAD_PAGES; i++)
         parts[i] = (struct iovec){(void *)(uintptr_t)zeros, sizeof zeros};
-    journal->fresh = until;
+    journal->unwritten_offset = until;
     return write_pages(journal, parts, AHEAD_PAGES, sizeof zeros * AHEAD_PAGES, from);
 }
 
@@ -463,20 +465,22 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
     size_t length = (sizeof(struct journal_block_header) + bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
     journal->buffer_end = journal->buffer_at;
-    bool wrap = !block_fits(journal, journal->tip.next.offset, length);
+    bool wrap = !block_fits(journal, journal->cursor.next.offset, length);
     if (wrap &&
-        (journal->tip.next.offset < retained_offset(journal) || retained_offset(journal) == JOURNAL_FIRST || !block_fits(journal, JOURNAL_FIRST, length))) {
+        (journal->cursor.next.offset < retained_offset(journal) || retained_offset(journal) == JOURNAL_FIRST_BLOCK_AT ||
+         !block_fits(journal, JOURNAL_FIRST_BLOCK_AT, length))) {
         journal->marks = 0;
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     }
     (void)journal_now(journal);
-    if (journal->clocks_changed && journal_write_info(journal, &journal->facts, err) != MCOMP_OK) { /* before the block, whose time depends on the timeline */
+    /* Write the header first, since the block's timestamp depends on its timeline. */
+    if (journal->clocks_changed && journal_write_info(journal, &journal->info, err) != MCOMP_OK) {
         discard_unsynced(journal);
         return err->code;
     }
     if (wrap && !write_block(journal, JOURNAL_WRAP, NULL, 0, JOURNAL_PAGE))
         return fail_write(journal, "write to", err);
-    if (!write_block(journal, flags, records, bytes, length) || !write_ahead(journal, length))
+    if (!write_block(journal, flags, records, bytes, length) || !write_zeros_ahead(journal, length))
         return fail_write(journal, "write to", err);
     return MCOMP_OK;
 }
@@ -485,7 +489,7 @@ enum mcomp_status journal_append_copy(struct journal *journal, const struct jour
 {
     struct journal_block_header copy = *block;
     copy.length = (uint32_t)((sizeof copy + copy.bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE);
-    if (!block_fits(journal, journal->tip.next.offset, copy.length))
+    if (!block_fits(journal, journal->cursor.next.offset, copy.length))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail_write(journal, "write to", err);
 }
@@ -501,15 +505,15 @@ enum mcomp_status journal_sync(struct journal *journal, struct err *err)
 {
     if (!sync_file(journal->fd))
         return fail_write(journal, "sync", err);
-    journal->synced = journal->tip;
-    if (!journal->tip.fills)
-        journal->promised = journal->tip.next.position;
+    journal->synced = journal->cursor;
+    if (!journal->cursor.in_gap)
+        journal->durable_position = journal->cursor.next.position;
     return MCOMP_OK;
 }
 
 const struct journal_location *journal_next_location(const struct journal *journal)
 {
-    return &journal->tip.next;
+    return &journal->cursor.next;
 }
 
 uint64_t journal_synced_offset(const struct journal *journal)
@@ -526,15 +530,15 @@ const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32
     return name;
 }
 
-static enum mcomp_status open_file(struct journal **out, const char *folder, const char *name, const char *suffix, int flags, struct err *err)
+static enum mcomp_status open_file(struct journal **out, const char *directory, const char *name, const char *suffix, int flags, struct err *err)
 {
     struct journal *journal = calloc(1, sizeof *journal);
     *out = NULL;
     if (!journal)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    if (snprintf(journal->path, sizeof journal->path, "%s/%s%s", folder, name, suffix) >= (int)sizeof journal->path) {
+    if (snprintf(journal->path, sizeof journal->path, "%s/%s%s", directory, name, suffix) >= (int)sizeof journal->path) {
         free(journal);
-        return err_sys(err, ENAMETOOLONG, "open the journal in %s", folder);
+        return err_sys(err, ENAMETOOLONG, "open the journal in %s", directory);
     }
     journal->fd = open(journal->path, O_RDWR | O_NOFOLLOW | O_CLOEXEC | flags, 0600);
     if (journal->fd < 0) {
@@ -543,7 +547,7 @@ static enum mcomp_status open_file(struct journal **out, const char *folder, con
         return code;
     }
     journal->until_ns = journal->until_position = UINT64_MAX;
-    journal->staging = aligned_alloc(JOURNAL_PAGE, JOURNAL_STAGING);
+    journal->staging = aligned_alloc(JOURNAL_PAGE, JOURNAL_STAGING_BYTES);
     journal->direct = journal->staging ? open(journal->path, O_WRONLY | O_DIRECT | O_NOFOLLOW | O_CLOEXEC) : -1;
     *out = journal;
     return MCOMP_OK;
@@ -561,30 +565,31 @@ static enum mcomp_status lock_file(const struct journal *journal, struct err *er
 
 void journal_rewind(struct journal *journal)
 {
-    const struct journal_location first = {.offset = JOURNAL_FIRST};
-    journal->tip = journal->synced = (struct journal_cursor){.next = journal->facts.base.offset ? journal->facts.base : first};
-    journal->promised = journal->facts.base_end;
+    const struct journal_location first = {.offset = JOURNAL_FIRST_BLOCK_AT};
+    journal->cursor = journal->synced = (struct journal_cursor){.next = journal->info.base.offset ? journal->info.base : first};
+    journal->durable_position = journal->info.base_end;
 }
 
 /** Renames the new file to its final name, replacing any old journal. */
-static enum mcomp_status publish_file(struct journal *journal, const char *folder, const char *name, struct err *err)
+static enum mcomp_status publish_file(struct journal *journal, const char *directory, const char *name, struct err *err)
 {
     char path[JOURNAL_PATH_BYTES];
-    snprintf(path, sizeof path, "%s/%s", folder, name);
+    snprintf(path, sizeof path, "%s/%s", directory, name);
     if (durable_file_publish(journal->path, path, true) != DURABLE_OK)
         return err_sys(err, errno, "make the journal %s", path);
     memcpy(journal->path, path, sizeof path);
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_create(struct journal **out, const char *folder, const char *name, uint64_t bytes, const struct journal_info *facts, struct err *err)
+enum mcomp_status journal_create(struct journal **out, const char *directory, const char *name, uint64_t bytes, const struct journal_info *info,
+                                 struct err *err)
 {
     struct journal *journal;
-    MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && facts->id != 0);
+    MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && info->id != 0);
     *out = NULL;
-    if (!durable_file_create_directory(folder))
-        return err_sys(err, errno, "make the folder %s", folder);
-    enum mcomp_status code = open_file(&journal, folder, name, ".new", O_CREAT, err);
+    if (!durable_file_create_directory(directory))
+        return err_sys(err, errno, "make the folder %s", directory);
+    enum mcomp_status code = open_file(&journal, directory, name, ".new", O_CREAT, err);
     if (code != MCOMP_OK)
         return code;
     journal->bytes = bytes / JOURNAL_PAGE * JOURNAL_PAGE;
@@ -597,9 +602,9 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
     }
     (void)journal_now(journal);
     if (code == MCOMP_OK)
-        code = write_header(journal, facts, 1, err);
+        code = write_header(journal, info, 1, err);
     if (code == MCOMP_OK)
-        code = publish_file(journal, folder, name, err);
+        code = publish_file(journal, directory, name, err);
     if (code != MCOMP_OK) {
         (void)unlink(journal->path);
         journal_close(journal);
@@ -611,18 +616,18 @@ enum mcomp_status journal_create(struct journal **out, const char *folder, const
 }
 
 /** Opens a journal. If `damage` is NULL, a damaged file is an error. */
-static enum mcomp_status open_existing(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
+static enum mcomp_status open_existing(struct journal **out, const char *directory, const char *name, struct err *damage, struct err *err)
 {
     struct journal *journal;
     struct stat st;
     *out = NULL;
-    enum mcomp_status code = open_file(&journal, folder, name, "", 0, err);
+    enum mcomp_status code = open_file(&journal, directory, name, "", 0, err);
     if (code != MCOMP_OK)
         return code;
     code = lock_file(journal, err);
     if (code == MCOMP_OK && fstat(journal->fd, &st) != 0)
         code = err_sys(err, errno, "look at the journal %s", journal->path);
-    if (code == MCOMP_OK && (uint64_t)st.st_size < JOURNAL_FIRST + JOURNAL_PAGE)
+    if (code == MCOMP_OK && (uint64_t)st.st_size < JOURNAL_FIRST_BLOCK_AT + JOURNAL_PAGE)
         code = err_set(err, MCOMP_DATA_LOSS, "the journal %s is too short", journal->path);
     if (code == MCOMP_OK) {
         journal->bytes = (uint64_t)st.st_size / JOURNAL_PAGE * JOURNAL_PAGE;
@@ -645,15 +650,15 @@ static enum mcomp_status open_existing(struct journal **out, const char *folder,
     return MCOMP_OK;
 }
 
-enum mcomp_status journal_open(struct journal **out, const char *folder, const char *name, struct err *err)
+enum mcomp_status journal_open(struct journal **out, const char *directory, const char *name, struct err *err)
 {
-    return open_existing(out, folder, name, NULL, err);
+    return open_existing(out, directory, name, NULL, err);
 }
 
-enum mcomp_status journal_open_damaged(struct journal **out, const char *folder, const char *name, struct err *damage, struct err *err)
+enum mcomp_status journal_open_damaged(struct journal **out, const char *directory, const char *name, struct err *damage, struct err *err)
 {
     *damage = (struct err){.code = MCOMP_OK};
-    return open_existing(out, folder, name, damage, err);
+    return open_existing(out, directory, name, damage, err);
 }
 
 void journal_close(struct journal *journal)
@@ -669,12 +674,12 @@ void journal_close(struct journal *journal)
     free(journal);
 }
 
-enum mcomp_status journal_remove(const char *folder, const char *name, struct err *err)
+enum mcomp_status journal_remove(const char *directory, const char *name, struct err *err)
 {
     char path[JOURNAL_PATH_BYTES];
-    if (snprintf(path, sizeof path, "%s/%s", folder, name) >= (int)sizeof path)
-        return err_sys(err, ENAMETOOLONG, "remove the journal in %s", folder);
-    if (unlink(path) == 0 ? !durable_file_sync_directory(folder) : errno != ENOENT)
+    if (snprintf(path, sizeof path, "%s/%s", directory, name) >= (int)sizeof path)
+        return err_sys(err, ENAMETOOLONG, "remove the journal in %s", directory);
+    if (unlink(path) == 0 ? !durable_file_sync_directory(directory) : errno != ENOENT)
         return err_sys(err, errno, "remove the journal %s", path);
     return MCOMP_OK;
 }

@@ -30,23 +30,24 @@ struct journal;
 
 /** The location of a block, in the file and in the stream of records. */
 struct journal_location {
-    uint64_t offset; /* offset in the file, or 0 for no block */
-    uint64_t position; /* total size of all earlier records, since the journal was created */
-    uint32_t before; /* checksum of the previous block */
+    uint64_t offset;            /* offset in the file, or 0 for no block */
+    uint64_t position;          /* total size of all earlier records, since the journal was created */
+    uint32_t previous_checksum; /* checksum of the previous block */
 };
 
-/** A base at which a replay can start. */
+/** A checkpoint: a copy of the whole segment (the base), stored as records, from which a replay can start. */
 struct journal_checkpoint {
     struct journal_location base; /* first block of the base; its offset is 0 in an unused entry */
-    uint64_t end;              /* position after the base's last record */
-    uint64_t since_ns;         /* when the base was completed; it can be used to rebuild any later time */
-    uint64_t served_ns;        /* first time after that at which the node served clients, or 0 if it never did before the next base */
-    uint64_t first_mark_ns;    /* time of the first mark known to follow the base, or 0 */
-    bool follows_damage;       /* a block between the previous base and this one is damaged */
+    uint64_t end;                 /* position after the base's last record */
+    uint64_t since_ns;            /* when the base was completed; any later state can be rebuilt from it */
+    uint64_t served_ns;           /* first time after since_ns at which the node served clients, or 0 if it never did before the next base */
+    uint64_t first_mark_ns;       /* time of the first mark known to follow the base, or 0 */
+    bool follows_damage;          /* a block between the previous base and this one is damaged */
 };
-#define JOURNAL_STARTS 16u
+#define JOURNAL_CHECKPOINTS 16u
 
-/** A point that the journals of all nodes have in common. Consecutive marks are merged if this node did not change between them. */
+/** A mark: a consistent point in the journals of all nodes, to which the grid can roll back. Consecutive marks are merged if this node did not change
+ *  between them. */
 struct journal_mark {
     uint64_t first_ns, last_ns; /* times of the first and last merged mark, by the leader's steady clock; 0 in an unused entry */
     uint64_t position;          /* records from this position on are newer than the mark */
@@ -56,14 +57,14 @@ struct journal_mark {
 
 /** The decoded contents of the file's header. */
 struct journal_info {
-    uint64_t id;         /* random, nonzero id of the journal */
-    uint64_t bytes_id;   /* id of the segment data that the journal belongs to */
-    uint64_t redo_bytes; /* length of the longest possible write */
-    struct journal_location base; /* where a replay starts; the offset is 0 until the first base is complete */
-    uint64_t base_end;   /* position after the base's last record; a replay that stops earlier is incomplete */
-    bool ended;          /* the journal is outdated, because the node has run without it */
-    bool lags;           /* acknowledged changes may be missing at the end */
-    struct journal_checkpoint start[JOURNAL_STARTS]; /* recent bases for reading the past, newest first; older ones may be overwritten */
+    uint64_t id;                  /* random, nonzero id of the journal */
+    uint64_t bytes_id;            /* id of the segment data that the journal belongs to */
+    uint64_t redo_bytes;          /* length of the longest possible write */
+    struct journal_location base; /* first block of the checkpoint at which a replay starts; the offset is 0 until the first one is complete */
+    uint64_t base_end;            /* position after the base's last record; a replay that stops earlier is incomplete */
+    bool outdated;                /* the journal is outdated, because the node has run without it */
+    bool may_lag;                 /* acknowledged changes may be missing at the end */
+    struct journal_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* recent checkpoints, newest first, for reading past data; older ones may be overwritten */
     uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* fixed part of the segment's header, needed to interpret offsets in records */
 };
 
@@ -72,26 +73,26 @@ const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32
 
 /** Creates a durable journal of `bytes` (at least JOURNAL_BYTES_MIN), replacing any existing file. Creates the directory if necessary.
  *  Errors: RESOURCE_EXHAUSTED, with the space needed; those of open(2) and other file calls, with the path. */
-MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *folder, const char *name, uint64_t bytes, const struct journal_info *facts,
+MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *directory, const char *name, uint64_t bytes, const struct journal_info *info,
                                             struct err *err);
 
 /** Opens and locks a journal, and positions it at its newest base, if it has one.
  *  Errors: NOT_FOUND; those of open(2); FAILED_PRECONDITION  another process has it open
  *                                       DATA_LOSS            its header is damaged, or the file is truncated
  *                                       UNIMPLEMENTED        it was written by a later version */
-MUST_CHECK enum mcomp_status journal_open(struct journal **journal, const char *folder, const char *name, struct err *err);
+MUST_CHECK enum mcomp_status journal_open(struct journal **journal, const char *directory, const char *name, struct err *err);
 
 /** Closes and frees the journal. Accepts NULL. */
 void journal_close(struct journal *journal);
 
 /** Deletes the journal. Succeeds if it does not exist. */
-MUST_CHECK enum mcomp_status journal_remove(const char *folder, const char *name, struct err *err);
+MUST_CHECK enum mcomp_status journal_remove(const char *directory, const char *name, struct err *err);
 
 const struct journal_info *journal_get_info(const struct journal *journal);
 
 /** Writes and syncs a new header with the same id. This frees the space before its base. After an error, the disk may have the old or the new header.
  *  Errors: those of write(2) and fsync(2). */
-MUST_CHECK enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *facts, struct err *err);
+MUST_CHECK enum mcomp_status journal_write_info(struct journal *journal, const struct journal_info *info, struct err *err);
 
 /** Returns the durable position recorded in the header. journal_write_info() advances it to journal_durable_position(). */
 uint64_t journal_recorded_position(const struct journal *journal);
@@ -99,15 +100,17 @@ uint64_t journal_recorded_position(const struct journal *journal);
 /** Returns the position that a replay would reach after a power cut. */
 uint64_t journal_durable_position(const struct journal *journal);
 
-/** Declares that the journal once had all records before `position`, as recorded outside the file. If the file has fewer, this call, journal_read() or
- *  journal_resume() fails. Errors: DATA_LOSS, the file is an old copy. */
+/** Declares that the journal must contain all records before `position`, according to a source outside the file. If it does not, this call,
+ *  journal_read() or journal_resume() fails.
+ *  Errors: DATA_LOSS, the file is an old copy. */
 MUST_CHECK enum mcomp_status journal_expect_position(struct journal *journal, uint64_t position, struct err *err);
 
-/** Checks that the next server would find this file. Errors: DATA_LOSS, it was deleted, replaced, truncated or overwritten; those of stat(2) and read(2). */
+/** Checks that the journal's path still leads to this file, intact, so that a restarted server would find it.
+ *  Errors: DATA_LOSS, it was deleted, replaced, truncated or overwritten; those of stat(2) and read(2). */
 MUST_CHECK enum mcomp_status journal_verify_file(const struct journal *journal, struct err *err);
 
 /** Inserts a newly completed base at the front of the list of bases, dropping the oldest. */
-void journal_info_add_base(struct journal_info *facts, const struct journal_checkpoint *start);
+void journal_info_add_base(struct journal_info *info, const struct journal_checkpoint *start);
 
 /** Grows the file, or shrinks it if the retained blocks fit. Drops older bases whose records are cut off. Errors: as journal_create(). */
 MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t bytes, struct err *err);
@@ -115,9 +118,9 @@ MUST_CHECK enum mcomp_status journal_resize(struct journal *journal, uint64_t by
 /* ---- reading ---- */
 
 enum journal_flags {
-    JOURNAL_FILL = 1, /* starts a gap: records that re-create changes which the journal missed, not in their original order */
-    JOURNAL_FULL = 2, /* ends the gap: the journal is complete again after this block */
-    JOURNAL_WRAP = 4  /* internal: the next block is at the start of the ring */
+    JOURNAL_GAP_BEGIN = 1, /* starts a gap: records that replace changes which the journal missed, not in their original order */
+    JOURNAL_GAP_END = 2,   /* ends the gap: the journal is complete again after this block */
+    JOURNAL_WRAP = 4       /* internal: the next block is at the start of the ring */
 };
 
 struct journal_block {
@@ -125,23 +128,24 @@ struct journal_block {
     uint64_t time_ns;       /* when the block was written */
     const uint8_t *records; /* complete records, 8-byte aligned; valid until the next call */
     size_t bytes;           /* length of `records`; may be 0 */
-    bool fills;             /* the block is part of a gap, from FILL to FULL inclusive */
+    bool in_gap;            /* the block is part of a gap, including its first and last block */
     bool paused;            /* the node was not serving clients, as during a restore */
     struct journal_mark mark[JOURNAL_MARKS]; /* marks at positions up to the end of this block */
 };
 
-/** Reads the next block, or sets *end if there is none. A torn block after the last sync counts as the end. A replay never stops inside a gap: without FULL,
- *  the block before FILL is the last. journal_append() continues after the last block read.
- *  Errors: DATA_LOSS if a durable block is damaged; OUT_OF_RANGE if it was overwritten (only with journal_open_past()); those of read(2). */
+/** Reads the next block, or sets *end if there is none. A torn block after the last sync counts as the end. A replay never stops inside a gap: if
+ *  JOURNAL_GAP_END is missing, the block before JOURNAL_GAP_BEGIN is the last. journal_append() continues after the last block read.
+ *  Errors: DATA_LOSS if a durable block is damaged; OUT_OF_RANGE if it was overwritten (only with journal_open_at_time()); those of read(2). */
 MUST_CHECK enum mcomp_status journal_read(struct journal *journal, struct journal_block *block, bool *end, struct err *err);
 
-/* ---- the past ----
+/* ---- reading past data ----
  * These functions may be used by another process while a server writes to the journal. */
 
-/** Sets *since_ns to the wall time from which every point in time can be read. Set `by_marks` if the grid has several nodes. `now_utc_ns` is the
- *  current time of the clock in question: the leader's with `by_marks`, otherwise this machine's.
+/** Sets *since_ns to the earliest wall-clock time from which all later states can be rebuilt. Set `by_marks` if the grid has several nodes. `now_utc_ns`
+ *  is the current time on the leader's clock with `by_marks`, and otherwise on this machine's.
  *  Errors: NOT_FOUND if there is no journal, or no such time yet; as journal_open(). */
-MUST_CHECK enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err);
+MUST_CHECK enum mcomp_status journal_get_history_start(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns,
+                                                       struct err *err);
 
 /** A wall time from a request, translated to the steady time of the journal. */
 struct journal_time {
@@ -152,24 +156,24 @@ struct journal_time {
     bool just_stepped; /* this machine's clock was stepped so recently that the marks may not show it yet */
 };
 
-/** Translates a wall time for journal_open_past(), or with by_marks for journal_open_mark(). `now_utc_ns` is as for journal_get_past().
+/** Translates a wall time for journal_open_at_time(), or with by_marks for journal_open_at_last_mark(). `now_utc_ns` is as for journal_get_history_start().
  *  Errors: as journal_open(), timeline_resolve(). */
-MUST_CHECK enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
+MUST_CHECK enum mcomp_status journal_find_time(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
                                                struct journal_time *time, struct err *err);
 
 /** Opens the journal read-only. journal_read() then returns the blocks from the newest base before `until_ns` up to that time, and journal_get_info() describes
- *  that base. Errors: as journal_get_past(); OUT_OF_RANGE if the journal does not reach back that far. */
-MUST_CHECK enum mcomp_status journal_open_past(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct err *err);
+ *  that base. Errors: as journal_get_history_start(); OUT_OF_RANGE if the journal does not reach back that far. */
+MUST_CHECK enum mcomp_status journal_open_at_time(struct journal **journal, const char *directory, const char *name, uint64_t until_ns, struct err *err);
 
 /** Returns true if journal_read() has stopped at a block after `until_ns`, and false if it has reached the end of the journal. */
 bool journal_has_later_block(const struct journal *journal);
 
-/** Like journal_open_past(), but stops at the last mark at or before `until_ns`, and returns it in *found, with last_ns clamped to `until_ns`. *is_final is
+/** Like journal_open_at_time(), but stops at the last mark at or before `until_ns`, and returns it in *found, with last_ns clamped to `until_ns`. *is_final is
  *  false if a closer mark may not have reached the file yet. Errors: also OUT_OF_RANGE if there is no such mark. */
-MUST_CHECK enum mcomp_status journal_open_mark(struct journal **journal, const char *folder, const char *name, uint64_t until_ns, struct journal_mark *found,
-                                               bool *is_final, struct err *err);
+MUST_CHECK enum mcomp_status journal_open_at_last_mark(struct journal **journal, const char *directory, const char *name, uint64_t until_ns,
+                                                       struct journal_mark *found, bool *is_final, struct err *err);
 
-/** A mark, with the amount of later work that a return to it would lose. */
+/** A mark, and how much later work a rollback to it would lose. */
 struct journal_mark_entry {
     struct journal_mark mark;
     uint64_t later_ns; /* time that the node served from the mark to its last change, or 0 if nothing changed */
@@ -177,18 +181,19 @@ struct journal_mark_entry {
 #define JOURNAL_LISTED_MARKS 16u
 
 /** Lists up to JOURNAL_LISTED_MARKS of the newest marks, newest first. Sets *age_ns to the time from the oldest base that was read to the last change. Reads
- *  the journal from one of its recent bases to the end. Errors: as journal_get_past() and journal_read(). */
-MUST_CHECK enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
+ *  the journal from one of its recent bases to the end. Errors: as journal_get_history_start() and journal_read(). */
+MUST_CHECK enum mcomp_status journal_get_marks(const char *directory, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
                                                uint64_t *age_ns, struct err *err);
 
-/** Like journal_open_past(), but stops at a mark that journal_get_marks() returned. */
-MUST_CHECK enum mcomp_status journal_open_at_mark(struct journal **journal, const char *folder, const char *name, const struct journal_mark *mark,
+/** Like journal_open_at_time(), but stops at a mark that journal_get_marks() returned. */
+MUST_CHECK enum mcomp_status journal_open_at_mark(struct journal **journal, const char *directory, const char *name, const struct journal_mark *mark,
                                                  struct err *err);
 
 /* ---- writing ---- */
 
-/** Resumes writing after a crash of the server. `last` is the previous server's journal_synced_offset(), or 0. Later blocks are ignored, because the page cache
- *  may show data that never reached the disk. The next block must have the flag FILL. Errors: DATA_LOSS if the block is missing; those of read(2). */
+/** Resumes writing after a crash of the server. `last` is the previous server's journal_synced_offset(), or 0. Later blocks are ignored, because the
+ *  page cache may show data that never reached the disk. The next block must have the flag JOURNAL_GAP_BEGIN.
+ *  Errors: DATA_LOSS if the block is missing; those of read(2). */
 MUST_CHECK enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err);
 
 /** Appends a block with the given journal_flags. The block is durable only after journal_sync().
@@ -198,23 +203,24 @@ MUST_CHECK enum mcomp_status journal_append(struct journal *journal, uint32_t fl
 /** Returns the steady time, which stamps new blocks. Call it only after journal_create() or journal_resume(). */
 uint64_t journal_now(struct journal *journal);
 
-/** Returns what this node's wall clock showed at the time of a block or base. 0 stays 0. */
+/** Converts the steady time of a block or checkpoint to this node's wall-clock time. Returns 0 for 0. */
 uint64_t journal_to_utc(const struct journal *journal, uint64_t steady_ns);
 
-/** Returns what the leader's wall clock showed at a mark. */
+/** Converts the steady time of a mark to the leader's wall-clock time. */
 uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns);
 
 /** Sets the `paused` flag for the blocks that follow. */
 void journal_set_paused(struct journal *journal, bool paused);
 
-/** Copies the timeline of the marks, and returns a time that no mark in the journal exceeds. */
+/** Copies the leader's clock history, which applies to marks. Returns an upper bound for the times of all marks in the journal. */
 uint64_t journal_get_mark_timeline(const struct journal *journal, struct timeline *timeline);
 
-/** Replaces the timeline of the marks. It reaches the disk before the next block. */
+/** Replaces the leader's clock history, which applies to marks. It is written to disk before the next block. */
 void journal_set_mark_timeline(struct journal *journal, const struct timeline *timeline);
 
-/** Updates the header if the wall clock was stepped, or the newest base got its first readable moment. Call it at least once a second, when all blocks are
- *  synced. Errors: as journal_write_info(). */
+/** Updates the header if the wall clock was stepped, or if the newest checkpoint now has a time from which it can be read. Call it at least once a
+ *  second, when all blocks are synced.
+ *  Errors: as journal_write_info(). */
 MUST_CHECK enum mcomp_status journal_record_times(struct journal *journal, struct err *err);
 
 /** Adds a mark to the next block. A block holds at most JOURNAL_MARKS. */

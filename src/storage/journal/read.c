@@ -12,7 +12,7 @@
 
 #define READ_BYTES (UINT64_C(8) << 20)  /* size of a read, unless a block is longer */
 #define AHEAD_BYTES (UINT64_C(8) << 20) /* read-ahead that is requested from the kernel */
-#define SEARCH_BYTES (UINT64_C(4) << 20)  /* searched after an invalid block, besides the length of the longest record */
+#define SEARCH_BYTES (UINT64_C(4) << 20)  /* how far to search for valid blocks after an invalid one, in addition to the length of the longest record */
 
 /* ---- blocks ---- */
 
@@ -35,7 +35,7 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         journal->buffer_bytes = length;
     }
     if (!journal_pread(journal->fd, journal->buffer, length, offset)) {
-        length = bytes; /* a bad sector further on must not hide these bytes */
+        length = bytes; /* retry with the exact range, so that a bad sector after it does not fail this read */
         if (!journal_pread(journal->fd, journal->buffer, length, offset))
             return err_sys(err, errno, "read the journal %s", journal->path);
     }
@@ -56,7 +56,7 @@ static enum mcomp_status find_block(struct journal *journal, uint64_t offset, co
         return MCOMP_OK;
     enum mcomp_status code = read_range(journal, offset, JOURNAL_PAGE, &at, err);
     const struct journal_block_header *block = (const void *)at;
-    if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->length % JOURNAL_PAGE == 0 &&
+    if (code == MCOMP_OK && block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id && block->length % JOURNAL_PAGE == 0 &&
         block->length <= journal->bytes - offset && block->length >= sizeof *block && block->bytes <= block->length - sizeof *block)
         *found = block;
     return code;
@@ -79,109 +79,110 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
 
 /* ---- the chain ---- */
 
-enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *place, const struct journal_block_header **found, struct err *err)
+enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
+                                     struct err *err)
 {
-    enum mcomp_status code = load_block(journal, place->offset, found, err);
+    enum mcomp_status code = load_block(journal, location->offset, found, err);
     if (code != MCOMP_OK || !*found)
         return code;
-    if ((*found)->position != place->position || (*found)->before != place->before)
+    if ((*found)->position != location->position || (*found)->previous_checksum != location->previous_checksum)
         *found = NULL;
     else if ((*found)->flags & ~JOURNAL_FLAGS_KNOWN)
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (flags %" PRIx32 ")", journal->path, (*found)->flags);
-    if (*found && (*found)->time_ns > journal->until_ns && place->position >= journal->facts.base_end) {
+    if (*found && (*found)->time_ns > journal->until_ns && location->position >= journal->info.base_end) {
         *found = NULL;
-        journal->is_over = true;
+        journal->reached_limit = true;
     }
     return MCOMP_OK;
 }
 
-static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_location *place, struct err *err)
+static enum mcomp_status fail_damaged(const struct journal *journal, const struct journal_location *location, struct err *err)
 {
     char time[CLOCK_TEXT_BYTES] = "its base";
     if (journal->last_ns)
         clock_format_utc(journal_to_utc(journal, journal->last_ns), time);
-    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, place->offset,
+    return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged at offset %" PRIu64 ": all changes after %s are missing", journal->path, location->offset,
                    time);
 }
 
-/** Sets *truncated if the file ends at or in the block at `place`. The writer always leaves a free page after a block. */
-static enum mcomp_status check_truncation(struct journal *journal, const struct journal_location *place, bool *truncated, struct err *err)
+/** Sets *truncated if the file ends at or in the block at `location`. The writer always leaves a free page after a block. */
+static enum mcomp_status check_truncation(struct journal *journal, const struct journal_location *location, bool *truncated, struct err *err)
 {
     const uint8_t *page;
-    *truncated = place->offset > journal->bytes - JOURNAL_PAGE;
-    enum mcomp_status code = *truncated ? MCOMP_OK : read_range(journal, place->offset, JOURNAL_PAGE, &page, err);
+    *truncated = location->offset > journal->bytes - JOURNAL_PAGE;
+    enum mcomp_status code = *truncated ? MCOMP_OK : read_range(journal, location->offset, JOURNAL_PAGE, &page, err);
     if (code != MCOMP_OK || *truncated)
         return code;
     const struct journal_block_header *block = (const void *)page;
-    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->facts.id && block->position == place->position &&
-                 block->length > journal->bytes - place->offset;
+    *truncated = block->magic == JOURNAL_BLOCK_MAGIC && block->id == journal->info.id && block->position == location->position &&
+                 block->length > journal->bytes - location->offset;
     return MCOMP_OK;
 }
 
-/** Searches the pages from `place` on for blocks that were written after the one at `place`, and raises *durable to the newest position that one of them
- *  calls durable. Blocks that shared a sync promise nothing about each other, so each one that is found extends the search. */
-static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *place, uint64_t *durable, struct err *err)
+/** Searches past `location` for blocks that were written later, and raises *durable to the highest durable position that they record. Blocks from the
+ *  same sync say nothing about each other's durability, so each block that is found extends the search. */
+static enum mcomp_status find_later_blocks(struct journal *journal, const struct journal_location *location, uint64_t *durable, struct err *err)
 {
-    const uint64_t window = SEARCH_BYTES + 2 * journal->facts.redo_bytes, ring = journal->bytes - JOURNAL_FIRST;
+    const uint64_t window = SEARCH_BYTES + 2 * journal->info.redo_bytes, ring = journal->bytes - JOURNAL_FIRST_BLOCK_AT;
     uint64_t until = window;
     for (uint64_t distance = 0; distance < until && distance < ring; distance += JOURNAL_PAGE) {
         const struct journal_block_header *block;
-        enum mcomp_status code = find_block(journal, JOURNAL_FIRST + (place->offset - JOURNAL_FIRST + distance) % ring, &block, err);
+        enum mcomp_status code = find_block(journal, JOURNAL_FIRST_BLOCK_AT + (location->offset - JOURNAL_FIRST_BLOCK_AT + distance) % ring, &block, err);
         if (code != MCOMP_OK)
             return code;
-        if (!block || block->position < place->position)
+        if (!block || block->position < location->position)
             continue;
-        *durable = block->promised > *durable ? block->promised : *durable;
+        *durable = block->durable_position > *durable ? block->durable_position : *durable;
         if (block->position + block->bytes > journal->lost_position) {
             journal->lost_position = block->position + block->bytes;
             journal->lost_ns = block->time_ns;
         }
-        if (journal->is_past && *durable > place->position) /* do not chase a running writer */
+        if (journal->is_read_only && *durable > location->position) /* stop here, or a reader could follow a running writer forever */
             break;
         until = distance + block->length + window;
     }
     return MCOMP_OK;
 }
 
-/** There is no valid block at `place`, so the replay would end at the tip. Returns OK if that can be the torn tail of a power cut, and DATA_LOSS if the
- *  header, a later block or the caller's expectation shows that more had been durable. */
-static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_location *place, struct err *err)
+/** Call when there is no valid block at `location`. Returns OK if that can be a write torn by a power cut. Returns DATA_LOSS if the header, a later
+ *  block or journal_expect_position() shows that the missing data had been durable. */
+static enum mcomp_status check_for_damage(struct journal *journal, const struct journal_location *location, struct err *err)
 {
     const struct journal_header *header = &journal->header;
     uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
     bool truncated;
-    if (journal->is_over)
+    if (journal->reached_limit)
         return MCOMP_OK;
     durable = journal->expected_position > durable ? journal->expected_position : durable;
     journal->lost_position = durable;
     journal->lost_ns = durable == header->synced_position ? header->synced_ns : 0;
-    enum mcomp_status code = check_truncation(journal, place, &truncated, err);
+    enum mcomp_status code = check_truncation(journal, location, &truncated, err);
     if (code == MCOMP_OK)
-        code = find_later_blocks(journal, place, &durable, err);
+        code = find_later_blocks(journal, location, &durable, err);
     if (code != MCOMP_OK)
         return code;
-    return truncated || durable > journal->tip.next.position ? fail_damaged(journal, place, err) : MCOMP_OK;
+    return truncated || durable > journal->cursor.next.position ? fail_damaged(journal, location, err) : MCOMP_OK;
 }
 
-/** Sets *found if the gap that starts at `place` is closed by a FULL block. */
-static enum mcomp_status find_full(struct journal *journal, struct journal_location place, bool *found, struct err *err)
+/** Sets *found if the gap that starts at `location` is closed by a JOURNAL_GAP_END block. */
+static enum mcomp_status find_gap_end(struct journal *journal, struct journal_location location, bool *found, struct err *err)
 {
     uint64_t read = journal->read;
     *found = false;
     for (;;) {
         const struct journal_block_header *block;
-        enum mcomp_status code = journal_load_block(journal, &place, &block, err);
+        enum mcomp_status code = journal_load_block(journal, &location, &block, err);
         if (code != MCOMP_OK)
             return code;
         if (!block)
-            return check_for_damage(journal, &place, err);
-        *found = block->flags & JOURNAL_FULL;
+            return check_for_damage(journal, &location, err);
+        *found = block->flags & JOURNAL_GAP_END;
         if (*found)
             return MCOMP_OK;
-        place = journal_location_after(&place, block);
+        location = journal_location_after(&location, block);
         read += block->length;
         if (read > journal->bytes) /* the chain has a cycle */
-            return fail_damaged(journal, &place, err);
+            return fail_damaged(journal, &location, err);
     }
 }
 
@@ -190,31 +191,31 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
     const struct journal_block_header *block;
     do {
         *end = true;
-        enum mcomp_status code = journal_load_block(journal, &journal->tip.next, &block, err);
+        enum mcomp_status code = journal_load_block(journal, &journal->cursor.next, &block, err);
         if (code == MCOMP_OK && !block)
-            code = check_for_damage(journal, &journal->tip.next, err);
+            code = check_for_damage(journal, &journal->cursor.next, err);
         if (code != MCOMP_OK || !block)
             return code;
-        if (block->flags & JOURNAL_FILL && !journal->tip.fills) {
-            code = find_full(journal, journal->tip.next, &journal->tip.fills, err);
-            if (code == MCOMP_OK && journal->tip.fills)
-                code = journal_load_block(journal, &journal->tip.next, &block, err); /* find_full() has replaced the buffer */
-            if (code != MCOMP_OK || !journal->tip.fills)
+        if (block->flags & JOURNAL_GAP_BEGIN && !journal->cursor.in_gap) {
+            code = find_gap_end(journal, journal->cursor.next, &journal->cursor.in_gap, err);
+            if (code == MCOMP_OK && journal->cursor.in_gap)
+                code = journal_load_block(journal, &journal->cursor.next, &block, err); /* reload the block, since find_gap_end() has replaced the buffer */
+            if (code != MCOMP_OK || !journal->cursor.in_gap)
                 return code;
         }
         journal->read += block ? block->length : 0;
         if (!block || journal->read > journal->bytes)
-            return fail_damaged(journal, &journal->tip.next, err);
-        journal->tip = (struct journal_cursor){.next = journal_location_after(&journal->tip.next, block),
-                                            .last = journal->tip.next.offset,
-                                            .fills = journal->tip.fills && !(block->flags & JOURNAL_FULL)};
-        journal->synced = journal->tip;
-        journal->promised = journal->tip.fills ? journal->promised : journal->tip.next.position;
+            return fail_damaged(journal, &journal->cursor.next, err);
+        journal->cursor = (struct journal_cursor){.next = journal_location_after(&journal->cursor.next, block),
+                                            .last = journal->cursor.next.offset,
+                                            .in_gap = journal->cursor.in_gap && !(block->flags & JOURNAL_GAP_END)};
+        journal->synced = journal->cursor;
+        journal->durable_position = journal->cursor.in_gap ? journal->durable_position : journal->cursor.next.position;
         journal->last_ns = block->time_ns;
         *end = false;
     } while (block->flags & JOURNAL_WRAP);
     *out = (struct journal_block){.position = block->position, .time_ns = block->time_ns, .records = (const uint8_t *)(block + 1), .bytes = block->bytes,
-                                  .fills = block->flags & JOURNAL_FILL, .paused = block->paused != 0};
+                                  .in_gap = block->flags & JOURNAL_GAP_BEGIN, .paused = block->paused != 0};
     memcpy(out->mark, block->mark, sizeof out->mark);
     return MCOMP_OK;
 }
@@ -222,24 +223,24 @@ static enum mcomp_status read_next(struct journal *journal, struct journal_block
 enum mcomp_status journal_read(struct journal *journal, struct journal_block *out, bool *end, struct err *err)
 {
     const struct journal_block_header *base;
-    *end = journal->tip.next.position >= journal->until_position;
+    *end = journal->cursor.next.position >= journal->until_position;
     if (*end)
         return MCOMP_OK;
     enum mcomp_status code = read_next(journal, out, end, err);
     if (code == MCOMP_OK && !*end && out->bytes > journal->until_position - out->position)
         out->bytes = (size_t)(journal->until_position - out->position);
     bool ends = code == MCOMP_OK ? *end : code == MCOMP_DATA_LOSS;
-    if (!ends || !journal->is_past || journal->is_over)
+    if (!ends || !journal->is_read_only || journal->reached_limit)
         return code;
-    journal_drop_buffer(journal); /* the next block may have been written since */
+    journal_drop_buffer(journal); /* the writer may have appended the next block since the buffer was filled */
     code = read_next(journal, out, end, err);
-    if ((code == MCOMP_OK && (!*end || journal->is_over)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
+    if ((code == MCOMP_OK && (!*end || journal->reached_limit)) || (code != MCOMP_OK && code != MCOMP_DATA_LOSS))
         return code;
-    if (code == MCOMP_OK && journal->facts.ended && journal->until_ns != UINT64_MAX)
+    if (code == MCOMP_OK && journal->info.outdated && journal->until_ns != UINT64_MAX)
         return err_set(err, MCOMP_OUT_OF_RANGE, "the journal was switched off, and may lack the changes up to this time: choose an earlier one");
     struct err ignored;
     journal_drop_buffer(journal);
-    if (journal_load_block(journal, &journal->facts.base, &base, &ignored) == MCOMP_OK && base)
+    if (journal_load_block(journal, &journal->info.base, &base, &ignored) == MCOMP_OK && base)
         return code;
     return err_set(err, MCOMP_OUT_OF_RANGE, "the journal needed the room of so old changes just now: try a later time");
 }
@@ -251,14 +252,14 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
         journal_rewind(journal);
         return MCOMP_OK;
     }
-    enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST ? load_block(journal, last, &block, err) : MCOMP_OK;
+    enum mcomp_status code = last % JOURNAL_PAGE == 0 && last >= JOURNAL_FIRST_BLOCK_AT ? load_block(journal, last, &block, err) : MCOMP_OK;
     if (code != MCOMP_OK)
         return code;
-    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST || !block || block->position + block->bytes < journal->expected_position)
+    if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST_BLOCK_AT || !block || block->position + block->bytes < journal->expected_position)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
-    const struct journal_location place = {.offset = last, .position = block->position};
-    journal->tip = journal->synced = (struct journal_cursor){.next = journal_location_after(&place, block), .last = last, .fills = true};
-    journal->promised = block->promised;
+    const struct journal_location location = {.offset = last, .position = block->position};
+    journal->cursor = journal->synced = (struct journal_cursor){.next = journal_location_after(&location, block), .last = last, .in_gap = true};
+    journal->durable_position = block->durable_position;
     journal->now_ns = block->time_ns;
     journal->newest_mark_ns = block->newest_mark_ns;
     return MCOMP_OK;

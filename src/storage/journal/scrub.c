@@ -6,7 +6,7 @@
 
 #include "storage/journal/internal.h"
 
-#define READAHEAD_BYTES (UINT64_C(8) << 20) /* more than the kernel reads ahead */
+#define READAHEAD_BYTES (UINT64_C(8) << 20) /* upper bound for the kernel's read-ahead */
 
 /** Evicts a range from the page cache, so that the next read checks the disk. */
 static void drop_cache(const struct journal *journal, uint64_t offset, uint64_t bytes)
@@ -14,7 +14,7 @@ static void drop_cache(const struct journal *journal, uint64_t offset, uint64_t 
     (void)posix_fadvise(journal->fd, (off_t)offset, (off_t)(bytes + READAHEAD_BYTES), POSIX_FADV_DONTNEED);
 }
 
-/** Advances *next over about `bytes` of blocks, and clears it at the durable position. Returns the offset of a bad block, or 0. */
+/** Verifies about `bytes` of blocks and advances *next, which is cleared at the end of the durable blocks. Returns the offset of a bad block, or 0. */
 static uint64_t verify_blocks(struct journal *journal, struct journal_location *next, uint64_t bytes)
 {
     const struct journal_header *header = &journal->header;
@@ -25,7 +25,7 @@ static uint64_t verify_blocks(struct journal *journal, struct journal_location *
         if (verified >= bytes)
             return 0;
         enum mcomp_status code = journal_load_block(journal, next, &block, &err);
-        if (code != MCOMP_OK && err.sys_errno != EIO) /* says nothing about the file, so try again */
+        if (code != MCOMP_OK && err.sys_errno != EIO) /* this error does not indicate damage, so retry in the next step */
             return 0;
         if (code == MCOMP_OK && block) {
             verified += block->length;
@@ -41,10 +41,10 @@ static uint64_t verify_blocks(struct journal *journal, struct journal_location *
 uint64_t journal_scrub_step(struct journal_scrub *scrub, const char *directory, const char *name, uint64_t bytes)
 {
     struct journal *journal;
-    struct err ignored; /* the writer checks the header and the file's name with journal_verify_file() */
+    struct err ignored; /* errors are ignored here, since the writer checks the header and the path with journal_verify_file() */
     if (journal_open_read_only(&journal, directory, name, &ignored) != MCOMP_OK)
         return 0;
-    const struct journal_location *base = &journal->facts.base;
+    const struct journal_location *base = &journal->info.base;
     if (!scrub->next.offset || scrub->base_position != base->position)
         *scrub = (struct journal_scrub){.base_position = base->position, .next = *base};
     uint64_t start = scrub->next.offset;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the base and the end of a replay for a past time or a mark. A running server may overwrite old bases, so each one is checked before it is used. */
+/* Positions a journal for replaying up to a past time or a mark. A running server may overwrite old checkpoints, so each one is checked before it is used. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -10,21 +10,21 @@
 #include "base/clock.h"
 #include "storage/journal/internal.h"
 
-static enum mcomp_status open_file(struct journal *journal, const char *folder, const char *name, struct err *err)
+static enum mcomp_status open_file(struct journal *journal, const char *directory, const char *name, struct err *err)
 {
     struct stat st;
-    if (snprintf(journal->path, sizeof journal->path, "%s/%s", folder, name) >= (int)sizeof journal->path)
-        return err_sys(err, ENAMETOOLONG, "open the journal in %s", folder);
+    if (snprintf(journal->path, sizeof journal->path, "%s/%s", directory, name) >= (int)sizeof journal->path)
+        return err_sys(err, ENAMETOOLONG, "open the journal in %s", directory);
     journal->fd = open(journal->path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (journal->fd < 0 || fstat(journal->fd, &st) != 0)
         return err_sys(err, errno, "open the journal %s", journal->path);
-    if ((uint64_t)st.st_size < JOURNAL_FIRST + JOURNAL_PAGE)
+    if ((uint64_t)st.st_size < JOURNAL_FIRST_BLOCK_AT + JOURNAL_PAGE)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is too short", journal->path);
     journal->bytes = (uint64_t)st.st_size / JOURNAL_PAGE * JOURNAL_PAGE;
     return journal_read_header(journal, err);
 }
 
-enum mcomp_status journal_open_read_only(struct journal **out, const char *folder, const char *name, struct err *err)
+enum mcomp_status journal_open_read_only(struct journal **out, const char *directory, const char *name, struct err *err)
 {
     struct journal *journal = calloc(1, sizeof *journal);
     *out = NULL;
@@ -32,8 +32,8 @@ enum mcomp_status journal_open_read_only(struct journal **out, const char *folde
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
     journal->fd = journal->direct = -1;
     journal->until_ns = journal->until_position = UINT64_MAX;
-    journal->is_past = true;
-    enum mcomp_status code = open_file(journal, folder, name, err);
+    journal->is_read_only = true;
+    enum mcomp_status code = open_file(journal, directory, name, err);
     if (code == MCOMP_OK)
         *out = journal;
     else
@@ -41,33 +41,33 @@ enum mcomp_status journal_open_read_only(struct journal **out, const char *folde
     return code;
 }
 
-/** Sets *intact if a base and all records after it are still there, given that this holds for the next newer base. */
-static enum mcomp_status check_start(struct journal *journal, uint32_t index, bool *intact, struct err *err)
+/** Sets *intact if a checkpoint and all later records have not been overwritten. The next newer checkpoint must be intact. */
+static enum mcomp_status check_base_intact(struct journal *journal, uint32_t index, bool *intact, struct err *err)
 {
-    const struct journal_location *base = &journal->facts.start[index].base, *newer = index ? &journal->facts.start[index - 1].base : NULL;
+    const struct journal_location *base = &journal->info.checkpoints[index].base, *newer = index ? &journal->info.checkpoints[index - 1].base : NULL;
     const struct journal_block_header *block;
     struct journal_block_header first;
     enum mcomp_status code = journal_load_block(journal, base, &block, err);
     *intact = code == MCOMP_OK && block;
     if (!*intact || !newer || base->offset < newer->offset)
         return code;
-    /* Its records continue at the start of the file. The writer may have wrapped around before it reached this base, and overwritten them. */
-    if (!journal_pread(journal->fd, &first, sizeof first, JOURNAL_FIRST))
+    /* The records after this checkpoint wrap around to the start of the file, where the writer may already have overwritten them. */
+    if (!journal_pread(journal->fd, &first, sizeof first, JOURNAL_FIRST_BLOCK_AT))
         return err_sys(err, errno, "read the journal %s", journal->path);
     *intact = first.position <= newer->position;
     return MCOMP_OK;
 }
 
 /** Opens the file, and sets *count to the number of bases that are not overwritten yet. Errors: NOT_FOUND if there is none. */
-static enum mcomp_status open_reader(struct journal **out, const char *folder, const char *name, uint32_t *count, struct err *err)
+static enum mcomp_status open_reader(struct journal **out, const char *directory, const char *name, uint32_t *count, struct err *err)
 {
     struct journal *journal;
     *out = NULL;
     *count = 0;
-    enum mcomp_status code = journal_open_read_only(&journal, folder, name, err);
-    while (code == MCOMP_OK && *count < JOURNAL_STARTS && journal->facts.start[*count].base.offset) {
+    enum mcomp_status code = journal_open_read_only(&journal, directory, name, err);
+    while (code == MCOMP_OK && *count < JOURNAL_CHECKPOINTS && journal->info.checkpoints[*count].base.offset) {
         bool intact;
-        code = check_start(journal, *count, &intact, err);
+        code = check_base_intact(journal, *count, &intact, err);
         if (code != MCOMP_OK || !intact) /* this base and all older ones are overwritten */
             break;
         ++*count;
@@ -82,18 +82,18 @@ static enum mcomp_status open_reader(struct journal **out, const char *folder, c
     return MCOMP_OK;
 }
 
-/** Makes journal_read() continue at a base. */
+/** Makes journal_read() continue at a checkpoint. */
 static void rewind_to(struct journal *journal, const struct journal_checkpoint *start)
 {
-    journal->facts.base = start->base;
-    journal->facts.base_end = start->end;
+    journal->info.base = start->base;
+    journal->info.base_end = start->end;
     journal->read = 0;
     journal_drop_buffer(journal);
     journal_rewind(journal);
 }
 
 /** Passes the journal to the caller, or closes it after an error. */
-static enum mcomp_status return_reader(struct journal **out, struct journal *journal, enum mcomp_status code)
+static enum mcomp_status return_or_close(struct journal **out, struct journal *journal, enum mcomp_status code)
 {
     *out = code == MCOMP_OK ? journal : NULL;
     if (code != MCOMP_OK)
@@ -103,17 +103,17 @@ static enum mcomp_status return_reader(struct journal **out, struct journal *jou
 
 /* ---- times ---- */
 
-static const struct timeline *timeline_of(const struct journal *journal, bool by_marks)
+static const struct timeline *select_timeline(const struct journal *journal, bool by_marks)
 {
     return by_marks ? &journal->clocks.marks : &journal->clocks.blocks;
 }
 
-/** Returns the first moment that can be read from one of `count` bases, or 0. Version 0.3.0 did not record first marks. */
+/** Returns the earliest time that can be rebuilt from the newest `count` checkpoints, or 0. Version 0.3.0 did not record their first marks. */
 static uint64_t first_readable_time(const struct journal *journal, uint32_t count, bool by_marks)
 {
     uint64_t first_ns = 0;
     while (count > 0 && !first_ns) {
-        const struct journal_checkpoint *start = &journal->facts.start[--count];
+        const struct journal_checkpoint *start = &journal->info.checkpoints[--count];
         first_ns = by_marks && journal->header.clocks.origin_ns ? start->first_mark_ns : start->served_ns;
     }
     return first_ns;
@@ -124,41 +124,41 @@ static enum mcomp_status fail_too_early(const struct journal *journal, uint32_t 
 {
     char since[CLOCK_TEXT_BYTES];
     clock_format_utc(since_utc_ns + 999999999u, since);
-    if (count < JOURNAL_STARTS && journal->facts.start[count].base.offset == 0) /* there never was an older base */
+    if (count < JOURNAL_CHECKPOINTS && journal->info.checkpoints[count].base.offset == 0) /* there never was an older base */
         return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has had all data since %s: choose a time from then on", since);
     return err_set(err, MCOMP_OUT_OF_RANGE, "the journal reaches back to %s: choose a time from then on. A larger journal_size keeps more", since);
 }
 
-enum mcomp_status journal_get_past(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err)
+enum mcomp_status journal_get_history_start(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, uint64_t *since_ns, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
-    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &count, err);
     if (code != MCOMP_OK)
         return code;
-    (void)journal_now(journal); /* the server may not have noticed a step yet */
+    (void)journal_now(journal); /* detect a clock step that the server may not have recorded yet */
     for (uint32_t i = 0; i < count; i++)
-        if (journal->facts.start[i].follows_damage)
+        if (journal->info.checkpoints[i].follows_damage)
             count = i + 1;
-    uint64_t first_ns = journal->facts.ended ? 0 : first_readable_time(journal, count, by_marks);
-    *since_ns = first_ns ? timeline_resolves_since(timeline_of(journal, by_marks), first_ns, now_utc_ns) : 0;
+    uint64_t first_ns = journal->info.outdated ? 0 : first_readable_time(journal, count, by_marks);
+    *since_ns = first_ns ? timeline_earliest_resolvable(select_timeline(journal, by_marks), first_ns, now_utc_ns) : 0;
     if (!*since_ns)
         code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no readable period that reaches to the present", journal->path);
     journal_close(journal);
     return code;
 }
 
-enum mcomp_status journal_find_time(const char *folder, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
+enum mcomp_status journal_find_time(const char *directory, const char *name, bool by_marks, uint64_t now_utc_ns, struct timeline_query query,
                                     struct journal_time *time, struct err *err)
 {
     struct journal *journal;
     uint32_t count;
-    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &count, err);
     if (code != MCOMP_OK)
         return code;
-    const struct timeline *timeline = timeline_of(journal, by_marks);
+    const struct timeline *timeline = select_timeline(journal, by_marks);
     const struct timeline_span *local = journal->clocks.blocks.span;
-    uint64_t now_ns = journal_now(journal); /* the server may not have noticed a step yet */
+    uint64_t now_ns = journal_now(journal); /* detect a clock step that the server may not have recorded yet */
     *time = (struct journal_time){.just_stepped = local[1].from_ns && local[1].shift_ns != local[0].shift_ns && now_ns < local[1].until_ns + JOURNAL_MARK_NS};
     code = timeline_resolve(timeline, query, now_utc_ns, &time->steady_ns, err);
     time->shift_ns = time->steady_ns - query.utc_ns;
@@ -169,25 +169,25 @@ enum mcomp_status journal_find_time(const char *folder, const char *name, bool b
     return code;
 }
 
-enum mcomp_status journal_open_past(struct journal **out, const char *folder, const char *name, uint64_t until_ns, struct err *err)
+enum mcomp_status journal_open_at_time(struct journal **out, const char *directory, const char *name, uint64_t until_ns, struct err *err)
 {
     struct journal *journal;
     uint32_t count, i = 0;
-    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &count, err);
     if (code != MCOMP_OK)
-        return return_reader(out, journal, code);
-    while (i < count && journal->facts.start[i].since_ns > until_ns)
+        return return_or_close(out, journal, code);
+    while (i < count && journal->info.checkpoints[i].since_ns > until_ns)
         i++;
     if (i == count)
-        return return_reader(out, journal, fail_too_early(journal, count, journal_to_utc(journal, journal->facts.start[count - 1].since_ns), err));
-    rewind_to(journal, &journal->facts.start[i]);
+        return return_or_close(out, journal, fail_too_early(journal, count, journal_to_utc(journal, journal->info.checkpoints[count - 1].since_ns), err));
+    rewind_to(journal, &journal->info.checkpoints[i]);
     journal->until_ns = until_ns;
-    return return_reader(out, journal, MCOMP_OK);
+    return return_or_close(out, journal, MCOMP_OK);
 }
 
 bool journal_has_later_block(const struct journal *journal)
 {
-    return journal->is_over;
+    return journal->reached_limit;
 }
 
 /* ---- marks ---- */
@@ -205,7 +205,7 @@ static enum mcomp_status find_mark(struct journal *journal, uint64_t until_ns, s
             *has_later = mark->first_ns > until_ns;
             if (*has_later)
                 return MCOMP_OK;
-            if (mark->first_ns && mark->position >= journal->facts.base_end)
+            if (mark->first_ns && mark->position >= journal->info.base_end)
                 *found = *mark;
         }
     }
@@ -220,18 +220,19 @@ static enum mcomp_status fail_no_mark(const struct journal *journal, uint32_t co
                    "Choose a later time");
 }
 
-enum mcomp_status journal_open_mark(struct journal **out, const char *folder, const char *name, uint64_t until_ns, struct journal_mark *found, bool *is_final,
-                                    struct err *err)
+enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *directory, const char *name, uint64_t until_ns, struct journal_mark *found,
+                                            bool *is_final, struct err *err)
 {
     struct journal *journal;
     const struct journal_checkpoint *start = NULL;
     uint32_t count;
     *found = (struct journal_mark){0};
     *is_final = false;
-    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &count, err);
     for (uint32_t i = 0; code == MCOMP_OK && i < count && !found->first_ns; i++) {
-        start = &journal->facts.start[i];
-        if (i + 1 < count && (start->first_mark_ns ? start->first_mark_ns : start->since_ns) > until_ns) /* an older base leads to the same marks */
+        start = &journal->info.checkpoints[i];
+        /* This checkpoint is too new, and an older one covers the same marks. */
+        if (i + 1 < count && (start->first_mark_ns ? start->first_mark_ns : start->since_ns) > until_ns)
             continue;
         rewind_to(journal, start);
         code = find_mark(journal, until_ns, found, is_final, err);
@@ -244,7 +245,7 @@ enum mcomp_status journal_open_mark(struct journal **out, const char *folder, co
         rewind_to(journal, start);
         journal->until_position = found->position;
     }
-    return return_reader(out, journal, code);
+    return return_or_close(out, journal, code);
 }
 
 /* ---- rolling back to a mark ---- */
@@ -253,7 +254,7 @@ enum mcomp_status journal_open_mark(struct journal **out, const char *folder, co
 struct mark_ring {
     struct journal_mark_entry at[JOURNAL_LISTED_MARKS];
     uint64_t written_ns[JOURNAL_LISTED_MARKS]; /* when the block with each mark was written */
-    uint64_t count;                      /* number of marks added, including overwritten ones */
+    uint64_t count;                            /* number of marks added, including overwritten ones */
 };
 
 static void add_mark(struct mark_ring *ring, const struct journal_mark *mark, uint64_t written_ns)
@@ -265,8 +266,8 @@ static void add_mark(struct mark_ring *ring, const struct journal_mark *mark, ui
     ring->written_ns[at] = written_ns;
 }
 
-/** Collects the marks after the base, and sets *changed_ns to the time of the last client change. Times count from the base, and only while the node was
- *  serving, because clients lose nothing that a restore wrote. */
+/** Collects the marks after the checkpoint, and sets *changed_ns to the time of the last client change. Times are relative to the checkpoint, and
+ *  exclude periods in which the node was not serving, because rolling back a restore's writes loses no client work. */
 static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *ring, uint64_t *changed_ns, struct err *err)
 {
     struct journal_block block, previous = {.paused = true};
@@ -277,12 +278,12 @@ static enum mcomp_status read_marks(struct journal *journal, struct mark_ring *r
         enum mcomp_status code = journal_read(journal, &block, &end, err);
         if (code != MCOMP_OK || end)
             return code;
-        if (!block.paused && !previous.paused && block.time_ns > previous.time_ns && block.position >= journal->facts.base_end)
+        if (!block.paused && !previous.paused && block.time_ns > previous.time_ns && block.position >= journal->info.base_end)
             served_ns += block.time_ns - previous.time_ns;
-        if (block.bytes > 0 && !block.fills && !block.paused)
+        if (block.bytes > 0 && !block.in_gap && !block.paused)
             *changed_ns = served_ns;
         for (uint32_t i = 0; i < JOURNAL_MARKS; i++)
-            if (block.mark[i].first_ns && block.mark[i].position >= journal->facts.base_end)
+            if (block.mark[i].first_ns && block.mark[i].position >= journal->info.base_end)
                 add_mark(ring, &block.mark[i], served_ns);
     }
 }
@@ -299,18 +300,18 @@ static uint32_t copy_marks(const struct mark_ring *ring, uint64_t changed_ns, st
     return count;
 }
 
-enum mcomp_status journal_get_marks(const char *folder, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
+enum mcomp_status journal_get_marks(const char *directory, const char *name, struct journal_mark_entry marks[JOURNAL_LISTED_MARKS], uint32_t *count,
                                     uint64_t *age_ns, struct err *err)
 {
     struct mark_ring ring = {0};
     struct journal *journal;
     uint32_t bases;
     *age_ns = 0;
-    enum mcomp_status code = open_reader(&journal, folder, name, &bases, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &bases, err);
     for (uint32_t i = 0; code == MCOMP_OK && i < bases && ring.count < JOURNAL_LISTED_MARKS; i++) {
         struct mark_ring from_base;
         uint64_t changed_ns;
-        rewind_to(journal, &journal->facts.start[i]);
+        rewind_to(journal, &journal->info.checkpoints[i]);
         code = read_marks(journal, &from_base, &changed_ns, err);
         if (code == MCOMP_DATA_LOSS && i > 0) { /* damage before the newest base does not affect a replay */
             code = MCOMP_OK;
@@ -324,18 +325,18 @@ enum mcomp_status journal_get_marks(const char *folder, const char *name, struct
     return code;
 }
 
-enum mcomp_status journal_open_at_mark(struct journal **out, const char *folder, const char *name, const struct journal_mark *mark, struct err *err)
+enum mcomp_status journal_open_at_mark(struct journal **out, const char *directory, const char *name, const struct journal_mark *mark, struct err *err)
 {
     struct journal *journal;
     uint32_t count, i = 0;
-    enum mcomp_status code = open_reader(&journal, folder, name, &count, err);
+    enum mcomp_status code = open_reader(&journal, directory, name, &count, err);
     if (code != MCOMP_OK)
-        return return_reader(out, journal, code);
-    while (i < count && journal->facts.start[i].end > mark->position)
+        return return_or_close(out, journal, code);
+    while (i < count && journal->info.checkpoints[i].end > mark->position)
         i++;
     if (i == count)
-        return return_reader(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
-    rewind_to(journal, &journal->facts.start[i]);
+        return return_or_close(out, journal, err_set(err, MCOMP_OUT_OF_RANGE, "the journal %s has no base before the mark any more", journal->path));
+    rewind_to(journal, &journal->info.checkpoints[i]);
     journal->until_position = mark->position;
-    return return_reader(out, journal, MCOMP_OK);
+    return return_or_close(out, journal, MCOMP_OK);
 }

@@ -7,8 +7,8 @@
 #include "base/steady_clock.h"
 
 #define SECOND_NS UINT64_C(1000000000)
-#define OVERLAP_NS (2 * SECOND_NS) /* a step is usually noticed within this time */
-#define GAP_NS (10 * SECOND_NS)    /* a shorter unmeasured period is not worth a span */
+#define OVERLAP_NS (2 * SECOND_NS) /* a step of the wall clock is usually detected within this time */
+#define GAP_NS (10 * SECOND_NS)    /* unmeasured periods shorter than this do not get their own span */
 
 static uint32_t count_spans(const struct timeline *timeline)
 {
@@ -51,19 +51,19 @@ uint64_t timeline_to_utc(const struct timeline *timeline, uint64_t steady_ns)
 
 /* ---- finding a time ---- */
 
-/** The wall times at both ends of a span. The newest span ends now. */
-static uint64_t first_utc(const struct timeline_span *span)
+/** These two return the wall-clock time at the start and the end of a span. The newest span ends now. */
+static uint64_t span_first_utc(const struct timeline_span *span)
 {
     return span->from_ns - span->shift_ns;
 }
 
-static uint64_t last_utc(const struct timeline_span *span, uint64_t now_utc_ns)
+static uint64_t span_last_utc(const struct timeline_span *span, uint64_t now_utc_ns)
 {
     return span->until_ns ? span->until_ns - span->shift_ns : now_utc_ns + TIMELINE_AHEAD_NS;
 }
 
-/** Counts back from now. Returns false if that leads into a period whose length was not measured. */
-static bool count_back(const struct timeline *timeline, uint64_t utc_ns, uint64_t *steady_ns)
+/** Resolves a time that was given relative to now. Returns false if it is before a period of unmeasured length, such as a reboot. */
+static bool resolve_relative_time(const struct timeline *timeline, uint64_t utc_ns, uint64_t *steady_ns)
 {
     uint32_t i = 0, count = count_spans(timeline);
     while (i + 1 < count && !timeline->span[i].follows_gap)
@@ -76,14 +76,14 @@ static enum mcomp_status refuse_ambiguous(const struct timeline *timeline, uint6
 {
     uint64_t now_ns = now_utc_ns + timeline->span[0].shift_ns, ignored;
     uint64_t earlier_s = now_ns > earlier_ns ? (now_ns - earlier_ns) / SECOND_NS : 0, later_s = now_ns > later_ns ? (now_ns - later_ns) / SECOND_NS : 0;
-    if (!count_back(timeline, earlier_ns - timeline->span[0].shift_ns, &ignored))
+    if (!resolve_relative_time(timeline, earlier_ns - timeline->span[0].shift_ns, &ignored))
         return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set back, and showed this time before and after a restart: choose another time, or write a time "
                        "after the restart as in @-5min");
     return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set back, and showed this time twice, %" PRIu64 " s ago and %" PRIu64 " s ago: write @-%" PRIu64
                    "s or @-%" PRIu64 "s", earlier_s, later_s, earlier_s, later_s);
 }
 
-/** Resolves a time that no span contains. */
+/** Resolves a wall-clock time that is outside all spans of the timeline. */
 static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64_t utc_ns, uint64_t now_utc_ns, uint64_t *steady_ns, struct err *err)
 {
     const struct timeline_span *span = timeline->span;
@@ -92,13 +92,13 @@ static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64
     if (count == 0 || utc_ns > now_utc_ns)
         return MCOMP_OK;
     for (uint32_t i = 0; i + 1 < count; i++) {
-        if (utc_ns < last_utc(&span[i + 1], now_utc_ns) || utc_ns > first_utc(&span[i]))
+        if (utc_ns < span_last_utc(&span[i + 1], now_utc_ns) || utc_ns > span_first_utc(&span[i]))
             continue;
-        if (span[i].follows_gap) { /* the data stayed as it was at the end of the older span */
+        if (span[i].follows_gap) { /* the node was down, so the data is as at the end of the older span */
             *steady_ns = utc_ns + span[i + 1].shift_ns < span[i].from_ns ? utc_ns + span[i + 1].shift_ns : span[i].from_ns - 1;
             return MCOMP_OK;
         }
-        if (utc_ns >= first_utc(&span[count - 1]))
+        if (utc_ns >= span_first_utc(&span[count - 1]))
             return err_set(err, MCOMP_OUT_OF_RANGE, "the clock was set forward, and skipped this time: say how long ago it was, as in @-5min");
     }
     *steady_ns = (int64_t)(utc_ns + span[count - 1].shift_ns) > 0 ? utc_ns + span[count - 1].shift_ns : 0;
@@ -110,12 +110,12 @@ static enum mcomp_status resolve_outside(const struct timeline *timeline, uint64
 enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timeline_query query, uint64_t now_utc_ns, uint64_t *steady_ns, struct err *err)
 {
     bool found = false;
-    if (query.relative && count_back(timeline, query.utc_ns, steady_ns))
+    if (query.relative && resolve_relative_time(timeline, query.utc_ns, steady_ns))
         return MCOMP_OK;
     for (uint32_t i = 0, count = count_spans(timeline); i < count; i++) {
         const struct timeline_span *span = &timeline->span[i];
         uint64_t candidate_ns = query.utc_ns + span->shift_ns;
-        if (query.utc_ns < first_utc(span) || query.utc_ns > last_utc(span, now_utc_ns))
+        if (query.utc_ns < span_first_utc(span) || query.utc_ns > span_last_utc(span, now_utc_ns))
             continue;
         if (found && !steady_clock_is_near(candidate_ns, *steady_ns))
             return refuse_ambiguous(timeline, candidate_ns, *steady_ns, now_utc_ns, err);
@@ -125,17 +125,17 @@ enum mcomp_status timeline_resolve(const struct timeline *timeline, struct timel
     return found ? MCOMP_OK : resolve_outside(timeline, query.utc_ns, now_utc_ns, steady_ns, err);
 }
 
-uint64_t timeline_resolves_since(const struct timeline *timeline, uint64_t first_ns, uint64_t now_utc_ns)
+uint64_t timeline_earliest_resolvable(const struct timeline *timeline, uint64_t first_ns, uint64_t now_utc_ns)
 {
     const struct timeline_span *span = timeline->span;
-    uint32_t tail = 0, count = count_spans(timeline); /* spans 0 to tail have the same shift */
+    uint32_t tail = 0, count = count_spans(timeline); /* the spans from 0 to `tail` have the same offset from the wall clock */
     while (tail + 1 < count && span[tail + 1].shift_ns == span[0].shift_ns)
         tail++;
     bool has_older = tail + 1 < count || count == TIMELINE_SPANS;
     uint64_t since_ns = (has_older && first_ns < span[tail].from_ns ? span[tail].from_ns : first_ns) - span[0].shift_ns;
     for (uint32_t i = tail + 1; i < count; i++) {
-        uint64_t last_ns = last_utc(&span[i], now_utc_ns);
-        if (first_utc(&span[i]) > now_utc_ns || last_ns < since_ns)
+        uint64_t last_ns = span_last_utc(&span[i], now_utc_ns);
+        if (span_first_utc(&span[i]) > now_utc_ns || last_ns < since_ns)
             continue;
         if (last_ns >= now_utc_ns)
             return 0;

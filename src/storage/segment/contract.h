@@ -13,7 +13,7 @@
 /** Asserts a condition that is too expensive to check in release builds. */
 #define CONTRACT(cond) MC_ASSERT(!MC_DEBUG || (cond))
 
-/** Number of ranges that this thread has locked with segment_hold_try. It must be 0 before sleeping on a semaphore, to avoid self-deadlock. */
+/** Number of ranges that this thread has locked with segment_hold_try(). It must be 0 before sleeping on a semaphore, to avoid self-deadlock. */
 extern _Thread_local uint32_t contract_held;
 
 /** Asserts that an operation's range is inside the segment. */
@@ -29,7 +29,7 @@ static ALWAYS_INLINE enum segment_outcome contract_end(enum segment_outcome outc
     return outcome;
 }
 
-/** Returns true if the writer slot is idle: it is outside the gate and has no pending redo record. */
+/** Returns true if the writer slot is idle: it is not registered at the write gate, and has no pending redo record. */
 static inline bool contract_writer_is_idle(const struct segment *segment, uint32_t writer)
 {
     return atomic_load_explicit(&segment->gate.pass[writer].count, memory_order_relaxed) % 2 == 0 &&
@@ -57,7 +57,7 @@ static inline bool contract_has_session(struct segment *segment, const struct la
     return id->session < segment->sessions.count && pthread_mutex_trylock(&segment->sessions.session[id->session].lock) == EBUSY;
 }
 
-static inline bool contract_lane_is(const struct segment *segment, const struct lane_id *id, enum lane_state state)
+static inline bool contract_lane_has_state(const struct segment *segment, const struct lane_id *id, enum lane_state state)
 {
     struct lane_view view;
     segment_lane_view(segment, id->session, id->lane, &view);

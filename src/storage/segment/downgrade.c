@@ -44,7 +44,7 @@ enum mcomp_status segment_downgrade(const struct segment_options *options, struc
     struct layout_header peeked;
     struct object object;
     uint64_t object_bytes;
-    plan.writers = 1; /* layout_check() does not compare these two */
+    plan.writers = 1; /* layout_check() ignores these two fields, so any valid value will do */
     plan.redo_bytes = PAGE_BYTES;
     enum mcomp_status code = object_open(&object, options->grid, options->node, false, offsetof(struct layout_header, owner_pid), err);
     if (code == MCOMP_NOT_FOUND)

@@ -25,7 +25,7 @@ static void on_sigbus(int signal, siginfo_t *info, void *context)
         raise(signal);
 }
 
-void guard_start(void)
+void guard_install_handler(void)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     struct sigaction action = {.sa_sigaction = on_sigbus, .sa_flags = SA_SIGINFO | SA_ONSTACK}, old;
@@ -37,7 +37,7 @@ void guard_start(void)
 }
 
 /** Not inlined, so that it cannot modify registers of the function that calls sigsetjmp(). */
-static __attribute__((noinline)) void copy(void *to, const void *shared, size_t bytes)
+static __attribute__((noinline)) void copy_noinline(void *to, const void *shared, size_t bytes)
 {
     copy_out(to, shared, bytes);
 }
@@ -50,7 +50,7 @@ bool guard_copy_out(void *to, const void *shared, size_t bytes)
     }
     atomic_store_explicit(&guarded, true, memory_order_relaxed);
     atomic_signal_fence(memory_order_seq_cst);
-    copy(to, shared, bytes);
+    copy_noinline(to, shared, bytes);
     atomic_signal_fence(memory_order_seq_cst);
     atomic_store_explicit(&guarded, false, memory_order_relaxed);
     return true;

@@ -8,7 +8,7 @@
 
 /** Installs the SIGBUS handler. Call it before the first guard_copy_out(), and again if another handler was installed since. Unrelated SIGBUS signals go to
  *  the previous handler. Thread-safe. */
-void guard_start(void);
+void guard_install_handler(void);
 
 /** Like copy_out() in copy.h, but returns false if part of the source no longer exists; `to` is then undefined. Thread-safe. */
 bool guard_copy_out(void *to, const void *shared, size_t bytes);

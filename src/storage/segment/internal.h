@@ -24,27 +24,27 @@ struct segment {
     uint64_t redo_stride;   /* bytes from one record to the next */
     uint64_t redo_bytes;    /* of data that a record must hold */
     uint32_t writers;
-    struct range_item *items; /* owned; MULTI_RANGES_MAX for each writer */
+    struct range_item *items;    /* owned; MULTI_RANGES_MAX for each writer */
     struct layout_lock *locks; /* owned; SEGMENT_LOCKS_OF_WRITER for each writer */
-    struct lines lines;       /* owned */
-    struct sessions sessions; /* owned */
-    struct object object;     /* owned */
+    struct lines lines;          /* owned */
+    struct sessions sessions;    /* owned */
+    struct object object;        /* owned */
     struct prefault *prefault; /* owned; NULL: no thread maps its pages */
     struct layout_header *header; /* in the mapping */
-    struct preserve preserve; /* owned */
-    struct gate gate;         /* owned */
-    struct changes *recorder; /* owned; NULL: changes are never recorded */
-    _Atomic(struct changes *) changes; /* the same, or NULL: they are not recorded now */
-    struct fill_state *fill_copy; /* owned; NULL: no copy, or nothing was compared yet */
+    struct preserve preserve;    /* owned */
+    struct gate gate;            /* owned */
+    struct change_log *recorder; /* owned; NULL: changes are never recorded */
+    _Atomic(struct change_log *) changes; /* the same, or NULL: they are not recorded now */
+    struct resync_receiver *fill_copy; /* owned; NULL: no copy, or nothing was compared yet */
     segment_unlocked unlocked; /* NULL: nobody wants to know */
     void *unlocked_arg;
-    bool opens_again;         /* segment_options.opens_again */
-    bool second;              /* segment_options.second */
-    bool drained;             /* agent: the closed gate was found drained */
-    bool was_live;            /* agent: the capture was live at the last look */
-    uint32_t served;          /* agent: sequence of the last command taken from the mailbox */
-    _Atomic bool interrupted; /* the agent's wait returns */
-    uint32_t skipped_round;   /* replay to a mark: the highest snapshot round in the records after the mark */
+    bool opens_again;            /* segment_options.opens_again */
+    bool second;                 /* segment_options.second */
+    bool drained;                /* agent: the closed gate was found drained */
+    bool was_live;               /* agent: the capture was live at the last look */
+    uint32_t served;             /* agent: sequence of the last command taken from the mailbox */
+    _Atomic bool interrupted;    /* the agent's wait returns */
+    uint32_t skipped_round;      /* replay to a mark: the highest snapshot round in the records after the mark */
     struct segment_info info;
 };
 

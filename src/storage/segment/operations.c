@@ -260,7 +260,7 @@ static __attribute__((noinline, cold)) enum segment_outcome turn_back(struct seg
 
 /* changes: NULL, or where they are recorded. FROZEN also if it is NULL and they are to be. */
 static ALWAYS_INLINE enum segment_outcome write_span(struct segment *segment, uint32_t writer, struct span span, uint64_t offset, uint64_t length,
-                                                     const void *data, bool wait, struct changes *changes)
+                                                     const void *data, bool wait, struct change_log *changes)
 {
     MC_ASSERT(length <= segment->redo_bytes);
     struct redo_record *redo = redo_of(segment, writer);
@@ -280,7 +280,7 @@ static ALWAYS_INLINE enum segment_outcome write_span(struct segment *segment, ui
         redo_store_word_locked(&segment->preserve, offset, length, data);
     else
         redo_store_range_locked(&segment->preserve, redo, offset, length);
-    recording_range(changes, offset, length);
+    recording_put_range_if_on(changes, offset, length);
     end_stores(span);
     give_write(span);
     gate_leave(&segment->gate, writer, ticket);
@@ -288,7 +288,7 @@ static ALWAYS_INLINE enum segment_outcome write_span(struct segment *segment, ui
 }
 
 static __attribute__((noinline)) enum segment_outcome write_range(struct segment *segment, uint32_t writer, uint64_t offset, uint64_t length,
-                                                                  const void *data, bool wait, struct changes *changes)
+                                                                  const void *data, bool wait, struct change_log *changes)
 {
     return length ? write_span(segment, writer, span_of(segment, offset, length), offset, length, data, wait, changes) : SEGMENT_DONE;
 }
@@ -299,7 +299,7 @@ static __attribute__((noinline)) enum segment_outcome write_recorded(struct segm
 {
     uint64_t room = recording_range_bytes(length);
     struct stripe *stripe = short_in_stripe(segment, offset, length);
-    struct changes *changes;
+    struct change_log *changes;
     enum segment_outcome outcome;
     contract_begin_change(segment, writer, offset, length);
     do {
@@ -328,7 +328,7 @@ enum segment_outcome segment_write(struct segment *segment, uint32_t writer, uin
 
 /* FROZEN: changes is NULL, and they are to be recorded. */
 static enum segment_outcome restore_write(struct segment *segment, uint64_t offset, uint64_t length, const void *data, uint64_t zero_bytes, bool wait,
-                                          struct changes *changes)
+                                          struct change_log *changes)
 {
     struct span span = span_of(segment, offset, length + zero_bytes);
     if (!take_write(span, wait))
@@ -343,7 +343,7 @@ static enum segment_outcome restore_write(struct segment *segment, uint64_t offs
     if (!changes) /* at a server's start */
         journaled_mark_missing(segment, offset, length + zero_bytes);
     redo_restore_locked(segment->bytes, offset, length, data, zero_bytes);
-    recording_range(changes, offset, length + zero_bytes);
+    recording_put_range_if_on(changes, offset, length + zero_bytes);
     end_stores(span);
     give_write(span);
     return SEGMENT_DONE;
@@ -357,7 +357,7 @@ static enum segment_outcome restore_recorded(struct segment *segment, uint64_t o
         uint64_t piece = at < length ? length - at : bytes - at, zeros;
         piece = piece < STRIPE_BYTES ? piece : STRIPE_BYTES;
         zeros = at < length ? 0 : piece;
-        struct changes *changes = segment->changes;
+        struct change_log *changes = segment->changes;
         if (!recording_begin(&changes, room, wait))
             return SEGMENT_BUSY;
         enum segment_outcome outcome = restore_write(segment, offset + at, piece - zeros, zeros ? NULL : (const uint8_t *)data + at, zeros, wait, changes);
@@ -384,7 +384,7 @@ bool segment_restore_write(struct segment *segment, uint64_t offset, uint64_t le
 
 /* Add b to the word, or, if is_cas, replace a by b. */
 static ALWAYS_INLINE enum segment_outcome update_word(struct segment *segment, uint32_t writer, uint64_t offset, bool is_cas, uint64_t a,
-                                                      uint64_t b, uint64_t *before, bool wait, struct changes *changes)
+                                                      uint64_t b, uint64_t *before, bool wait, struct change_log *changes)
 {
     struct span span = span_of(segment, offset, ATOMIC_WORD_BYTES);
     struct redo_record *redo = redo_of(segment, writer);
@@ -413,7 +413,7 @@ static ALWAYS_INLINE enum segment_outcome update_word(struct segment *segment, u
         redo_fill(redo, offset, sizeof word, &word);
         redo_store_locked(&segment->preserve, redo);
     }
-    recording_range(changes, offset, sizeof word);
+    recording_put_range_if_on(changes, offset, sizeof word);
     end_stores(span);
     give_write(span);
     gate_leave(&segment->gate, writer, ticket);
@@ -424,7 +424,7 @@ static __attribute__((noinline)) enum segment_outcome update_recorded(struct seg
                                                                       uint64_t b, uint64_t *before, bool wait)
 {
     uint64_t room = recording_range_bytes(ATOMIC_WORD_BYTES);
-    struct changes *changes;
+    struct change_log *changes;
     enum segment_outcome outcome;
     contract_begin_change(segment, writer, offset, ATOMIC_WORD_BYTES);
     do {

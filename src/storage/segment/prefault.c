@@ -41,8 +41,7 @@ static bool should_continue(const struct prefault *prefault, uint64_t at)
            (at % MEMORY_BYTES != 0 || memory_free_now().bytes > MARGIN_BYTES);
 }
 
-/* Touches the pages instead of calling madvise(). That would hold a lock needed by every allocating thread, while this low-priority thread may wait long for
- * a CPU. */
+/* Prefaults by touching the pages. madvise() would hold a lock that every allocating thread needs, while this low-priority thread may wait long for a CPU. */
 static void *prefault_main(void *arg)
 {
     const struct prefault *prefault = arg;
@@ -62,7 +61,7 @@ struct prefault *prefault_start(const uint8_t *base, uint64_t bytes, int fd)
     if (!prefault)
         return NULL;
     *prefault = (struct prefault){.base = base, .bytes = bytes, .fd = fd};
-    guard_start();
+    guard_install_handler();
     signals_block(&old_mask);
     int rc = pthread_create(&prefault->thread, NULL, prefault_main, prefault);
     pthread_sigmask(SIG_SETMASK, &old_mask, NULL);
@@ -86,10 +85,10 @@ void prefault_stop(struct prefault *prefault)
 struct madvise_job {
     uint8_t *base;
     uint64_t bytes;
-    int advice;        /* argument for madvise(2) */
-    uint64_t until_ns; /* deadline on the monotonic clock */
+    int advice;          /* argument for madvise(2) */
+    uint64_t until_ns;   /* deadline on the monotonic clock */
     _Atomic uint64_t next;
-    atomic_bool aborted;  /* stopped before completion */
+    atomic_bool aborted; /* stopped before completion */
 };
 
 bool prefault_supports_collapse(void)
@@ -99,7 +98,7 @@ bool prefault_supports_collapse(void)
 
 /** Asks the kernel to back [at, at + bytes) with huge pages. /dev/shm is usually mounted without them, which leaves only MADV_COLLAPSE, and that needs one
  *  small page allocated in each huge page. Anything not collapsed gets small pages. */
-static void collapse(uint8_t *at, uint64_t bytes)
+static void collapse_to_huge_pages(uint8_t *at, uint64_t bytes)
 {
     uint64_t aligned = bytes / LAYOUT_HUGE_BYTES * LAYOUT_HUGE_BYTES;
     for (uint64_t i = 0; i < aligned; i += LAYOUT_HUGE_BYTES)
@@ -109,7 +108,7 @@ static void collapse(uint8_t *at, uint64_t bytes)
         (void)madvise(at, aligned, MADV_COLLAPSE);
 }
 
-static void *advise_main(void *arg)
+static void *madvise_thread_main(void *arg)
 {
     struct madvise_job *work = arg;
     uint64_t at;
@@ -117,7 +116,7 @@ static void *advise_main(void *arg)
         uint64_t left = work->bytes - at, step = left < STEP_BYTES ? left : STEP_BYTES;
         int rc;
         if (work->advice == MADV_POPULATE_WRITE)
-            collapse(work->base + at, step);
+            collapse_to_huge_pages(work->base + at, step);
         do
             rc = madvise(work->base + at, step, work->advice);
         while (rc != 0 && errno == EINTR);
@@ -128,15 +127,15 @@ static void *advise_main(void *arg)
 }
 
 /** Runs madvise() over the range on several threads. Returns false if it stopped early. */
-static bool advise(struct madvise_job *work)
+static bool madvise_in_parallel(struct madvise_job *work)
 {
     pthread_t thread[THREADS_MAX];
     uint64_t steps = (work->bytes + STEP_BYTES - 1) / STEP_BYTES;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned count = 0;
-    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < cpus && pthread_create(&thread[count], NULL, advise_main, work) == 0)
+    while (count < THREADS_MAX && count + 1 < steps && (long)count + 1 < cpus && pthread_create(&thread[count], NULL, madvise_thread_main, work) == 0)
         count++;
-    (void)advise_main(work);
+    (void)madvise_thread_main(work);
     while (count > 0)
         pthread_join(thread[--count], NULL);
     return !atomic_load(&work->aborted);
@@ -145,11 +144,11 @@ static bool advise(struct madvise_job *work)
 bool prefault_allocate(uint8_t *base, uint64_t bytes)
 {
     struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_POPULATE_WRITE, .until_ns = UINT64_MAX};
-    return advise(&work);
+    return madvise_in_parallel(&work);
 }
 
-void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t most_ms)
+void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t max_ms)
 {
-    struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + most_ms * UINT64_C(1000000)};
-    (void)advise(&work);
+    struct madvise_job work = {.base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + max_ms * UINT64_C(1000000)};
+    (void)madvise_in_parallel(&work);
 }

@@ -27,7 +27,7 @@ bool prefault_supports_collapse(void);
  *  process received a termination signal. */
 bool prefault_allocate(uint8_t *base, uint64_t bytes);
 
-/** Drops page table entries for up to `most_ms`, to speed up a later munmap(). The mapping stays usable: pages fault back in on access. */
-void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t most_ms);
+/** Drops page table entries for up to `max_ms`, to speed up a later munmap(). The mapping stays usable: pages fault back in on access. */
+void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t max_ms);
 
 #endif

@@ -171,7 +171,7 @@ static enum mcomp_status attach(struct segment *segment, const struct layout_hea
     find_sections(segment);
     code = pool_open(&segment->preserve, options, number_of(options), false, err);
     if (code == MCOMP_OK)
-        code = follow_recover(segment, err);
+        code = backup_recover_redo(segment, err);
     if (code == MCOMP_OK && options->follow) {
         atomic_fetch_or(&header->needs, LAYOUT_NEEDS_COPY);
         preserve_end(header, (uint32_t)(atomic_load(&header->cap_word) >> 1), LAYOUT_END_ASKED); /* records change pages without preserving them */
@@ -210,14 +210,14 @@ void segment_restore_begin(struct segment *segment, const struct segment_restore
 {
     layout_stop_reading(segment->header);
     begin_restore(segment->header, restore);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
     end_transactions(segment);
 }
 
 void segment_restore_complete(struct segment *segment)
 {
     atomic_store(&segment->header->restoring, SEGMENT_RESTORE_COMPLETE);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 /* Snapshots that are known show other bytes, or these: what is written from now on has changed since each of them. */
@@ -237,7 +237,7 @@ void segment_restored(struct segment *segment)
     note_saved(header, atomic_load(&header->restore_file) ? atomic_load(&header->restore_round) : 0, (uint32_t)(atomic_load(&header->cap_word) >> 1));
     atomic_store(&header->restoring, SEGMENT_RESTORE_NONE);
     atomic_store(&header->lost_s, 0);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
     if (!segment->recorder)
         layout_allow_reading(segment->header);
 }
@@ -255,7 +255,7 @@ bool segment_lose(struct segment *segment)
         atomic_store(&header->restoring, SEGMENT_RESTORE_PART);
         end_transactions(segment);
     }
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
     return writes.written == 0;
 }
 
@@ -268,7 +268,7 @@ uint32_t segment_lost_s(const struct segment *segment)
 void segment_set_start_file(struct segment *segment, uint64_t file)
 {
     atomic_store(&segment->header->start_file, file);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 uint64_t segment_start_file(const struct segment *segment)
@@ -284,7 +284,7 @@ uint64_t segment_reserve_lock_numbers(struct segment *segment, uint64_t least, u
         uint64_t number = found & ~LAYOUT_END_IS_USED;
         first = number + 1 > least ? number + 1 : least;
     } while (!atomic_compare_exchange_weak(last, &found, (first + count - 1) | (found & LAYOUT_END_IS_USED)));
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
     return first;
 }
 
@@ -296,7 +296,7 @@ void segment_set_end_used(struct segment *segment, bool used)
         atomic_fetch_or(&segment->header->owner_number, LAYOUT_END_IS_USED);
     else
         atomic_fetch_and(&segment->header->owner_number, ~LAYOUT_END_IS_USED);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 bool segment_end_is_used(const struct segment *segment)
@@ -308,7 +308,7 @@ void segment_set_back(struct segment *segment, uint64_t file, uint32_t round)
 {
     atomic_store(&segment->header->back_file, file);
     atomic_store(&segment->header->back_round, round);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 uint32_t segment_back(const struct segment *segment, uint64_t *file)

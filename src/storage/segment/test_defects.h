@@ -4,16 +4,16 @@
 #define STORAGE_SEGMENT_TEST_DEFECTS_H
 
 #ifndef SEGMENT_BROKEN_CAS_ONCE
-#define SEGMENT_BROKEN_CAS_ONCE 0 /* a writer treats a page as captured after any failed compare-and-swap */
+#define SEGMENT_BROKEN_CAS_ONCE 0 /* a writer treats a page as saved for the snapshot after any failed compare-and-swap */
 #endif
 #ifndef SEGMENT_BROKEN_NO_FINAL
 #define SEGMENT_BROKEN_NO_FINAL 0 /* a capture is not revalidated after its pages are read */
 #endif
 #ifndef SEGMENT_BROKEN_NO_DRAIN
-#define SEGMENT_BROKEN_NO_DRAIN 0 /* a closed gate counts as drained even with writers inside */
+#define SEGMENT_BROKEN_NO_DRAIN 0 /* the closed write gate counts as drained although writers are still active */
 #endif
 #ifndef SEGMENT_BROKEN_IN_DOUBT
-#define SEGMENT_BROKEN_IN_DOUBT 0 /* a closed gate counts as drained even with prepared transactions */
+#define SEGMENT_BROKEN_IN_DOUBT 0 /* the closed write gate counts as drained although transactions are still prepared */
 #endif
 
 #ifdef SEGMENT_TEST_PAUSE

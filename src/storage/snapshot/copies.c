@@ -3,18 +3,18 @@
 
 #include <string.h>
 
-void copies_init(struct copies *copies, uint32_t self, uint32_t nodes, uint32_t files)
+void copy_scheduler_init(struct copy_scheduler *copies, uint32_t self, uint32_t nodes, uint32_t files)
 {
     MC_ASSERT(self < nodes && nodes <= GRID_NODES_MAX && files > 0);
     memset(copies, 0, sizeof *copies);
-    copies->file = copies->room[0];
+    copies->file = copies->storage[0];
     copies->self = self;
     copies->nodes = nodes;
-    copies->wanted = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
+    copies->target = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
 }
 
 /** Returns the entry with the given name, or NULL. */
-static const struct copies_file *find_file(const struct copies_file *files, uint32_t count, const char *name)
+static const struct copy_scheduler_file *find_file(const struct copy_scheduler_file *files, uint32_t count, const char *name)
 {
     for (uint32_t i = 0; i < count; i++)
         if (strcmp(files[i].name, name) == 0)
@@ -22,21 +22,21 @@ static const struct copies_file *find_file(const struct copies_file *files, uint
     return NULL;
 }
 
-void copies_set_files(struct copies *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
+void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns)
 {
-    const struct copies_file *before = copies->file;
+    const struct copy_scheduler_file *before = copies->file;
     uint32_t known = copies->files;
-    copies->file = before == copies->room[0] ? copies->room[1] : copies->room[0];
+    copies->file = before == copies->storage[0] ? copies->storage[1] : copies->storage[0];
     copies->files = 0;
-    if (now_ns >= copies->trusted_until_ns) { /* forget cached results: a node may have lost its disk */
+    if (now_ns >= copies->cache_expiry_ns) { /* forget cached results: a node may have lost its disk */
         known = 0;
-        copies->trusted_until_ns = now_ns + COPIES_TRUST_NS;
+        copies->cache_expiry_ns = now_ns + COPIES_CACHE_NS;
     }
     for (size_t i = 0; i < count && copies->files < COPIES_FILES_MAX; i++) {
         if (!entries[i].sound)
             continue;
-        const struct copies_file *same = find_file(before, known, entries[i].name);
-        struct copies_file *file = &copies->file[copies->files++];
+        const struct copy_scheduler_file *same = find_file(before, known, entries[i].name);
+        struct copy_scheduler_file *file = &copies->file[copies->files++];
         if (same) {
             *file = *same;
             continue;
@@ -47,24 +47,24 @@ void copies_set_files(struct copies *copies, const struct snapshot_entry *entrie
 }
 
 /** Returns the i-th node in the order in which copies are offered. */
-static uint32_t nth_node(const struct copies *copies, uint32_t i)
+static uint32_t nth_node(const struct copy_scheduler *copies, uint32_t i)
 {
     return (copies->self + i) % copies->nodes;
 }
 
 /** Returns true if the file needs more copies and the node could still accept one. */
-static bool could_accept(const struct copies *copies, const struct copies_file *file, uint32_t node)
+static bool could_accept(const struct copy_scheduler *copies, const struct copy_scheduler_file *file, uint32_t node)
 {
-    return !file->gone && file->kept < copies->wanted && !file->asked[node] && !copies->node[node].of_no_use;
+    return !file->missing && file->stored < copies->target && !file->responded[node] && !copies->node[node].unusable;
 }
 
-bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, uint32_t *node)
+bool copy_scheduler_pick(const struct copy_scheduler *copies, uint64_t now_ns, uint32_t *file, uint32_t *node)
 {
     for (uint32_t f = 0; f < copies->files; f++) {
-        const struct copies_file *entry = &copies->file[f];
-        for (uint32_t i = 1; i < copies->nodes && !entry->gone && entry->kept < copies->wanted; i++) {
+        const struct copy_scheduler_file *entry = &copies->file[f];
+        for (uint32_t i = 1; i < copies->nodes && !entry->missing && entry->stored < copies->target; i++) {
             uint32_t to = nth_node(copies, i);
-            if (entry->asked[to] || now_ns < copies->node[to].until_ns)
+            if (entry->responded[to] || now_ns < copies->node[to].until_ns)
                 continue;
             *file = f;
             *node = to;
@@ -74,49 +74,49 @@ bool copies_next(const struct copies *copies, uint64_t now_ns, uint32_t *file, u
     return false;
 }
 
-void copies_on_result(struct copies *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
+void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, uint32_t node, enum copies_outcome outcome, uint64_t now_ns)
 {
     MC_ASSERT(number < copies->files && node < copies->nodes);
-    struct copies_file *file = &copies->file[number];
-    uint64_t rest_ns = 0;
+    struct copy_scheduler_file *file = &copies->file[number];
+    uint64_t backoff_ns = 0;
     switch (outcome) {
-    case COPIES_KEPT:
+    case COPIES_STORED:
     case COPIES_UNWANTED:
-        file->asked[node] = true;
-        file->kept += outcome == COPIES_KEPT;
+        file->responded[node] = true;
+        file->stored += outcome == COPIES_STORED;
         break;
-    case COPIES_SHARED:
-    case COPIES_UNABLE:
-        rest_ns = COPIES_TRUST_NS;
+    case COPIES_SAME_DIRECTORY:
+    case COPIES_UNSUPPORTED:
+        backoff_ns = COPIES_CACHE_NS;
         break;
     case COPIES_FAILED:
-        rest_ns = copies->node[node].rest_ns ? copies->node[node].rest_ns : COPIES_BACKOFF_MIN_NS;
+        backoff_ns = copies->node[node].backoff_ns ? copies->node[node].backoff_ns : COPIES_BACKOFF_MIN_NS;
         break;
-    case COPIES_GONE:
-        file->gone = true;
+    case COPIES_SOURCE_MISSING:
+        file->missing = true;
         return;
     }
-    copies->node[node].of_no_use = outcome == COPIES_SHARED || outcome == COPIES_UNABLE;
-    copies->node[node].until_ns = now_ns + rest_ns;
-    copies->node[node].rest_ns = outcome != COPIES_FAILED ? 0 : 2 * rest_ns < COPIES_BACKOFF_MAX_NS ? 2 * rest_ns : COPIES_BACKOFF_MAX_NS;
+    copies->node[node].unusable = outcome == COPIES_SAME_DIRECTORY || outcome == COPIES_UNSUPPORTED;
+    copies->node[node].until_ns = now_ns + backoff_ns;
+    copies->node[node].backoff_ns = outcome != COPIES_FAILED ? 0 : 2 * backoff_ns < COPIES_BACKOFF_MAX_NS ? 2 * backoff_ns : COPIES_BACKOFF_MAX_NS;
 }
 
-uint64_t copies_next_ns(const struct copies *copies, uint64_t now_ns)
+uint64_t copy_scheduler_next_due_ns(const struct copy_scheduler *copies, uint64_t now_ns)
 {
     uint64_t next_ns = UINT64_MAX;
     for (uint32_t f = 0; f < copies->files; f++) {
-        const struct copies_file *file = &copies->file[f];
-        for (uint32_t i = 1; i < copies->nodes && !file->gone && file->kept < copies->wanted; i++) {
+        const struct copy_scheduler_file *file = &copies->file[f];
+        for (uint32_t i = 1; i < copies->nodes && !file->missing && file->stored < copies->target; i++) {
             uint32_t to = nth_node(copies, i);
             uint64_t at_ns = copies->node[to].until_ns > now_ns ? copies->node[to].until_ns : now_ns;
-            if (!file->asked[to] && at_ns < next_ns)
+            if (!file->responded[to] && at_ns < next_ns)
                 next_ns = at_ns;
         }
     }
     return next_ns;
 }
 
-uint32_t copies_missing(const struct copies *copies)
+uint32_t copy_scheduler_count_missing(const struct copy_scheduler *copies)
 {
     uint32_t missing = 0;
     for (uint32_t f = 0; f < copies->files; f++) {

@@ -85,7 +85,7 @@ void snapshot_ranges_clip(const struct snapshot_ranges *set, uint64_t start, uin
         join_closest(part);
 }
 
-bool snapshot_ranges_of_pull(const Mcomp__Snapshot__V1__PullFile *pull, struct snapshot_ranges *set)
+bool snapshot_ranges_from_request(const Mcomp__Snapshot__V1__PullFile *pull, struct snapshot_ranges *set)
 {
     set->count = 0;
     if (pull->n_range_start != pull->n_range_end || pull->n_range_start > SNAPSHOT_PULL_RANGES_MAX)

@@ -17,8 +17,8 @@ static bool is_period_covered(const struct snapshot_entry *entries, const uint8_
     return false;
 }
 
-/** Keeps the last file in each of the latest `periods` periods that have one. */
-static void choose_periods(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns, uint32_t periods, uint8_t reason)
+/** Retains the last file of each period (hour or day), for the latest `periods` periods that have a file. */
+static void retain_by_period(const struct snapshot_entry *entries, size_t count, uint8_t *reasons, uint64_t period_ns, uint32_t periods, uint8_t reason)
 {
     for (size_t i = 0; i < count && periods > 0; i++) {
         if (!entries[i].sound || is_period_covered(entries, reasons, i, period_ns, reason))
@@ -28,7 +28,7 @@ static void choose_periods(const struct snapshot_entry *entries, size_t count, u
     }
 }
 
-static void choose_losses(const struct snapshot_entry *entries, size_t count, uint8_t *reasons)
+static void retain_before_losses(const struct snapshot_entry *entries, size_t count, uint8_t *reasons)
 {
     size_t newest = 0;
     while (newest < count && !entries[newest].sound)
@@ -43,7 +43,7 @@ static void choose_losses(const struct snapshot_entry *entries, size_t count, ui
 }
 
 /** Counts the newer retained files that the same user requested. Such files are rare, so a linear scan will do. */
-static uint32_t count_newer(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i)
+static uint32_t count_newer_by_user(const struct snapshot_entry *entries, const uint8_t *reasons, size_t i)
 {
     uint32_t count = 0;
     for (size_t j = 0; j < i; j++)
@@ -55,11 +55,11 @@ void retention_choose(const struct retention *retention, const struct snapshot_e
 {
     uint32_t keep = retention->keep ? retention->keep : 1, others = 0;
     for (size_t i = 0; i < count; i++) {
-        uint32_t newer = entries[i].user[0] ? count_newer(entries, reasons, i) : others;
+        uint32_t newer = entries[i].user[0] ? count_newer_by_user(entries, reasons, i) : others;
         reasons[i] = !entries[i].sound ? RETENTION_DAMAGED : newer < keep ? RETENTION_NEWEST : 0;
         others += reasons[i] == RETENTION_NEWEST && !entries[i].user[0];
     }
-    choose_periods(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
-    choose_periods(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);
-    choose_losses(entries, count, reasons);
+    retain_by_period(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
+    retain_by_period(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);
+    retain_before_losses(entries, count, reasons);
 }

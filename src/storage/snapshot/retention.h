@@ -17,7 +17,7 @@ enum retention_reason {
     RETENTION_HOURLY = 2,  /* the last file of its UTC hour, for the latest `hourly` hours that have one */
     RETENTION_DAILY = 4,   /* the last file of its UTC day, for the latest `daily` days that have one */
     RETENTION_LOSS = 8,    /* the last file before a memory loss listed in the newest file (losses.h) */
-    RETENTION_DAMAGED = 16 /* left for the operator; does not count toward any limit */
+    RETENTION_DAMAGED = 16 /* the file is damaged, and is left for the operator; it counts toward no limit */
 };
 
 /** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */

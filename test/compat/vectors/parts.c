@@ -309,7 +309,7 @@ static void put_directory(const struct region_directory *directory, size_t tail_
     memset(again, 0, tail_bytes);
     region_header_encode(&directory->header, again + (region_header_address(directory->grid_bytes) - begin));
     for (size_t i = 0; i < directory->count; i++)
-        region_entry_encode(&directory->entries[i], again + (region_entry_address(directory->grid_bytes, directory->entries[i].place) - begin));
+        region_entry_encode(&directory->entries[i], again + (region_entry_address(directory->grid_bytes, directory->entries[i].slot) - begin));
     put_hex(again, tail_bytes);
     free(again);
 }
@@ -346,7 +346,7 @@ static void place_region(char *arguments)
     const char *node = strsep(&arguments, " ");
     struct region_spec wish = {number[3], number[4], node[0] == '-' ? MCOMP_NO_NODE : (uint32_t)strtoul(node, NULL, 10)};
     struct region_entry entries[16];
-    struct region_directory directory = {number[0] * number[1], number[0], {.places = (uint32_t)number[2]}, entries, 0};
+    struct region_directory directory = {number[0] * number[1], number[0], {.slots = (uint32_t)number[2]}, entries, 0};
     while (arguments && *arguments != '-') {
         struct mcomp_region_info *info = &entries[directory.count++].info;
         info->address = strtoull(strsep(&arguments, ":"), NULL, 10);

@@ -110,9 +110,9 @@ static bool run_handshake(struct channel *channel)
 {
     static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* ThreadSanitizer cannot see OpenSSL's internal synchronization */
     struct err err;
-    if (!context_get_default())
+    if (!tls_context_get_default())
         return true;
-    if (!channel_accept(channel, context_get_default()))
+    if (!channel_accept(channel, tls_context_get_default()))
         return false;
     for (;;) {
         pthread_mutex_lock(&one_at_a_time);
@@ -217,16 +217,16 @@ static void run_command(char *line)
 
 static enum mcomp_status open_tls(const struct config *config, uint32_t node, struct err *err)
 {
-    struct context_files files = {0};
-    struct context *context;
+    struct tls_context_files files = {0};
+    struct tls_context *context;
     if (!config->security.on)
         return MCOMP_OK;
     memcpy(files.ca, config->security.ca, sizeof files.ca);
     if (!config_security_file(config->security.cert, node, files.cert) || !config_security_file(config->security.key, node, files.key))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the path is too long");
-    enum mcomp_status code = context_open(&context, &files, config->grid, err);
+    enum mcomp_status code = tls_context_open(&context, &files, config->grid, err);
     if (code == MCOMP_OK)
-        context_set_default(context);
+        tls_context_set_default(context);
     return code;
 }
 
@@ -266,7 +266,7 @@ int main(int argc, char **argv)
     bool ok = config_load(&config, argv[1], stderr, &err) == MCOMP_OK && open_tls(&config, node, &err) == MCOMP_OK && run(&config, node, argv + 3, &err);
     if (!ok)
         fprintf(stderr, "voter: %s\n", err.text);
-    context_close(context_get_default());
+    tls_context_close(tls_context_get_default());
     config_free(&config);
     free(voter.list);
     return ok ? 0 : 1;

@@ -22,7 +22,7 @@ static void apply_entry_bugs(const struct pairs *world, const struct council_ent
     bool was_primary = old->side == entry->side;
     if (world->mistake == PAIR_START_UNCOUNTED && !old->has_backup && !was_primary && old->entry != 0)
         row->entry = old->entry;
-    if (world->mistake == PAIR_LAST_COPY_GIVEN && !old->has_backup && was_primary && old->reign != 0)
+    if (world->mistake == PAIR_LAST_COPY_GIVEN && !old->has_backup && was_primary && old->primary_epoch != 0)
         row->side = pairs_other(entry->side);
     if (world->mistake == PAIR_START_ALONE && old->has_backup && was_primary && world->pair[entry->node].server[entry->side].has_copy)
         row->side = entry->side;
@@ -37,8 +37,8 @@ static void apply(struct pairs *world, struct council_table *table, const uint8_
     }
     struct council_row *row = &table->row[entry.node], old = *row;
     if (world->mistake == (entry.kind == COUNCIL_START ? PAIR_START_ANY_ROW : PAIR_LATE_WISH))
-        entry.seen = row->entry;
-    bool counts = table_apply(table, &entry);
+        entry.seen_entry = row->entry;
+    bool counts = council_table_apply(table, &entry);
     if (counts)
         apply_entry_bugs(world, &entry, &old, row);
     if (table == &world->council.table)
@@ -75,7 +75,7 @@ static void end_leader(struct leader *leader)
 {
     if (leader->number != 0) {
         council_leader_free(leader->council_leader);
-        table_close(&leader->table);
+        council_table_close(&leader->table);
     }
     *leader = (struct leader){0};
 }
@@ -95,16 +95,16 @@ void council_elect(struct pairs *world)
     leader->awake = leader->next_tick = world->now + (uint32_t)rng_between(&world->rng, 1, TICKS(1000));
     leader->council_leader = council_leader_create(world->pairs, 100 * NS_OF_MS, 1000 * NS_OF_MS, rng_next(&world->rng));
     uint8_t bytes[1024];
-    MC_ASSERT(leader->council_leader && table_open(&leader->table, world->pairs) && table_bytes(&council->table) <= sizeof bytes);
-    table_encode(&council->table, bytes);
-    if (!table_decode(&leader->table, bytes, table_bytes(&council->table)))
+    MC_ASSERT(leader->council_leader && council_table_open(&leader->table, world->pairs) && council_table_bytes(&council->table) <= sizeof bytes);
+    council_table_encode(&council->table, bytes);
+    if (!council_table_decode(&leader->table, bytes, council_table_bytes(&council->table)))
         pairs_report(world, VERDICT_WRONG, "a table cannot be read");
     PAIRS_TRACE(world, 0, "leader %u begins", leader->number);
 }
 
 void council_begin(struct pairs *world)
 {
-    MC_ASSERT(table_open(&world->council.table, world->pairs));
+    MC_ASSERT(council_table_open(&world->council.table, world->pairs));
     council_elect(world);
 }
 
@@ -112,7 +112,7 @@ void council_end(struct pairs *world)
 {
     end_leader(&world->council.leader[0]);
     end_leader(&world->council.leader[1]);
-    table_close(&world->council.table);
+    council_table_close(&world->council.table);
 }
 
 void council_wipe_state(struct pairs *world)
@@ -124,7 +124,7 @@ void council_wipe_state(struct pairs *world)
                 pair_stop(world, pair, (enum council_side)side);
     end_leader(&council->leader[0]);
     end_leader(&council->leader[1]);
-    table_close(&council->table);
+    council_table_close(&council->table);
     council->entries = council->queued = 0;
     PAIRS_TRACE(world, 0, "the council has forgotten everything");
     council_begin(world);
@@ -138,9 +138,9 @@ static struct leader *find_leader(struct council *council, uint32_t number)
 static void apply_poll_bugs(struct pairs *world, const struct leader *leader, struct council_poll_request *ask)
 {
     if (world->mistake == PAIR_LATE_WISH)
-        ask->seen = leader->table.row[ask->node].entry;
+        ask->seen_entry = leader->table.row[ask->node].entry;
     if (world->mistake == PAIR_HEARD_LATE)
-        ask->word = council_leader_next_token(leader->council_leader);
+        ask->token = council_leader_next_token(leader->council_leader);
     if (world->mistake == PAIR_HEARD_EMPTY)
         ask->has_copy = true;
 }
@@ -153,8 +153,8 @@ void council_message(struct pairs *world, const struct message *message)
     struct council_poll_request ask = message->ask;
     struct poll *poll = &leader->poll[ask.node][ask.side];
     apply_poll_bugs(world, leader, &ask);
-    if (world->mistake == PAIR_START_REFUSED && ask.wish == COUNCIL_START && ask.word != 0 && poll->ask.start == ask.start && poll->ask.word != 0)
-        ask.wish = COUNCIL_NOTHING;
+    if (world->mistake == PAIR_START_REFUSED && ask.proposal == COUNCIL_START && ask.token != 0 && poll->ask.start_id == ask.start_id && poll->ask.token != 0)
+        ask.proposal = COUNCIL_NOTHING;
     poll->at_once = !council_leader_record_poll(leader->council_leader, &leader->table, &ask);
     poll->waits = true;
     poll->since = world->now;
@@ -194,9 +194,10 @@ static void trust_backup_report(struct pairs *world, struct leader *leader)
     for (uint32_t node = 0; node < world->pairs; node++) {
         struct council_row *row = &leader->table.row[node];
         const struct poll *poll = &leader->poll[node][pairs_other(row->side)];
-        if (poll->waits && poll->ask.wish == COUNCIL_OUT && poll->ask.seen == row->entry && row->has_backup && !council_has_queued(world, node))
+        if (poll->waits && poll->ask.proposal == COUNCIL_OUT && poll->ask.seen_entry == row->entry && row->has_backup && !council_has_queued(world, node))
             propose_entry(world, leader,
-                    &(struct council_entry){.kind = COUNCIL_OUT, .node = node, .side = row->side, .seen = row->entry, .reign = rng_next(&world->rng) | 1});
+                    &(struct council_entry){.kind = COUNCIL_OUT, .node = node, .side = row->side, .seen_entry = row->entry,
+                    .primary_epoch = rng_next(&world->rng) | 1});
     }
 }
 
@@ -206,9 +207,9 @@ static void replay_stale_polls(struct pairs *world, struct leader *leader)
         for (unsigned side = 0; side < 2; side++) {
             struct poll *poll = &leader->poll[node][side];
             if (!council_leader_is_waiting_for(leader->council_leader, node, (enum council_side)side) || poll->since + TICKS(1000) < world->now ||
-                poll->ask.start == 0)
+                poll->ask.start_id == 0)
                 continue;
-            poll->ask.word = council_leader_next_token(leader->council_leader);
+            poll->ask.token = council_leader_next_token(leader->council_leader);
             (void)council_leader_record_poll(leader->council_leader, &leader->table, &poll->ask);
         }
 }
@@ -221,7 +222,7 @@ static void answer_polls(struct pairs *world, struct leader *leader)
             const struct council_row *row = &leader->table.row[node];
             bool is_wanted = council_leader_is_waiting_for(leader->council_leader, node, (enum council_side)side);
             poll->wanted = !is_wanted ? 0 : poll->wanted != 0 ? poll->wanted : world->now;
-            if (!poll->waits || (!poll->at_once && !is_wanted && row->entry <= poll->ask.seen && world->now < poll->since + ANSWER_AFTER))
+            if (!poll->waits || (!poll->at_once && !is_wanted && row->entry <= poll->ask.seen_entry && world->now < poll->since + ANSWER_AFTER))
                 continue;
             poll->waits = false;
             pairs_send(world, &(struct message){

@@ -21,7 +21,7 @@ static bool may_lose_memory(const struct pairs *world, uint32_t number, enum cou
         return true;
     if (world->failures == FAILURES_SICK)
         return row->had_backup;
-    if (row->reign == 0) /* a new council would treat a home process without memory as part of a new grid */
+    if (row->primary_epoch == 0) /* a new council would treat a home process without memory as part of a new grid */
         return side == COUNCIL_SECOND && !other->dead && !council_has_queued(world, number) && (world->pair[number].known & ~other->copy.set) == 0;
     if (!row->has_backup)
         return row->side != side && !other->dead;
@@ -41,7 +41,7 @@ static void kill(struct pairs *world, uint32_t number, enum council_side side)
 static void lose_memory(struct pairs *world, uint32_t number, enum council_side side, bool permanently)
 {
     struct server *server = &world->pair[number].server[side];
-    bool is_awaited = world->council.table.row[number].reign == 0; /* a new council waits for this process until an operator starts a replacement */
+    bool is_awaited = world->council.table.row[number].primary_epoch == 0; /* a new council waits for this process until an operator starts a replacement */
     if (server->dead || !may_lose_memory(world, number, side) || (permanently && is_awaited && world->failures == FAILURES_ONE))
         return;
     kill(world, number, side);

@@ -83,20 +83,20 @@ static void apply_row(struct pairs *world, uint32_t pair, enum council_side side
     struct council_row old = server->row;
     bool was_primary = server->knows && old.side == side;
     server->row = *row;
-    server->knows = row->start[side] == server->start || world->mistake == PAIR_OLD_ROLE;
+    server->knows = row->start_id[side] == server->start || world->mistake == PAIR_OLD_ROLE;
     server->wish = COUNCIL_NOTHING;
     server->filling = server->holding = server->shut = false;
     server->silence = 0;
     bool is_primary = server->knows && row->side == side;
-    if (is_primary && (!was_primary || old.reign != row->reign))
+    if (is_primary && (!was_primary || old.primary_epoch != row->primary_epoch))
         become_primary(world, pair, side);
     if (is_primary)
         return;
     if (was_primary)
         drop_held_replies(world, server);
     if (server->knows && row->has_backup)
-        server->follows = row->reign;
-    else if (server->follows != row->reign)
+        server->follows = row->primary_epoch;
+    else if (server->follows != row->primary_epoch)
         server->follows = 0;
 }
 
@@ -125,12 +125,12 @@ static void poll_leader(struct pairs *world, uint32_t pair, enum council_side si
                           .incarnation = council->leader[misled ? 1 : 0].number,
                           .ask = {.node = pair,
                                   .side = side,
-                                  .seen = server->row.entry,
-                                  .wish = server->knows ? server->wish : COUNCIL_START,
-                                  .start = server->start,
+                                  .seen_entry = server->row.entry,
+                                  .proposal = server->knows ? server->wish : COUNCIL_START,
+                                  .start_id = server->start,
                                   .has_copy = server->has_copy,
                                   .generation = generation_of(world, server),
-                                  .word = server->word},
+                                  .token = server->word},
                       });
 }
 
@@ -167,7 +167,8 @@ static void send_records(struct pairs *world, uint32_t pair, enum council_side s
                           .pair = pair,
                           .side = pairs_other(side),
                           .incarnation = server_of(world, pair, pairs_other(side))->incarnation,
-                          .records = {server->row.reign, server->row.entry, server->sequence, !server->row.has_backup, server->generation - 1, server->copy},
+                          .records = {server->row.primary_epoch, server->row.entry, server->sequence, !server->row.has_backup, server->generation - 1,
+                          server->copy},
                       });
 }
 
@@ -211,7 +212,7 @@ static void receive_confirm(struct pairs *world, const struct message *message)
 {
     struct server *server = server_of(world, message->pair, message->side);
     bool is_due = server->row.has_backup || (server->filling && message->confirm.sequence >= server->resync_sequence);
-    if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.reign || !is_due)
+    if (!pair_serves(world, message->pair, message->side) || message->confirm.reign != server->row.primary_epoch || !is_due)
         return;
     server->silence = 0;
     if (server->wish == COUNCIL_OUT) /* the backup is reachable again */
@@ -238,7 +239,7 @@ static void receive_records(struct pairs *world, const struct message *message)
     if (!server->knows || (server->row.side == message->side && world->mistake != PAIR_KEEP_CONFIRMING))
         return;
     if (server->follows != message->records.reign) {
-        bool is_its_primary = server->row.entry >= message->records.row && server->row.reign == message->records.reign;
+        bool is_its_primary = server->row.entry >= message->records.row && server->row.primary_epoch == message->records.reign;
         if (!message->records.anew || (!is_its_primary && world->mistake != PAIR_FILL_STALE))
             return;
         server->follows = message->records.reign;

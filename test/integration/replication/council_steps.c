@@ -115,7 +115,7 @@ static void changed_cb(struct ev_loop *loop, ev_async *watcher, int events)
     struct council_row now;
     bool has_row_now = council_member_row(member, &now, text);
     if (has_row_now)
-        printf("row %" PRIu64 " %016" PRIx64 " %s %s\n", now.entry, now.reign, now.side == COUNCIL_HOME ? "home" : "second",
+        printf("row %" PRIu64 " %016" PRIx64 " %s %s\n", now.entry, now.primary_epoch, now.side == COUNCIL_HOME ? "home" : "second",
                now.has_backup ? "backup" : "alone");
     else if (has_row)
         printf("none\n");

@@ -23,7 +23,7 @@ static void tolerates_several_lost_probes(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof silent_s / sizeof *silent_s; i++) {
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        assert_true(keep_alive(fd, silent_s[i]));
+        assert_true(enable_tcp_keepalive(fd, silent_s[i]));
         assert_int_equal(option(fd, TCP_USER_TIMEOUT), 1000 * silent_s[i]);
         assert_in_range(option(fd, TCP_KEEPIDLE) + 2 * option(fd, TCP_KEEPINTVL), 3, silent_s[i] - 1);
         close(fd);
@@ -34,7 +34,7 @@ static void retransmission_timeout_is_capped(void **state)
 {
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), before = option(fd, TCP_RTO_MAX_MS);
     (void)state;
-    assert_true(keep_alive(fd, 60));
+    assert_true(enable_tcp_keepalive(fd, 60));
     assert_int_equal(option(fd, TCP_RTO_MAX_MS), before < 0 ? -1 : RESEND_MS); /* kernels before 6.15 do not have it */
     close(fd);
 }

@@ -79,7 +79,7 @@ static void backs_off_on_a_busy_core(void **state)
     now_ns += SPIN_BACKOFF_MAX_NS; /* the competing threads have left */
     for (int i = 0; i < 20; i++)
         (void)wait_for(&spin, &now_ns, 5000);
-    assert_int_equal(spin.rest_ns, 0);
+    assert_int_equal(spin.backoff_ns, 0);
     assert_int_equal(wait_for(&spin, &now_ns, 5000), 5000);
 }
 

@@ -114,7 +114,7 @@ static bool load_value(const struct stored_structure *structure, const struct di
 {
     struct dict_long_ref ref;
     *value = entry->value;
-    if (!dict_is_long(value))
+    if (!dict_value_is_long(value))
         return true;
     uint32_t before = value->bytes - (uint32_t)sizeof ref;
     memcpy(&ref, value->data + before, sizeof ref);
@@ -159,7 +159,7 @@ struct scan_state {
 static void *build_entry(struct scan_state *state, const struct dict_entry *entry, const struct dict_value *value)
 {
     const struct stored_structure *structure = state->structure;
-    const struct dict_entry loaded = {entry->key, entry->key_bytes, value ? *value : (struct dict_value){.type = DICT_DATA}, entry->version, entry->end_ms};
+    const struct dict_entry loaded = {entry->key, entry->key_bytes, value ? *value : (struct dict_value){.type = DICT_DATA}, entry->version, entry->expiry_ms};
     struct entry_message *message = allocate(structure->past, sizeof *message);
     if (!message)
         return NULL;
@@ -172,7 +172,7 @@ static void *build_entry(struct scan_state *state, const struct dict_entry *entr
 static void *build_job(struct scan_state *state, const struct dict_entry *entry, const struct dict_value *value)
 {
     const struct past *past = state->structure->past;
-    const struct dict_entry loaded = {entry->key, entry->key_bytes, *value, entry->version, entry->end_ms};
+    const struct dict_entry loaded = {entry->key, entry->key_bytes, *value, entry->version, entry->expiry_ms};
     struct job job;
     struct job_message *message = allocate(past, sizeof *message);
     if (!message)
@@ -305,12 +305,12 @@ static bool read_block_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK
 static bool count_log(const struct stored_structure *structure, struct structure_usage *usage)
 {
     const struct dict *dict = &structure->dict;
-    struct events_block newest;
+    struct events_block_header newest;
     return check_status(structure, dict->current, structure_read_log_block(source_of(structure), dict, dict->current, &newest)) &&
            check_status(structure, events_oldest_block(dict), structure_count_log(source_of(structure), dict, &newest, usage));
 }
 
-static bool build_events(const struct past *past, const uint8_t *block, const struct events_run *run, Mcomp__V1__LogReadResult *result)
+static bool build_events(const struct past *past, const uint8_t *block, const struct events_range *run, Mcomp__V1__LogReadResult *result)
 {
     struct event_message *messages = allocate(past, (run->entries + 1) * sizeof *messages);
     result->entries = allocate(past, (run->entries + 1) * sizeof(void *));
@@ -326,7 +326,7 @@ bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *r
 {
     struct stored_structure structure;
     struct structure_usage usage;
-    struct events_run run;
+    struct events_range run;
     if (!open_structure(past, read->part, LOG, &structure) || !count_log(&structure, &usage))
         return false;
     result->next = usage.next;
@@ -335,7 +335,7 @@ bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *r
             (void)err_set(past->err, MCOMP_FAILED_PRECONDITION, "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
         return read->wait_ms == 0;
     }
-    uint32_t number = events_find(&structure.dict, read->after + 1, read_block_header, &structure);
+    uint32_t number = events_find_block(&structure.dict, read->after + 1, read_block_header, &structure);
     const uint8_t *block = number == DICT_NO_BLOCK ? NULL : read_block(&structure, number);
     if (!block)
         return false;

@@ -85,7 +85,7 @@ static enum mcomp_status check_join(const struct transport *transport, const str
     const struct transport_peer *peer = &transport->peer[sender->node];
     if (peer->inbound && peer->id != join->id) /* reject the newcomer; if the old connection is dead, it times out shortly */
         return err_set(err, MCOMP_UNAVAILABLE, "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
-    if (context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
+    if (tls_context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the server of node %" PRIu32 " may speak for it, with a certificate of that node", sender->node);
     return MCOMP_OK;
 }
@@ -193,7 +193,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 
 void transport_send(struct transport *transport, uint32_t node, struct outgoing *out)
 {
-    const struct dial *dial = node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
+    const struct dialler_conn *dial = node < transport->voters && node != transport->self ? &transport->dialler.dial[node] : NULL;
     if (!out || !dial || dial->state != DIAL_OPEN || dial->stream.unsent > UNSENT_MAX)
         free(out);
     else
@@ -262,7 +262,7 @@ void transport_reconnect(struct transport *transport)
 
 enum mcomp_status transport_open(struct transport *transport, struct err *err)
 {
-    const struct dialler_callbacks calls = {.greet = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
+    const struct dialler_callbacks calls = {.build_greeting = build_join, .frame = frame_cb, .lost = lost_cb, .arg = transport};
     transport->voters = consensus_voters(transport->config);
     return dialler_open(&transport->dialler, transport->config, LOOKUP_HOME_PROCESSES, transport->loop, FRAME_OVERHEAD_BYTES, &calls, err);
 }

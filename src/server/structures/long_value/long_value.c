@@ -160,7 +160,7 @@ enum segment_outcome long_value_fetch(const struct executor *executor, const str
                                       struct dictionary_value *value, bool *found, struct err *err)
 {
     uint64_t missing = 0;
-    while (*found && dict_is_long(&value->entry.value)) {
+    while (*found && dict_value_is_long(&value->entry.value)) {
         uint64_t id = long_value_ref(&value->entry.value).id;
         bool is_complete;
         if (id == missing) { /* The entry still refers to this value, so the missing piece is damage. */

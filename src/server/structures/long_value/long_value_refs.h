@@ -29,7 +29,7 @@ static inline struct dict_long_ref long_value_ref(const struct dict_value *value
  *  step cannot proceed yet. */
 static inline bool long_refs_record(struct long_refs *refs, bool may_sleep, uint64_t owner, struct dict_value *value, const struct dict_long_ref *removed)
 {
-    bool is_long = value && dict_is_long(value);
+    bool is_long = value && dict_value_is_long(value);
     refs->removed = *removed;
     refs->owner = owner;
     refs->needs_worker = !may_sleep && (is_long || removed->id);

@@ -55,7 +55,7 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
 {
     struct dictionary_value value = {.entry = *entry};
     bool found = true;
-    if (dict_is_long(&entry->value) && !scan->only_keys) {
+    if (dict_value_is_long(&entry->value) && !scan->only_keys) {
         enum segment_outcome outcome = long_value_fetch(scan->executor, scan->structure, entry->key, entry->key_bytes, &value, &found, scan->err);
         if (outcome != SEGMENT_DONE || !found)
             return outcome;
@@ -75,7 +75,7 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
 /** Returns the minimum number of bytes that the entry adds to the reply. */
 static uint64_t reply_bytes(const struct scan_state *scan, const struct dict_entry *entry)
 {
-    return entry->key_bytes + (dict_is_long(&entry->value) && !scan->only_keys ? long_value_ref(&entry->value).bytes : entry->value.bytes);
+    return entry->key_bytes + (dict_value_is_long(&entry->value) && !scan->only_keys ? long_value_ref(&entry->value).bytes : entry->value.bytes);
 }
 
 /** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error occurred. */

@@ -126,7 +126,7 @@ static enum segment_outcome choose_owner(const struct executor *executor, struct
     outcome = segment_add(executor->node->segment, executor->writer, job_queue_header_offset(structure) + offsetof(struct jobs_header, last), 1, &last,
                           executor->may_sleep);
     step->job.number = last + 1;
-    jobs_key(step->job.number, key);
+    jobs_encode_key(step->job.number, key);
     *owner = dict_hash(&dict, key, sizeof key);
     return outcome;
 }

@@ -133,7 +133,7 @@ enum mcomp_status capture_open(struct capture **out, const char *grid, uint32_t 
     if (!capture)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a capture");
     capture->fd = -1;
-    guard_start();
+    guard_install_handler();
     object_name(capture->name, grid, node, "");
     object_name(capture->pool_name, grid, node, OBJECT_PRESERVED);
     /* writers and redo_bytes are the server's affair, and not compared */

@@ -89,7 +89,7 @@ void segment_cut(struct segment *segment, uint32_t round)
         atomic_store(&segment->header->first_cut, round);
     preserve_cut(&segment->preserve, round);
     note_saved(segment->header, round, round);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
     segment->was_live = true; /* whatever becomes of it before the next look */
 }
 
@@ -136,14 +136,14 @@ void segment_set_max_round(struct segment *segment, uint32_t round)
     uint32_t none = SEGMENT_LOST_NO_ROUND;
     atomic_compare_exchange_strong(&segment->header->lost_before, &none, round); /* the first round that this memory can be in */
     atomic_store_explicit(&segment->header->max_round, round, memory_order_seq_cst);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 void segment_raise_max_round(struct segment *segment, uint32_t round)
 {
     if (round > segment_max_round(segment))
         atomic_store_explicit(&segment->header->max_round, round, memory_order_seq_cst);
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 /* ---- commands ---- */

@@ -9,11 +9,11 @@
 #include "storage/segment/layout.h"
 #include "storage/segment/segment.h"
 
-enum mcomp_status segment_past_init(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
+enum mcomp_status past_segment_init(struct past_segment *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err)
 {
     struct layout_fixed fixed;
     memcpy(&fixed, shape, sizeof fixed);
-    *past = (struct segment_past){0};
+    *past = (struct past_segment){0};
     if (fixed.magic != LAYOUT_MAGIC || fixed.checksum != crc32c(0, &fixed, offsetof(struct layout_fixed, checksum)))
         return err_set(err, MCOMP_DATA_LOSS, "what the journal says of its segment is damaged");
     if (fixed.version > LAYOUT_VERSION || fixed.section_count > LAYOUT_FIXED_SECTIONS_MAX)
@@ -21,42 +21,42 @@ enum mcomp_status segment_past_init(struct segment_past *past, const uint8_t sha
     past->size = fixed.size;
     past->node = fixed.node;
     past->nodes = fixed.nodes;
-    past->data_place = layout_section(fixed.section, fixed.section_count, LAYOUT_DATA)->offset;
+    past->data_offset = layout_section(fixed.section, fixed.section_count, LAYOUT_DATA)->offset;
     return MCOMP_OK;
 }
 
-/** Copies the header field at `place` to `field`, if the range contains it. */
-static void copy_field(const struct change_range *range, const uint8_t *from, uint64_t place, void *field, size_t bytes)
+/** Copies the header field at `offset` to `field`, if the range contains it. */
+static void copy_field(const struct change_range *range, const uint8_t *from, uint64_t offset, void *field, size_t bytes)
 {
-    if (range->place <= place && range->length >= bytes && place - range->place <= range->length - bytes)
-        memcpy(field, from + (place - range->place), bytes);
+    if (range->offset <= offset && range->length >= bytes && offset - range->offset <= range->length - bytes)
+        memcpy(field, from + (offset - range->offset), bytes);
 }
 
 /** Applies a range if it is in the data section, and tracks the header's restore fields. */
 static void apply_range(void *arg, const struct change_range *range, const uint8_t *from)
 {
-    struct segment_past *past = arg;
-    uint64_t offset = range->place - past->data_place;
+    struct past_segment *past = arg;
+    uint64_t offset = range->offset - past->data_offset;
     copy_field(range, from, offsetof(struct layout_header, restoring), &past->restoring, sizeof past->restoring);
     copy_field(range, from, offsetof(struct layout_header, restore_file), &past->restore_file, sizeof past->restore_file);
-    if (range->length == 0 || range->place < past->data_place || offset >= past->size || range->length > past->size - offset)
+    if (range->length == 0 || range->offset < past->data_offset || offset >= past->size || range->length > past->size - offset)
         return;
     for (uint64_t done = 0, bytes; done < range->length; done += bytes) {
-        uint64_t in_part = (offset + done) % SEGMENT_PAST_PART_BYTES;
-        uint8_t *part = past->get_part(past->arg, (offset + done) / SEGMENT_PAST_PART_BYTES);
-        bytes = range->length - done < SEGMENT_PAST_PART_BYTES - in_part ? range->length - done : SEGMENT_PAST_PART_BYTES - in_part;
+        uint64_t in_part = (offset + done) % PAST_SEGMENT_PART_BYTES;
+        uint8_t *part = past->get_part(past->arg, (offset + done) / PAST_SEGMENT_PART_BYTES);
+        bytes = range->length - done < PAST_SEGMENT_PART_BYTES - in_part ? range->length - done : PAST_SEGMENT_PART_BYTES - in_part;
         if (part)
             memcpy(part + in_part, from + done, bytes);
     }
 }
 
-enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err)
+enum mcomp_status past_segment_apply(struct past_segment *past, const uint8_t *records, size_t bytes, struct err *err)
 {
     return record_ranges_visit(records, bytes, apply_range, past, err);
 }
 
-bool segment_past_is_consistent(const struct segment_past *past)
+bool past_segment_is_consistent(const struct past_segment *past)
 {
-    /* A node that has rolled back to a mark waits for the other nodes in state COMPLETE, with exactly the data of that mark. */
+    /* A node that has rolled back its journal waits for the other nodes in state COMPLETE. Its data is consistent. */
     return past->restoring == SEGMENT_RESTORE_NONE || (past->restoring == SEGMENT_RESTORE_COMPLETE && past->restore_file == SEGMENT_RESTORE_JOURNAL);
 }

@@ -11,29 +11,29 @@
 #include "base/err.h"
 #include "storage/segment/changes/journaled.h"
 
-#define SEGMENT_PAST_PART_BYTES (256u << 10)
+#define PAST_SEGMENT_PART_BYTES (256u << 10)
 
 /** Replay state for one segment. Not thread-safe. */
-struct segment_past {
+struct past_segment {
     uint64_t size; /* segment size in bytes */
     uint32_t node, nodes;
-    /* Returns the memory for the SEGMENT_PAST_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a
+    /* Returns the memory for the PAST_SEGMENT_PART_BYTES with this index, which starts as zeros, or NULL to skip them. It is called only for parts that a
      * record writes to. The caller sets both members before the first record. */
     uint8_t *(*get_part)(void *arg, uint64_t index);
     void *arg;
-    uint64_t data_place;
+    uint64_t data_offset;
     uint32_t restoring;
     uint64_t restore_file;
 };
 
 /** Initializes `past` for records of a segment with the given shape (see segment_get_shape). Errors: DATA_LOSS if the shape is corrupt; UNIMPLEMENTED if a
  *  later version wrote it. */
-MUST_CHECK enum mcomp_status segment_past_init(struct segment_past *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
+MUST_CHECK enum mcomp_status past_segment_init(struct past_segment *past, const uint8_t shape[SEGMENT_SHAPE_BYTES], struct err *err);
 
 /** Applies complete records, which must be 8-byte aligned. Errors: DATA_LOSS if a record is malformed. */
-MUST_CHECK enum mcomp_status segment_past_apply(struct segment_past *past, const uint8_t *records, size_t bytes, struct err *err);
+MUST_CHECK enum mcomp_status past_segment_apply(struct past_segment *past, const uint8_t *records, size_t bytes, struct err *err);
 
 /** Returns true if the data is consistent and could be served, that is, unless a restore is replacing it. */
-bool segment_past_is_consistent(const struct segment_past *past);
+bool past_segment_is_consistent(const struct past_segment *past);
 
 #endif

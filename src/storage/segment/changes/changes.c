@@ -17,12 +17,13 @@
 #include "storage/segment/redo.h"
 #include "storage/segment/txn/transaction.h"
 
-#define SMALL_BYTES 8192u                  /* upper bound for a session, header or single-page write record */
-#define TINY_BYTES 512u                    /* upper bound for the record of a write of a few lines */
-#define SLACK_BYTES (UINT64_C(8) << 20)    /* extra ring space for small records and for evicted replies (sessions_make_room) */
-#define FILL_BYTES (UINT64_C(8) << 20)     /* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
-#define FILL_PAUSE_NS UINT64_C(20000000)   /* maximum pause; the resync then competes with writers, so that they cannot starve it */
-#define PIECE_BYTES (UINT64_C(256) << 10)  /* large lane bodies are recorded in pieces; they take effect only with the lane's state word */
+#define SMALL_BYTES 8192u                        /* upper bound for a session, header or single-page write record */
+#define TINY_BYTES 512u                          /* upper bound for the record of a write of a few lines */
+#define SLACK_BYTES (UINT64_C(8) << 20)          /* extra ring space, for small records and for recording evicted replies (see sessions_make_room) */
+#define RESYNC_BACKLOG_BYTES (UINT64_C(8) << 20) /* backlog at which a resync pauses; more would fall out of the CPU cache before being sent */
+#define RESYNC_PAUSE_NS UINT64_C(20000000)       /* maximum pause; the resync then competes with writers, so that they cannot starve it */
+/* Large transaction bodies are recorded in pieces of this size; they take effect only when their lane's state is recorded. */
+#define PIECE_BYTES (UINT64_C(256) << 10)
 
 const struct change_field change_fields[CHANGE_FIELDS] = {
     [CHANGE_CUT] = {offsetof(struct layout_header, cap_word), 8},
@@ -52,83 +53,85 @@ uint64_t changes_min_capacity(uint64_t redo_bytes)
 }
 
 /* Operations append their records before releasing their reservation, so this may overestimate usage but never underestimates it. */
-static bool has_space(const struct changes *changes, uint64_t max_bytes, uint64_t limit)
+static bool has_space(const struct change_log *changes, uint64_t max_bytes, uint64_t limit)
 {
-    uint64_t taken = atomic_load(&changes->taken), end = atomic_load(&changes->end);
+    uint64_t taken = atomic_load(&changes->reserved), end = atomic_load(&changes->end);
     return end + taken + max_bytes - atomic_load(&changes->begin) <= limit;
 }
 
-/* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_hold() also blocks. */
-static bool must_wait(const struct changes *changes, uint64_t max_bytes, uint64_t limit, bool writes)
+/* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_block_writers() also blocks. */
+static bool must_wait(const struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     enum recording_state state = atomic_load(&changes->state);
-    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!has_space(changes, max_bytes, limit) || (writes && atomic_load(&changes->held)));
+    return (state == RECORDING_ON || state == RECORDING_STARTING) && (!has_space(changes, max_bytes, limit) ||
+                                                                      (writes && atomic_load(&changes->writers_blocked)));
 }
 
-static void wait_for_space(struct changes *changes, uint64_t max_bytes, uint64_t limit, bool writes)
+static void wait_for_space(struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
-    bool is_resync = limit < changes->room;
-    uint64_t until_ns = is_resync ? clock_mono_ns() + FILL_PAUSE_NS : 0;
-    atomic_fetch_add(&changes->waiting, 1); /* then recheck: a thread that frees space after this sees the waiter */
-    atomic_fetch_add(&changes->held_up, !is_resync);
+    bool is_resync = limit < changes->capacity;
+    uint64_t until_ns = is_resync ? clock_mono_ns() + RESYNC_PAUSE_NS : 0;
+    atomic_fetch_add(&changes->waiting, 1); /* register before rechecking, so that a thread that frees space now sees this waiter */
+    atomic_fetch_add(&changes->waiting_writers, !is_resync);
     while (must_wait(changes, max_bytes, limit, writes)) {
         pthread_cond_wait(&changes->changed, &changes->lock); /* every drop of records wakes all waiters */
-        limit = is_resync && clock_mono_ns() > until_ns ? changes->room : limit;
+        limit = is_resync && clock_mono_ns() > until_ns ? changes->capacity : limit;
     }
-    atomic_fetch_sub(&changes->held_up, !is_resync);
+    atomic_fetch_sub(&changes->waiting_writers, !is_resync);
     atomic_fetch_sub(&changes->waiting, 1);
 }
 
-/* Tiny records need no reservation: each thread writes one at a time, and the slack holds one per thread. This saves each write two atomic instructions on a
- * shared cache line. */
-static inline bool is_tiny(uint64_t max_bytes)
+/* Returns true if a record is small enough to need no reservation. Each thread writes one record at a time, and the ring's slack has space for one per
+ * thread. This saves each write two atomic instructions on a shared cache line. */
+static inline bool is_tiny_record(uint64_t max_bytes)
 {
     return max_bytes <= TINY_BYTES;
 }
 
-static bool reserve_locked(struct changes **from, uint64_t max_bytes, uint64_t limit, bool writes, bool wait)
+static bool reserve_locked(struct change_log **from, uint64_t max_bytes, uint64_t limit, bool writes, bool wait)
 {
-    struct changes *changes = *from;
+    struct change_log *changes = *from;
     MC_ASSERT(max_bytes <= limit);
     pthread_mutex_lock(&changes->lock);
     if (wait)
         wait_for_space(changes, max_bytes, limit, writes);
-    bool room = wait || !must_wait(changes, max_bytes, limit, writes);
+    bool capacity = wait || !must_wait(changes, max_bytes, limit, writes);
     if (atomic_load(&changes->state) == RECORDING_OFF)
         *from = NULL;
-    else if (room && !is_tiny(max_bytes))
-        atomic_fetch_add(&changes->taken, max_bytes);
+    else if (capacity && !is_tiny_record(max_bytes))
+        atomic_fetch_add(&changes->reserved, max_bytes);
     pthread_mutex_unlock(&changes->lock);
-    return room;
+    return capacity;
 }
 
 /* Small reservations skip the lock while a quarter of the log is free. Concurrent threads may overcommit, but by no more than the slack. */
-bool recording_reserve(struct changes **changes, uint64_t max_bytes, bool wait)
+bool recording_reserve(struct change_log **changes, uint64_t max_bytes, bool wait)
 {
-    if (max_bytes > SMALL_BYTES || !has_space(*changes, max_bytes, (*changes)->room / 4 * 3) || atomic_load_explicit(&(*changes)->held, memory_order_relaxed))
-        return reserve_locked(changes, max_bytes, (*changes)->room, true, wait);
-    if (!is_tiny(max_bytes))
-        atomic_fetch_add(&(*changes)->taken, max_bytes);
+    if (max_bytes > SMALL_BYTES || !has_space(*changes, max_bytes, (*changes)->capacity / 4 * 3) || atomic_load_explicit(&(*changes)->writers_blocked,
+                                                                                                                         memory_order_relaxed))
+        return reserve_locked(changes, max_bytes, (*changes)->capacity, true, wait);
+    if (!is_tiny_record(max_bytes))
+        atomic_fetch_add(&(*changes)->reserved, max_bytes);
     return true;
 }
 
-struct changes *recording_reserve_for_fill(struct changes *changes, uint64_t max_bytes)
+struct change_log *recording_reserve_for_resync(struct change_log *changes, uint64_t max_bytes)
 {
-    uint64_t limit = changes->room / 2 < FILL_BYTES ? changes->room / 2 : FILL_BYTES;
+    uint64_t limit = changes->capacity / 2 < RESYNC_BACKLOG_BYTES ? changes->capacity / 2 : RESYNC_BACKLOG_BYTES;
     (void)reserve_locked(&changes, max_bytes, limit, false, true);
     return changes;
 }
 
 /* Reserves space for a few small records, using the slack so that it rarely blocks: the caller may be a thread that others depend on.
  * Returns `changes`, or NULL if recording is off. */
-static struct changes *reserve_small(struct changes *changes)
+static struct change_log *reserve_small(struct change_log *changes)
 {
     if (changes)
-        (void)reserve_locked(&changes, SMALL_BYTES, changes->room + SLACK_BYTES / 2, false, true);
+        (void)reserve_locked(&changes, SMALL_BYTES, changes->capacity + SLACK_BYTES / 2, false, true);
     return changes;
 }
 
-static void wake_waiters(struct changes *changes)
+static void wake_waiters(struct change_log *changes)
 {
     if (atomic_load(&changes->waiting) == 0)
         return;
@@ -137,12 +140,13 @@ static void wake_waiters(struct changes *changes)
     pthread_mutex_unlock(&changes->lock);
 }
 
-/* While the log has records, waiters are woken only when those are dropped. Waking them here would cost every operation a lock during a long wait. */
-void recording_release(struct changes *changes, uint64_t max_bytes)
+/* Releases a reservation. While the log has records, waiters are woken only when those are dropped: waking them here would make every operation take
+ * the lock during a long wait. */
+void recording_release(struct change_log *changes, uint64_t max_bytes)
 {
-    if (is_tiny(max_bytes))
+    if (is_tiny_record(max_bytes))
         return;
-    atomic_fetch_sub(&changes->taken, max_bytes);
+    atomic_fetch_sub(&changes->reserved, max_bytes);
     if (atomic_load(&changes->end) == atomic_load(&changes->begin))
         wake_waiters(changes);
 }
@@ -151,74 +155,74 @@ void recording_release(struct changes *changes, uint64_t max_bytes)
 
 /* A record under construction, with cursors for its next range and data. */
 struct record_builder {
-    struct changes *changes;
+    struct change_log *changes;
     struct change_record *record; /* NULL if recording is off */
     struct change_range *range;
     uint8_t *data;
     uint64_t bytes;
-    uint64_t end; /* position after the record, or LAYOUT_LACKING if it has none */
+    uint64_t end;                 /* position after the record, or LAYOUT_LACKING if it has none */
 };
 
-/* Returns the ring address of a log position. The cached lap avoids a division, which would dominate the cost. */
-static ALWAYS_INLINE uint8_t *ring_address(struct changes *changes, uint64_t position)
+/* Returns the ring address of a log position. Uses the cached start of the current lap to avoid a division, which would dominate the cost. */
+static ALWAYS_INLINE uint8_t *ring_address(struct change_log *changes, uint64_t position)
 {
-    uint64_t place = position - atomic_load_explicit(&changes->lap, memory_order_relaxed);
-    if (__builtin_expect(place >= changes->ring_bytes, 0)) {
-        place = position % changes->ring_bytes;
-        atomic_store_explicit(&changes->lap, position - place, memory_order_relaxed);
+    uint64_t offset = position - atomic_load_explicit(&changes->lap, memory_order_relaxed);
+    if (__builtin_expect(offset >= changes->ring_bytes, 0)) {
+        offset = position % changes->ring_bytes;
+        atomic_store_explicit(&changes->lap, position - offset, memory_order_relaxed);
     }
-    return changes->ring + place;
+    return changes->ring + offset;
 }
 
 /* Allocates a record at the end of the log, which fixes its position in the global order. */
-static ALWAYS_INLINE struct record_builder put_begin(struct changes *changes, uint32_t ranges, uint64_t data_bytes)
+static ALWAYS_INLINE struct record_builder builder_begin(struct change_log *changes, uint32_t ranges, uint64_t data_bytes)
 {
-    struct record_builder put = {.changes = changes,
+    struct record_builder builder = {.changes = changes,
                       .bytes = round_up(sizeof(struct change_record) + ranges * sizeof(struct change_range) + data_bytes, 8),
                       .end = LAYOUT_LACKING};
     enum recording_state state = atomic_load(&changes->state);
     if (state != RECORDING_ON) {
-        atomic_fetch_add(&changes->end, state == RECORDING_COUNTED ? put.bytes : 0);
-        return put;
+        atomic_fetch_add(&changes->end, state == RECORDING_COUNTED ? builder.bytes : 0);
+        return builder;
     }
-    uint64_t at = atomic_fetch_add(&changes->end, put.bytes);
-    put.end = at + put.bytes;
-    MC_ASSERT(put.bytes <= UINT32_MAX && at + put.bytes - atomic_load(&changes->begin) <= changes->ring_bytes);
-    put.record = (void *)ring_address(changes, at);
-    put.record->range_count = ranges;
-    put.range = put.record->range;
-    put.data = (uint8_t *)(put.range + ranges);
-    return put;
+    uint64_t at = atomic_fetch_add(&changes->end, builder.bytes);
+    builder.end = at + builder.bytes;
+    MC_ASSERT(builder.bytes <= UINT32_MAX && at + builder.bytes - atomic_load(&changes->begin) <= changes->ring_bytes);
+    builder.record = (void *)ring_address(changes, at);
+    builder.record->range_count = ranges;
+    builder.range = builder.record->range;
+    builder.data = (uint8_t *)(builder.range + ranges);
+    return builder;
 }
 
-static ALWAYS_INLINE void put_at(struct record_builder *put, uint64_t place, const void *from, uint64_t bytes)
+static ALWAYS_INLINE void builder_add(struct record_builder *builder, uint64_t offset, const void *from, uint64_t bytes)
 {
-    if (!put->record)
+    if (!builder->record)
         return;
-    *put->range++ = (struct change_range){place, bytes};
-    copy_out(put->data, from, bytes);
-    put->data += bytes;
+    *builder->range++ = (struct change_range){offset, bytes};
+    copy_out(builder->data, from, bytes);
+    builder->data += bytes;
 }
 
-static ALWAYS_INLINE void put_in_segment(struct record_builder *put, uint64_t place, uint64_t bytes)
+static ALWAYS_INLINE void builder_add_segment_range(struct record_builder *builder, uint64_t offset, uint64_t bytes)
 {
-    put_at(put, place, put->changes->segment->object.base + place, bytes);
+    builder_add(builder, offset, builder->changes->segment->object.base + offset, bytes);
 }
 
 /* Adds a range from the mapped segment or the overflow area. */
-static void put_bytes(struct record_builder *put, const void *from, uint64_t bytes)
+static void builder_add_mapped_bytes(struct record_builder *builder, const void *from, uint64_t bytes)
 {
-    const struct segment *segment = put->changes->segment;
+    const struct segment *segment = builder->changes->segment;
     const uint8_t *at = from, *base = segment->object.base;
     bool in_segment = at >= base && at < base + segment->object.mapped_bytes;
-    put_at(put, in_segment ? (uint64_t)(at - base) : CHANGE_OVERFLOW | (uint64_t)(at - segment->sessions.overflow.base), from, bytes);
+    builder_add(builder, in_segment ? (uint64_t)(at - base) : CHANGE_OVERFLOW | (uint64_t)(at - segment->sessions.overflow.base), from, bytes);
 }
 
 /* Publishes the record. The release store ensures that a reader who sees the length sees the contents. */
-static ALWAYS_INLINE void put_end(const struct record_builder *put)
+static ALWAYS_INLINE void builder_publish(const struct record_builder *builder)
 {
-    if (put->record)
-        atomic_store_explicit(&put->record->bytes, (uint32_t)put->bytes, memory_order_release);
+    if (builder->record)
+        atomic_store_explicit(&builder->record->bytes, (uint32_t)builder->bytes, memory_order_release);
 }
 
 /* ---- data ranges ---- */
@@ -228,31 +232,32 @@ static inline uint64_t counters_bytes(uint64_t offset, uint64_t length)
     return length ? ((offset + length - 1) / PAGE_BYTES - offset / PAGE_BYTES + 1) * sizeof(struct layout_writes) : 0;
 }
 
-/* Stores the record's end position in each stripe of the range; their sequences must be odd. A stripe missing from the journal stays marked as missing. */
-static ALWAYS_INLINE void set_recorded_position(const struct record_builder *put, uint64_t offset, uint64_t length)
+/* Stores the record's end position in each stripe of the range. The stripes must be write-locked (odd sequence number). A stripe that is marked as
+ * missing from the journal keeps that mark. */
+static ALWAYS_INLINE void set_recorded_position(const struct record_builder *builder, uint64_t offset, uint64_t length)
 {
-    struct stripe *stripes = put->changes->segment->stripes;
+    struct stripe *stripes = builder->changes->segment->stripes;
     for (uint64_t i = offset >> STRIPE_SHIFT; length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++)
         if (atomic_load_explicit(&stripes[i].recorded, memory_order_relaxed) != LAYOUT_LACKING)
-            atomic_store_explicit(&stripes[i].recorded, put->end, memory_order_relaxed);
+            atomic_store_explicit(&stripes[i].recorded, builder->end, memory_order_relaxed);
 }
 
-static ALWAYS_INLINE void put_range(struct record_builder *put, uint64_t offset, uint64_t length, uint64_t counters)
+static ALWAYS_INLINE void builder_add_data_range(struct record_builder *builder, uint64_t offset, uint64_t length, uint64_t counters)
 {
-    if (put->changes->journaled)
-        set_recorded_position(put, offset, length);
-    put_in_segment(put, put->changes->data_place + offset, length);
-    put_in_segment(put, put->changes->writes_place + offset / PAGE_BYTES * sizeof(struct layout_writes), counters);
+    if (builder->changes->journaled)
+        set_recorded_position(builder, offset, length);
+    builder_add_segment_range(builder, builder->changes->data_offset + offset, length);
+    builder_add_segment_range(builder, builder->changes->counters_offset + offset / PAGE_BYTES * sizeof(struct layout_writes), counters);
 }
 
-static ALWAYS_INLINE void record_range(struct changes *changes, uint64_t offset, uint64_t length, uint64_t counters)
+static ALWAYS_INLINE void record_range(struct change_log *changes, uint64_t offset, uint64_t length, uint64_t counters)
 {
-    struct record_builder put = put_begin(changes, 2, length + counters);
-    put_range(&put, offset, length, counters);
-    put_end(&put);
+    struct record_builder builder = builder_begin(changes, 2, length + counters);
+    builder_add_data_range(&builder, offset, length, counters);
+    builder_publish(&builder);
 }
 
-void recording_put_range(struct changes *changes, uint64_t offset, uint64_t length)
+void recording_put_range(struct change_log *changes, uint64_t offset, uint64_t length)
 {
     uint64_t counters = counters_bytes(offset, length);
     if (counters == sizeof(struct layout_writes)) /* common case: a constant length generates shorter code */
@@ -263,113 +268,114 @@ void recording_put_range(struct changes *changes, uint64_t offset, uint64_t leng
 
 /* ---- transactions ---- */
 
-void recording_bytes(struct changes *changes, const void *bytes, uint64_t count)
+void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t count)
 {
     for (uint64_t at = 0; changes && at < count; at += PIECE_BYTES) {
         uint64_t piece = count - at < PIECE_BYTES ? count - at : PIECE_BYTES;
-        struct record_builder put = put_begin(changes, 1, piece);
-        put_bytes(&put, (const uint8_t *)bytes + at, piece);
-        put_end(&put);
+        struct record_builder builder = builder_begin(changes, 1, piece);
+        builder_add_mapped_bytes(&builder, (const uint8_t *)bytes + at, piece);
+        builder_publish(&builder);
     }
 }
 
-void recording_put_lane(struct changes *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body)
+void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body)
 {
     struct lane_place near_part, far_part;
     uint32_t ranges = redo ? redo->range_count : 0;
     uint64_t bytes = 0;
     if (body) {
         lane_body_places(&changes->segment->sessions, lane, body, &near_part, &far_part);
-        recording_bytes(changes, far_part.at, far_part.bytes);
+        recording_put_bytes(changes, far_part.at, far_part.bytes);
         if (body->first_unit == LAYOUT_INLINE)
             lane_bytes += near_part.bytes; /* an inline body directly follows the lane header */
         else
-            recording_bytes(changes, near_part.at, near_part.bytes);
+            recording_put_bytes(changes, near_part.at, near_part.bytes);
     }
     for (uint32_t i = 0; i < ranges; i++)
         bytes += redo->range[i].length + counters_bytes(redo->range[i].offset, redo->range[i].length);
-    struct record_builder put = put_begin(changes, 2 * ranges + (lane != NULL), bytes + (lane ? lane_bytes : 0));
+    struct record_builder builder = builder_begin(changes, 2 * ranges + (lane != NULL), bytes + (lane ? lane_bytes : 0));
     for (uint32_t i = 0; i < ranges; i++)
-        put_range(&put, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
+        builder_add_data_range(&builder, redo->range[i].offset, redo->range[i].length, counters_bytes(redo->range[i].offset, redo->range[i].length));
     if (lane)
-        put_bytes(&put, lane, lane_bytes);
-    put_end(&put);
+        builder_add_mapped_bytes(&builder, lane, lane_bytes);
+    builder_publish(&builder);
 }
 
-void recording_checksum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum)
+void recording_put_checksum(struct change_log *changes, uint32_t stripe, const struct stripe_checksum *sum)
 {
-    struct record_builder put = put_begin(changes, 1, sizeof *sum);
-    put_at(&put, CHANGE_COMPARE | stripe, sum, sizeof *sum);
-    put_end(&put);
+    struct record_builder builder = builder_begin(changes, 1, sizeof *sum);
+    builder_add(&builder, CHANGE_COMPARE | stripe, sum, sizeof *sum);
+    builder_publish(&builder);
 }
 
-void recording_overflow_freed(struct changes *changes, uint64_t offset, uint64_t bytes)
+void recording_put_overflow_freed(struct change_log *changes, uint64_t offset, uint64_t bytes)
 {
     if (!changes)
         return;
-    struct record_builder put = put_begin(changes, 1, 0);
-    if (put.record)
-        *put.range = (struct change_range){CHANGE_OVERFLOW | CHANGE_ZEROS | offset, bytes};
-    put_end(&put);
+    struct record_builder builder = builder_begin(changes, 1, 0);
+    if (builder.record)
+        *builder.range = (struct change_range){CHANGE_OVERFLOW | CHANGE_ZEROS | offset, bytes};
+    builder_publish(&builder);
 }
 
-void recording_session(struct changes *changes, const struct layout_session *session)
+void recording_put_session(struct change_log *changes, const struct layout_session *session)
 {
     changes = reserve_small(changes);
     if (!changes)
         return;
     const struct layout_header *header = changes->segment->header;
-    struct record_builder put = put_begin(changes, 2 + LANES, 8 + offsetof(struct layout_session, lane) + LANES * RECORDING_WORD);
-    put_bytes(&put, &header->transaction_generation, 8);
-    put_bytes(&put, session, offsetof(struct layout_session, lane));
+    struct record_builder builder = builder_begin(changes, 2 + LANES, 8 + offsetof(struct layout_session, lane) + LANES * RECORDING_LANE_STATE_BYTES);
+    builder_add_mapped_bytes(&builder, &header->transaction_generation, 8);
+    builder_add_mapped_bytes(&builder, session, offsetof(struct layout_session, lane));
     for (uint32_t i = 0; i < LANES; i++)
-        put_bytes(&put, &session->lane[i], RECORDING_WORD);
-    put_end(&put);
+        builder_add_mapped_bytes(&builder, &session->lane[i], RECORDING_LANE_STATE_BYTES);
+    builder_publish(&builder);
     recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- the header ---- */
 
-/* Two threads may change different fields and get here in either order. Each reads the fields after allocating its record, so the later record has both
- * changes. */
-static void put_header(struct changes *changes)
+/* Appends a record with the header fields. Two threads may change different fields and get here in either order. Each reads the fields after allocating
+ * its record, so the later record has both changes. */
+static void append_header_record(struct change_log *changes)
 {
     const struct layout_header *header = changes->segment->header;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
         bytes += change_fields[i].bytes;
-    struct record_builder put = put_begin(changes, CHANGE_FIELDS, bytes);
-    const uint64_t cut = atomic_load(&header->cap_word) & ~UINT64_C(1), id = atomic_load(&header->copy.bytes_id); /* clear the capture bit for the copy */
+    struct record_builder builder = builder_begin(changes, CHANGE_FIELDS, bytes);
+    /* Clear the bit for a snapshot in progress, which does not apply to the copy. */
+    const uint64_t cut = atomic_load(&header->cap_word) & ~UINT64_C(1), id = atomic_load(&header->copy.bytes_id);
     const uint64_t bytes_id = id ? id : header->fixed.id;
-    const uint32_t filling = atomic_load(&changes->filling);
+    const uint32_t filling = atomic_load(&changes->resyncing);
     const uint64_t served = atomic_load(&header->copy.generation), generation = served > 0 ? served - 1 : 0; /* see segment_bump_generation() */
     const void *others[CHANGE_FIELDS] = {[CHANGE_CUT] = &cut, [CHANGE_FILLING] = &filling, [CHANGE_BYTES_ID] = &bytes_id, [CHANGE_GENERATION] = &generation};
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
-        put_at(&put, change_fields[i].offset, others[i] ? others[i] : (const uint8_t *)header + change_fields[i].offset, change_fields[i].bytes);
-    put_end(&put);
+        builder_add(&builder, change_fields[i].offset, others[i] ? others[i] : (const uint8_t *)header + change_fields[i].offset, change_fields[i].bytes);
+    builder_publish(&builder);
 }
 
-void recording_header(struct changes *changes)
+void recording_put_header(struct change_log *changes)
 {
     changes = reserve_small(changes);
     if (!changes)
         return;
-    put_header(changes);
+    append_header_record(changes);
     recording_release(changes, SMALL_BYTES);
 }
 
 /* ---- lifecycle ---- */
 
-static uint64_t ring_bytes(uint64_t room)
+static uint64_t ring_bytes(uint64_t capacity)
 {
-    return round_up(room + SLACK_BYTES, LAYOUT_HUGE_BYTES);
+    return round_up(capacity + SLACK_BYTES, LAYOUT_HUGE_BYTES);
 }
 
-enum mcomp_status changes_ring_open(struct changes_ring *out, uint64_t room, struct err *err)
+enum mcomp_status changes_ring_open(struct changes_ring *out, uint64_t capacity, struct err *err)
 {
-    uint64_t bytes = ring_bytes(room);
+    uint64_t bytes = ring_bytes(capacity);
     int fd = memfd_create("mcomp-changes", MFD_CLOEXEC), failed = fd < 0 ? errno : 0;
-    while (fd >= 0 && (failed = posix_fallocate(fd, 0, (off_t)bytes)) == EINTR) /* otherwise a later store could raise SIGBUS */
+    while (fd >= 0 && (failed = posix_fallocate(fd, 0, (off_t)bytes)) == EINTR) /* allocate now, or a later store could raise SIGBUS */
         continue;
     if (failed) {
         enum mcomp_status code = err_sys(err, failed, "get memory for %" PRIu64 " bytes of records", bytes);
@@ -412,23 +418,23 @@ static uint64_t prepared_capacity(const struct segment *segment)
     return max_bytes > segment->redo_bytes ? changes_record_max(max_bytes) : 0;
 }
 
-enum mcomp_status segment_changes_open(struct segment *segment, uint64_t room, struct changes_ring *ring, struct err *err)
+enum mcomp_status segment_changes_open(struct segment *segment, uint64_t capacity, struct changes_ring *ring, struct err *err)
 {
-    MC_ASSERT(!segment->recorder && room >= changes_min_capacity(segment->redo_bytes));
-    struct changes *changes = aligned_alloc(_Alignof(struct changes), sizeof *changes);
+    MC_ASSERT(!segment->recorder && capacity >= changes_min_capacity(segment->redo_bytes));
+    struct change_log *changes = aligned_alloc(_Alignof(struct change_log), sizeof *changes);
     if (!changes)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
     memset(changes, 0, sizeof *changes);
     changes->segment = segment;
-    changes->data_place = (uint64_t)(segment->bytes - segment->object.base);
-    changes->writes_place = (uint64_t)((const uint8_t *)segment->preserve.writes - segment->object.base);
-    changes->room = room + prepared_capacity(segment);
-    changes->followed = calloc(segment_stripes(segment), sizeof *changes->followed);
-    enum mcomp_status code = changes->followed ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
-    if (code == MCOMP_OK && (!ring || ring->bytes < ring_bytes(changes->room)))
-        code = changes_ring_open(ring = &changes->own, changes->room, err);
+    changes->data_offset = (uint64_t)(segment->bytes - segment->object.base);
+    changes->counters_offset = (uint64_t)((const uint8_t *)segment->preserve.writes - segment->object.base);
+    changes->capacity = capacity + prepared_capacity(segment);
+    changes->stripe_synced = calloc(segment_stripe_count(segment), sizeof *changes->stripe_synced);
+    enum mcomp_status code = changes->stripe_synced ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for records of changes");
+    if (code == MCOMP_OK && (!ring || ring->bytes < ring_bytes(changes->capacity)))
+        code = changes_ring_open(ring = &changes->own, changes->capacity, err);
     if (code != MCOMP_OK) {
-        free(changes->followed);
+        free(changes->stripe_synced);
         free(changes);
         return code;
     }
@@ -455,10 +461,10 @@ enum mcomp_status segment_changes_open(struct segment *segment, uint64_t room, s
  * An operation in progress at step 3 may record only its tail. This is harmless: the copy is not in sync yet, and the resync reads the affected data under
  * the same permits and locks after the operation completes.
  * Stopping reverses the steps. Operations release their reservations when done, and waiters continue without one (recording_reserve). A thread delayed in
- * put_begin may still append its record. That record is correct at its position, even if recording has restarted since. */
+ * builder_begin may still append its record. That record is correct at its position, even if recording has restarted since. */
 
 /* Drops the records left over from the previous recording, waiting for any that are still being written. */
-static void drop_leftovers(struct segment *segment)
+static void drop_stale_records(struct segment *segment)
 {
     const uint8_t *records;
     uint64_t at = atomic_load(&segment->recorder->begin), end = segment_changes_end(segment);
@@ -471,18 +477,18 @@ static void drop_leftovers(struct segment *segment)
     }
 }
 
-uint64_t segment_changes_start(struct segment *segment, bool equal)
+uint64_t segment_changes_start(struct segment *segment, bool in_sync)
 {
-    struct changes *changes = segment->recorder;
+    struct change_log *changes = segment->recorder;
     if (atomic_load(&changes->state) == RECORDING_ON) {
-        if (!equal) /* set first, so that every later header record carries the flag */
-            atomic_store(&changes->filling, true);
+        if (!in_sync) /* set the flag first, so that every later header record carries it */
+            atomic_store(&changes->resyncing, true);
         return segment_changes_end(segment);
     }
     MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF);
-    drop_leftovers(segment);
+    drop_stale_records(segment);
     uint64_t first = atomic_load(&changes->begin);
-    atomic_store(&changes->filling, !equal);
+    atomic_store(&changes->resyncing, !in_sync);
     atomic_store(&changes->state, RECORDING_STARTING);
     segment->changes = segment->sessions.changes = changes;
     gate_begin_recording(&segment->gate);
@@ -491,7 +497,7 @@ uint64_t segment_changes_start(struct segment *segment, bool equal)
         segment_session_unlock(segment, number);
     }
     atomic_store(&changes->state, RECORDING_ON);
-    recording_header(changes);
+    recording_put_header(changes);
     return first;
 }
 
@@ -505,7 +511,7 @@ void segment_bump_generation(struct segment *segment)
     atomic_fetch_add(&segment->header->copy.generation, 2);
 }
 
-static void set_state_and_wake(struct changes *changes, enum recording_state state)
+static void set_state_and_wake(struct change_log *changes, enum recording_state state)
 {
     pthread_mutex_lock(&changes->lock);
     atomic_store(&changes->state, state);
@@ -515,7 +521,7 @@ static void set_state_and_wake(struct changes *changes, enum recording_state sta
 
 void segment_changes_stop(struct segment *segment)
 {
-    gate_end_recording(&segment->gate); /* first, so that the gate admits writers that see recording off */
+    gate_end_recording(&segment->gate); /* do this first, so that the write gate admits writers that find recording off */
     set_state_and_wake(segment->recorder, RECORDING_OFF);
     segment->changes = segment->sessions.changes = NULL;
 }
@@ -535,7 +541,7 @@ void segment_unmark_replicated(struct segment *segment)
     atomic_fetch_and(&segment->header->needs, ~(uint64_t)LAYOUT_NEEDS_COPY);
 }
 
-void recording_free(struct changes *changes)
+void recording_free(struct change_log *changes)
 {
     if (!changes)
         return;
@@ -545,13 +551,13 @@ void recording_free(struct changes *changes)
     changes_ring_close(&changes->own);
     pthread_cond_destroy(&changes->changed);
     pthread_mutex_destroy(&changes->lock);
-    free(changes->followed);
+    free(changes->stripe_synced);
     free(changes);
 }
 
 /* ---- consuming ---- */
 
-uint32_t segment_stripes(const struct segment *segment)
+uint32_t segment_stripe_count(const struct segment *segment)
 {
     return (uint32_t)((segment->size - 1) / STRIPE_BYTES + 1);
 }
@@ -563,7 +569,7 @@ uint64_t segment_changes_end(const struct segment *segment)
 
 size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_bytes, const uint8_t **records)
 {
-    const struct changes *changes = segment->recorder;
+    const struct change_log *changes = segment->recorder;
     uint64_t end = atomic_load(&changes->end);
     uint8_t *first = changes->ring + from % changes->ring_bytes;
     size_t bytes = 0;
@@ -581,14 +587,14 @@ size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_by
 
 void segment_changes_prefault(struct segment *segment)
 {
-    const struct changes *changes = segment->recorder;
-    for (uint64_t at = 0; at < changes->ring_bytes; at += LAYOUT_HUGE_BYTES) /* in steps, since each call may block other threads */
+    const struct change_log *changes = segment->recorder;
+    for (uint64_t at = 0; at < changes->ring_bytes; at += LAYOUT_HUGE_BYTES) /* prefault in steps, since each call may block other threads */
         (void)madvise(changes->ring + at, LAYOUT_HUGE_BYTES, MADV_POPULATE_WRITE);
 }
 
 void segment_changes_drop(struct segment *segment, uint64_t until)
 {
-    struct changes *changes = segment->recorder;
+    struct change_log *changes = segment->recorder;
     uint64_t begin = atomic_load(&changes->begin);
     MC_ASSERT(until >= begin && until <= atomic_load(&changes->end));
     memset(changes->ring + begin % changes->ring_bytes, 0, until - begin);
@@ -598,12 +604,12 @@ void segment_changes_drop(struct segment *segment, uint64_t until)
 
 bool segment_changes_has_waiters(const struct segment *segment)
 {
-    return atomic_load(&segment->recorder->held_up) > 0;
+    return atomic_load(&segment->recorder->waiting_writers) > 0;
 }
 
-void segment_changes_hold(struct segment *segment, bool hold)
+void segment_changes_block_writers(struct segment *segment, bool hold)
 {
-    struct changes *changes = segment->recorder;
-    if (atomic_exchange(&changes->held, hold) && !hold)
+    struct change_log *changes = segment->recorder;
+    if (atomic_exchange(&changes->writers_blocked, hold) && !hold)
         wake_waiters(changes);
 }

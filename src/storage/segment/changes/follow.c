@@ -5,36 +5,36 @@
 #include <string.h>
 
 #include "storage/segment/changes/changes.h"
-#include "storage/segment/changes/fill.h"
+#include "storage/segment/changes/resync.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
 
 /* ---- validation ---- */
 
-static bool is_inside(uint64_t place, uint64_t bytes, uint64_t start, uint64_t length)
+static bool is_inside(uint64_t offset, uint64_t bytes, uint64_t start, uint64_t length)
 {
-    return place >= start && bytes <= length && place - start <= length - bytes;
+    return offset >= start && bytes <= length && offset - start <= length - bytes;
 }
 
-static bool is_allowed(const struct segment *segment, const struct change_range *range)
+static bool is_valid_range(const struct segment *segment, const struct change_range *range)
 {
     static const enum layout_kind kinds[] = {LAYOUT_DATA, LAYOUT_WRITES, LAYOUT_TRANSACTIONS};
     const struct layout_fixed *fixed = &segment->header->fixed;
-    uint64_t place = range->place & ~(CHANGE_OVERFLOW | CHANGE_ZEROS);
-    if (range->place & CHANGE_COMPARE)
-        return (range->place & ~CHANGE_COMPARE) < segment_stripes(segment) && range->length == sizeof(struct stripe_sum);
-    if (range->place & CHANGE_OVERFLOW)
-        return range->place & CHANGE_ZEROS ? place % PAGE_BYTES == 0 : range->length > 0; /* overflow_follow() checks the bounds */
-    if (range->place & CHANGE_ZEROS)
+    uint64_t offset = range->offset & ~(CHANGE_OVERFLOW | CHANGE_ZEROS);
+    if (range->offset & CHANGE_COMPARE)
+        return (range->offset & ~CHANGE_COMPARE) < segment_stripe_count(segment) && range->length == sizeof(struct stripe_checksum);
+    if (range->offset & CHANGE_OVERFLOW)
+        return range->offset & CHANGE_ZEROS ? offset % PAGE_BYTES == 0 : range->length > 0; /* overflow_mirror_alloc() checks the bounds */
+    if (range->offset & CHANGE_ZEROS)
         return false;
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         const struct layout_section *section = layout_section(fixed->section, fixed->section_count, kinds[i]);
-        if (is_inside(place, range->length, section->offset, section->bytes))
+        if (is_inside(offset, range->length, section->offset, section->bytes))
             return true;
     }
     for (uint32_t i = 0; i < CHANGE_FIELDS; i++)
-        if (is_inside(place, range->length, change_fields[i].offset, change_fields[i].bytes))
+        if (is_inside(offset, range->length, change_fields[i].offset, change_fields[i].bytes))
             return true;
     return false;
 }
@@ -48,15 +48,15 @@ static uint64_t check_record(const struct segment *segment, const uint8_t *at, u
     uint64_t length = atomic_load_explicit(&record->bytes, memory_order_relaxed), ranges = record->range_count * sizeof record->range[0];
     if (length % 8 != 0 || length < sizeof *record || length > bytes || ranges > length - sizeof *record)
         return 0;
-    uint64_t room = length - sizeof *record - ranges;
+    uint64_t capacity = length - sizeof *record - ranges;
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
-        uint64_t follow = range->place & CHANGE_ZEROS ? 0 : range->length;
-        if (follow > room || !is_allowed(segment, range))
+        uint64_t follow = range->offset & CHANGE_ZEROS ? 0 : range->length;
+        if (follow > capacity || !is_valid_range(segment, range))
             return 0;
-        if (!(range->place & (CHANGE_OVERFLOW | CHANGE_ZEROS | CHANGE_COMPARE)))
-            __builtin_prefetch(segment->object.base + range->place, 1); /* about to be written */
-        room -= follow;
+        if (!(range->offset & (CHANGE_OVERFLOW | CHANGE_ZEROS | CHANGE_COMPARE)))
+            __builtin_prefetch(segment->object.base + range->offset, 1); /* about to be written */
+        capacity -= follow;
     }
     return length;
 }
@@ -68,10 +68,10 @@ static bool allocate_for_record(struct segment *segment, const struct change_rec
 {
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
-        if (range->place & CHANGE_COMPARE && !fill_state_alloc(segment))
+        if (range->offset & CHANGE_COMPARE && !resync_receiver_alloc(segment))
             return false;
-        if (!(range->place & CHANGE_COMPARE) && range->place & CHANGE_OVERFLOW && !(range->place & CHANGE_ZEROS) &&
-            !overflow_follow(&segment->sessions.overflow, range->place & ~CHANGE_OVERFLOW, range->length))
+        if (!(range->offset & CHANGE_COMPARE) && range->offset & CHANGE_OVERFLOW && !(range->offset & CHANGE_ZEROS) &&
+            !overflow_mirror_alloc(&segment->sessions.overflow, range->offset & ~CHANGE_OVERFLOW, range->length))
             return false;
     }
     return true;
@@ -81,29 +81,29 @@ static void store_record(struct segment *segment, const struct change_record *re
 {
     const uint8_t *from = (const uint8_t *)(record->range + record->range_count);
     for (uint32_t i = 0; i < record->range_count; i++) {
-        uint64_t place = record->range[i].place & ~(CHANGE_OVERFLOW | CHANGE_ZEROS), length = record->range[i].length;
-        if (place & CHANGE_COMPARE) {
-            struct stripe_sum sum;
+        uint64_t offset = record->range[i].offset & ~(CHANGE_OVERFLOW | CHANGE_ZEROS), length = record->range[i].length;
+        if (offset & CHANGE_COMPARE) {
+            struct stripe_checksum sum;
             memcpy(&sum, from, sizeof sum);
-            fill_compare(segment, (uint32_t)(place & ~CHANGE_COMPARE), &sum);
+            stripe_compare_checksum(segment, (uint32_t)(offset & ~CHANGE_COMPARE), &sum);
             from += length;
             continue;
         }
-        if (record->range[i].place & CHANGE_ZEROS) {
-            overflow_follow_free(&segment->sessions.overflow, place, length);
+        if (record->range[i].offset & CHANGE_ZEROS) {
+            overflow_mirror_free(&segment->sessions.overflow, offset, length);
             continue;
         }
-        bool in_annex = record->range[i].place & CHANGE_OVERFLOW;
+        bool in_annex = record->range[i].offset & CHANGE_OVERFLOW;
         if (segment->object.is_filled_next && length >= PAGE_BYTES && !in_annex)
-            object_write(&segment->object, place, from, length);
+            object_write(&segment->object, offset, from, length);
         else
-            copy_in((in_annex ? segment->sessions.overflow.base : segment->object.base) + place, from, length);
+            copy_in((in_annex ? segment->sessions.overflow.base : segment->object.base) + offset, from, length);
         from += length;
     }
 }
 
-/* Applies all records in a valid redo record and stores their end position. Idempotent. */
-static void store_batch(struct segment *segment, struct follow_record *follow)
+/* Applies all change records that are staged in the redo record, and stores their end position. Idempotent. */
+static void store_batch(struct segment *segment, struct backup_redo_record *follow)
 {
     struct layout_copy *copy = &segment->header->copy;
     for (uint64_t at = 0; at < follow->bytes;) {
@@ -111,37 +111,37 @@ static void store_batch(struct segment *segment, struct follow_record *follow)
         store_record(segment, record);
         at += atomic_load_explicit(&record->bytes, memory_order_relaxed);
     }
-    atomic_store(&copy->reign, follow->reign);
+    atomic_store(&copy->reign, follow->primary_epoch);
     atomic_store(&copy->record, follow->end);
     atomic_store_explicit(&follow->valid, REDO_INVALID, memory_order_release);
 }
 
 /* ---- applying ---- */
 
-uint64_t segment_applied(const struct segment *segment, uint64_t *reign)
+uint64_t segment_applied_position(const struct segment *segment, uint64_t *primary_epoch)
 {
-    *reign = atomic_load(&segment->header->copy.reign);
+    *primary_epoch = atomic_load(&segment->header->copy.reign);
     return atomic_load(&segment->header->copy.record);
 }
 
-static void start_following(struct segment *segment, uint64_t reign, uint64_t first, bool filling)
+static void start_following(struct segment *segment, uint64_t primary_epoch, uint64_t first, bool filling)
 {
     struct layout_copy *copy = &segment->header->copy;
-    MC_ASSERT(reign != 0);
-    atomic_store(&copy->reign, 0); /* after a crash here, the copy follows no primary */
+    MC_ASSERT(primary_epoch != 0);
+    atomic_store(&copy->reign, 0); /* clear the epoch first, so that after a crash here the copy belongs to no primary */
     atomic_store(&copy->filling, filling);
     atomic_store(&copy->record, first);
-    atomic_store(&copy->reign, reign);
+    atomic_store(&copy->reign, primary_epoch);
 }
 
-void segment_follow(struct segment *segment, uint64_t reign, uint64_t first)
+void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t first)
 {
-    start_following(segment, reign, first, true);
+    start_following(segment, primary_epoch, first, true);
 }
 
-void segment_follow_equal(struct segment *segment, uint64_t reign)
+void segment_follow_in_sync(struct segment *segment, uint64_t primary_epoch)
 {
-    start_following(segment, reign, 0, false);
+    start_following(segment, primary_epoch, 0, false);
 }
 
 uint64_t segment_source_id(const struct segment *segment)
@@ -149,20 +149,20 @@ uint64_t segment_source_id(const struct segment *segment)
     return atomic_load(&segment->header->copy.bytes_id);
 }
 
-bool segment_is_filling(const struct segment *segment)
+bool segment_is_resyncing(const struct segment *segment)
 {
     return atomic_load(&segment->header->copy.filling);
 }
 
 /* Applies as many complete records as fit into the redo record, and sets *done to their total size. */
-static enum mcomp_status apply_batch(struct segment *segment, uint64_t reign, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
+static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records, size_t bytes, size_t *done,
                                      struct err *err)
 {
-    struct follow_record *follow = (void *)redo_of(segment, 0);
-    uint64_t room = segment->redo_stride - sizeof *follow, length;
+    struct backup_redo_record *follow = (void *)redo_of(segment, 0);
+    uint64_t capacity = segment->redo_stride - sizeof *follow, length;
     for (*done = 0; *done < bytes; *done += length) {
         length = check_record(segment, records + *done, bytes - *done);
-        bool valid = length > 0 && length <= room, fits = valid && *done + length <= room;
+        bool valid = length > 0 && length <= capacity, fits = valid && *done + length <= capacity;
         if (fits && allocate_for_record(segment, (const void *)(records + *done)))
             continue;
         if (*done > 0) /* apply the preceding records first */
@@ -174,7 +174,7 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t reign, ui
     copy_compiler_barrier(); /* the previous batch must be invalidated before it is overwritten */
     memcpy(follow->records, records, *done);
     follow->bytes = (uint32_t)*done;
-    follow->reign = reign;
+    follow->primary_epoch = primary_epoch;
     follow->end = first + *done;
     atomic_store_explicit(&follow->valid, REDO_VALID_FOLLOWED, memory_order_release);
     store_batch(segment, follow);
@@ -197,13 +197,13 @@ static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t fi
     return MCOMP_OK;
 }
 
-enum mcomp_status segment_apply(struct segment *segment, uint64_t reign, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
+enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch, uint64_t first, const uint8_t *records, size_t bytes, struct err *err)
 {
-    uint64_t last_reign, applied = segment_applied(segment, &last_reign);
-    MC_ASSERT(reign != 0 && (uintptr_t)records % 8 == 0);
-    if (first > applied || reign != last_reign)
+    uint64_t last_reign, applied = segment_applied_position(segment, &last_reign);
+    MC_ASSERT(primary_epoch != 0 && (uintptr_t)records % 8 == 0);
+    if (first > applied || primary_epoch != last_reign)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "records of reign %" PRIu64 " begin at %" PRIu64 ", but this copy has reign %" PRIu64 " up to %" PRIu64,
-                       reign, first, last_reign, applied);
+                       primary_epoch, first, last_reign, applied);
     while (bytes > 0 && first < applied) {
         uint64_t length = check_record(segment, records, bytes);
         if (length == 0 || length > applied - first)
@@ -216,17 +216,17 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t reign, uint64_
         return apply_without_redo(segment, first, records, bytes, err);
     enum mcomp_status code = MCOMP_OK;
     for (size_t done; code == MCOMP_OK && bytes > 0; records += done, first += done, bytes -= done)
-        code = apply_batch(segment, reign, first, records, bytes, &done, err);
+        code = apply_batch(segment, primary_epoch, first, records, bytes, &done, err);
     return code;
 }
 
-enum mcomp_status follow_recover(struct segment *segment, struct err *err)
+enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err)
 {
-    struct follow_record *follow = (void *)redo_at(segment->header, segment->object.base, 0);
-    uint64_t room = layout_redo_section(segment->header)->element_bytes - sizeof *follow;
+    struct backup_redo_record *follow = (void *)redo_at(segment->header, segment->object.base, 0);
+    uint64_t capacity = layout_redo_section(segment->header)->element_bytes - sizeof *follow;
     if (atomic_load_explicit(&follow->valid, memory_order_acquire) != REDO_VALID_FOLLOWED)
         return MCOMP_OK;
-    bool valid = follow->bytes <= room;
+    bool valid = follow->bytes <= capacity;
     for (uint64_t at = 0, length; valid && at < follow->bytes; at += length) {
         length = check_record(segment, follow->records + at, follow->bytes - at);
         valid = length > 0 && allocate_for_record(segment, (const void *)(follow->records + at));

@@ -9,16 +9,16 @@
 #include "storage/segment/internal.h"
 
 /** The redo slot's layout on a backup. It overlays struct redo_record, with `valid` at the same offset. */
-struct follow_record {
+struct backup_redo_record {
     _Atomic uint32_t valid; /* REDO_INVALID or REDO_VALID_FOLLOWED */
     uint32_t bytes;
-    uint64_t reign;
-    uint64_t end; /* log position after these records */
+    uint64_t primary_epoch;
+    uint64_t end;           /* log position after these records */
     uint8_t records[];
 };
-_Static_assert(sizeof(struct follow_record) == 24, "format");
+_Static_assert(sizeof(struct backup_redo_record) == 24, "format");
 
 /** Finishes applying the records that a killed process left. segment_open calls it before reading anything but the header. Errors: DATA_LOSS. */
-MUST_CHECK enum mcomp_status follow_recover(struct segment *segment, struct err *err);
+MUST_CHECK enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err);
 
 #endif

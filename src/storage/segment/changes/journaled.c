@@ -21,8 +21,9 @@ void segment_journal_set_last(struct segment *segment, uint64_t last)
     atomic_store(&segment->header->copy.log_last, last);
 }
 
-/* A record gets its position before the stripe's sequence turns even again, and readers discard what they read while it was odd. */
-uint64_t segment_journal_horizon(const struct segment *segment, uint64_t offset, uint64_t length)
+/* Reading the positions without a lock is safe: a writer stores them while the stripe's seqlock is odd, and readers discard what they read during that
+ * time. */
+uint64_t segment_journal_required_position(const struct segment *segment, uint64_t offset, uint64_t length)
 {
     uint64_t seen = 0;
     for (uint64_t i = offset >> STRIPE_SHIFT; length > 0 && i <= (offset + length - 1) >> STRIPE_SHIFT; i++) {
@@ -35,7 +36,7 @@ uint64_t segment_journal_horizon(const struct segment *segment, uint64_t offset,
 /* Sets the position at which the empty log starts. */
 static void set_start_position(struct segment *segment, uint64_t position)
 {
-    struct changes *changes = segment->recorder;
+    struct change_log *changes = segment->recorder;
     MC_ASSERT(atomic_load(&changes->state) == RECORDING_OFF && atomic_load(&changes->end) == atomic_load(&changes->begin));
     atomic_store(&changes->begin, position);
     atomic_store(&changes->end, position);
@@ -47,7 +48,7 @@ void segment_journal_attach(struct segment *segment, uint64_t id)
     struct layout_header *header = segment->header;
     atomic_store(&header->copy.log_id, 0); /* after a crash here, the segment has no journal */
     atomic_store(&header->copy.log_last, 0);
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++)
         atomic_store_explicit(&segment->stripes[stripe].recorded, 0, memory_order_relaxed);
     atomic_fetch_or(&header->needs, LAYOUT_NEEDS_JOURNAL);
     atomic_store(&header->copy.log_id, id);
@@ -57,11 +58,11 @@ void segment_journal_attach(struct segment *segment, uint64_t id)
 uint32_t segment_journal_resume(struct segment *segment, uint64_t position)
 {
     uint32_t missing = 0;
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++) {
         _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
         if (atomic_load_explicit(recorded, memory_order_relaxed) <= position)
             continue;
-        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* before new records reuse these positions */
+        atomic_store_explicit(recorded, LAYOUT_LACKING, memory_order_relaxed); /* mark the stripe as missing before new records reuse its position */
         missing++;
     }
     set_start_position(segment, position);
@@ -90,7 +91,7 @@ void segment_journal_invalidate(struct segment *segment)
 void journaled_mark_unfinished(struct segment *segment)
 {
     struct sessions *sessions = &segment->sessions;
-    for (uint32_t i = 0; i < segment_stripes(segment); i++)
+    for (uint32_t i = 0; i < segment_stripe_count(segment); i++)
         if (atomic_load_explicit(&segment->stripes[i].sequence, memory_order_relaxed) & LAYOUT_SEQUENCE_STORING)
             journaled_mark_missing(segment, (uint64_t)i * STRIPE_BYTES, 1);
     for (uint64_t number = 0; number < (uint64_t)sessions->count * LANES; number++) {
@@ -106,29 +107,29 @@ void journaled_mark_unfinished(struct segment *segment)
     }
 }
 
-/* ---- filling ---- */
+/* ---- bringing the journal up to date ---- */
 
-bool segment_journal_fill(struct segment *segment, uint32_t stripe)
+bool segment_journal_record_missing(struct segment *segment, uint32_t stripe)
 {
     if (atomic_load_explicit(&segment->stripes[stripe].recorded, memory_order_relaxed) != LAYOUT_LACKING)
         return false;
-    segment_fill_stripe(segment, stripe);
+    segment_resync_stripe(segment, stripe);
     return true;
 }
 
-bool segment_journal_fill_base(struct segment *segment, uint32_t stripe)
+bool segment_journal_record_base_stripe(struct segment *segment, uint32_t stripe)
 {
     uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, remaining = segment->size - offset;
     struct segment_writes writes;
     segment_get_writes(segment, offset, remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES, 0, &writes);
     if (writes.written > 0)
-        segment_fill_stripe(segment, stripe);
+        segment_resync_stripe(segment, stripe);
     return writes.written > 0;
 }
 
-void segment_journal_fill_header(struct segment *segment)
+void segment_journal_record_header(struct segment *segment)
 {
-    recording_header(segment->changes);
+    recording_put_header(segment->changes);
 }
 
 /* ---- replay ---- */
@@ -138,17 +139,17 @@ void segment_replay_begin(struct segment *segment, uint64_t position)
     segment_follow(segment, SEGMENT_REPLAY_REIGN, position);
 }
 
-void segment_replay_note_loss(struct segment *segment)
+void segment_replay_mark_loss(struct segment *segment)
 {
     struct layout_header *header = segment->header;
-    atomic_store(&header->copy.bytes_id, 0); /* use the segment's own, new id */
+    atomic_store(&header->copy.bytes_id, 0); /* 0 makes the data use the new segment's own id */
     atomic_fetch_add(&header->transaction_generation, UINT64_C(1) << 32);
 }
 
-static void raise_to(_Atomic uint64_t *at, uint64_t least)
+static void atomic_raise_to(_Atomic uint64_t *at, uint64_t minimum)
 {
-    if (atomic_load(at) < least)
-        atomic_store(at, least);
+    if (atomic_load(at) < minimum)
+        atomic_store(at, minimum);
 }
 
 /** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be reused. */
@@ -156,17 +157,17 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
 {
     struct segment *segment = arg;
     struct layout_header *header = segment->header;
-    uint64_t data_place = (uint64_t)(segment->bytes - segment->object.base), offset = range->place - data_place;
-    if (range->place == offsetof(struct layout_header, transaction_generation) && range->length == sizeof(uint64_t)) {
+    uint64_t data_place = (uint64_t)(segment->bytes - segment->object.base), offset = range->offset - data_place;
+    if (range->offset == offsetof(struct layout_header, transaction_generation) && range->length == sizeof(uint64_t)) {
         uint64_t generation;
         memcpy(&generation, from, sizeof generation);
-        raise_to(&header->transaction_generation, generation);
-    } else if (range->place == change_fields[CHANGE_ROUND].offset && range->length == sizeof(uint32_t)) {
+        atomic_raise_to(&header->transaction_generation, generation);
+    } else if (range->offset == change_fields[CHANGE_ROUND].offset && range->length == sizeof(uint32_t)) {
         uint32_t round;
         memcpy(&round, from, sizeof round);
         if (segment->skipped_round < round)
             segment->skipped_round = round;
-    } else if (range->length > 0 && range->place >= data_place && offset < segment->size && range->length <= segment->size - offset) {
+    } else if (range->length > 0 && range->offset >= data_place && offset < segment->size && range->length <= segment->size - offset) {
         for (uint64_t i = offset >> STRIPE_SHIFT; i <= (offset + range->length - 1) >> STRIPE_SHIFT; i++)
             atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
     }

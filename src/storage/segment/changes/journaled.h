@@ -25,11 +25,11 @@ void segment_journal_set_last(struct segment *segment, uint64_t last);
 
 /** Returns the log position up to which the journal must be durable to cover a read of this range, or UINT64_MAX if the read may have seen unrecorded data.
  *  Call it after the read. The segment must have a journal. Thread-safe. */
-uint64_t segment_journal_horizon(const struct segment *segment, uint64_t offset, uint64_t length);
+uint64_t segment_journal_required_position(const struct segment *segment, uint64_t offset, uint64_t length);
 
 /* The next two functions set the log's starting position. Call them after segment_changes_open() and before the segment is in use. */
 
-/** Attaches a new, empty journal, which receives all changes from now on. It still needs a base. */
+/** Attaches a new, empty journal, which receives all changes from now on. The caller must still write its first checkpoint. */
 void segment_journal_attach(struct segment *segment, uint64_t id);
 
 /** Resumes a journal that has all records before `position`. Returns the number of stripes it is missing. */
@@ -42,16 +42,16 @@ void segment_journal_invalidate(struct segment *segment);
 void segment_journal_detach(struct segment *segment);
 
 /* ---- bringing the journal up to date ----
- * Call these from one thread while all changes are being recorded; writers may run concurrently. Then call segment_fill_sessions(), as in changes.h. */
+ * Call these from one thread while all changes are being recorded; writers may run concurrently. Then call segment_record_sessions(), as in changes.h. */
 
 /** Records the stripe if the journal is missing it, and returns true if so. Writes to the stripe do not clear its missing state. */
-bool segment_journal_fill(struct segment *segment, uint32_t stripe);
+bool segment_journal_record_missing(struct segment *segment, uint32_t stripe);
 
-/** Records the stripe for a new base if it was ever written, and returns true if so. */
-bool segment_journal_fill_base(struct segment *segment, uint32_t stripe);
+/** Records the stripe for a new checkpoint if it was ever written, and returns true if so. */
+bool segment_journal_record_base_stripe(struct segment *segment, uint32_t stripe);
 
 /** Records the header fields that describe the data. */
-void segment_journal_fill_header(struct segment *segment);
+void segment_journal_record_header(struct segment *segment);
 
 /* ---- rebuilding a segment from a journal ----
  * Create a segment with segment_options.follow and `replay`, and apply all records from the base on with segment_apply() and SEGMENT_REPLAY_REIGN. Then call
@@ -60,7 +60,7 @@ void segment_journal_fill_header(struct segment *segment);
 #define SEGMENT_REPLAY_REIGN 1u
 void segment_replay_begin(struct segment *segment, uint64_t position);
 /** Declares that the journal lost acknowledged changes. Gives the data a new identity, and skips session generations that may have been issued. */
-void segment_replay_note_loss(struct segment *segment);
+void segment_replay_mark_loss(struct segment *segment);
 /** Skips records when rolling back to a mark, flagging the stripes they change to be recorded again. Pass all records after the last applied one, 8-byte
  *  aligned; earlier records are harmless. Errors: DATA_LOSS if a record is malformed. */
 MUST_CHECK enum mcomp_status segment_replay_skip(struct segment *segment, const uint8_t *records, size_t bytes, struct err *err);

@@ -14,11 +14,11 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, range_visitor *v
     uint64_t left = length - sizeof *record - ranges;
     for (uint32_t i = 0; i < record->range_count; i++) {
         const struct change_range *range = &record->range[i];
-        if (range->place & CHANGE_ZEROS) /* a freed overflow range, which has no data */
+        if (range->offset & CHANGE_ZEROS) /* a freed overflow range, which has no data */
             continue;
         if (range->length > left)
             return 0;
-        if (!(range->place & (CHANGE_OVERFLOW | CHANGE_COMPARE)))
+        if (!(range->offset & (CHANGE_OVERFLOW | CHANGE_COMPARE)))
             visit(arg, range, from);
         from += range->length;
         left -= range->length;

@@ -26,16 +26,16 @@ struct lane_body;
 
 /** A modified range of the segment. The data of all ranges follows the record's range array, in order. */
 struct change_range {
-    uint64_t place; /* offset in the segment object, or in the overflow area with CHANGE_OVERFLOW; with CHANGE_ZEROS, zeroed and no data follows */
+    uint64_t offset; /* offset in the segment object, or in the overflow area with CHANGE_OVERFLOW. With CHANGE_ZEROS, the range is zeroed and has no data */
     uint64_t length;
 };
 #define CHANGE_OVERFLOW (UINT64_C(1) << 63)
 #define CHANGE_ZEROS (UINT64_C(1) << 62)
-#define CHANGE_COMPARE (UINT64_C(1) << 61) /* `place` is a stripe number and the data is a struct stripe_sum; modifies nothing */
+#define CHANGE_COMPARE (UINT64_C(1) << 61) /* `offset` is a stripe number and the data is a struct stripe_checksum; modifies nothing */
 
 /** Keyed checksum of a stripe's data and page counters. Since the key is random, different stripes collide with probability 2^-64, even for adversarial
  *  data. */
-struct stripe_sum {
+struct stripe_checksum {
     uint64_t key;
     uint64_t sum[2];
 };
@@ -55,57 +55,57 @@ enum { CHANGE_CUT, CHANGE_ROUND, CHANGE_RESTORE, CHANGE_OWNER, CHANGE_FILLING, C
 extern const struct change_field change_fields[CHANGE_FIELDS];
 
 enum recording_state {
-    RECORDING_OFF,     /* no records are appended, and no operation waits for space */
-    RECORDING_STARTING,  /* new operations reserve space, but append nothing yet */
+    RECORDING_OFF,      /* no records are appended, and no operation waits for space */
+    RECORDING_STARTING, /* new operations reserve space, but append nothing yet */
     RECORDING_ON,
-    RECORDING_COUNTED  /* permanently off, but changes still advance the log position */
+    RECORDING_COUNTED   /* permanently off, but changes still advance the log position */
 };
 
 /** The change log: a ring of records, mapped twice back to back so that every record is contiguous. Free space is zeroed. */
-struct changes {
-    struct segment *segment; /* borrowed */
-    uint64_t data_place, writes_place; /* offsets of the data and of the page counters in the segment object */
-    uint8_t *ring;           /* mapping of 2 * ring_bytes, owned or borrowed */
+struct change_log {
+    struct segment *segment;               /* borrowed */
+    uint64_t data_offset, counters_offset; /* offsets of the data and of the page counters in the segment object */
+    uint8_t *ring;                         /* mapping of 2 * ring_bytes, owned or borrowed */
     uint64_t ring_bytes;
-    struct changes_ring own; /* the ring if owned; zeroed if borrowed */
-    uint64_t room;           /* capacity in bytes available to operations */
-    pthread_mutex_t lock;    /* held to reserve space or wait for it; last in the lock order */
+    struct changes_ring own;               /* the ring if owned; zeroed if borrowed */
+    uint64_t capacity;                     /* capacity in bytes available to operations */
+    pthread_mutex_t lock;                  /* held to reserve space or wait for it; last in the lock order */
     pthread_cond_t changed;
-    _Alignas(64) _Atomic uint64_t end;   /* position of the next record; its ring offset is end % ring_bytes */
-    _Alignas(64) _Atomic uint64_t taken; /* bytes reserved by operations in progress */
-    _Atomic uint64_t begin;              /* position of the oldest retained record */
-    _Atomic uint64_t lap;                /* cached multiple of ring_bytes, usually the last one before `end` */
+    _Alignas(64) _Atomic uint64_t end;     /* position of the next record; its ring offset is end % ring_bytes */
+    _Alignas(64) _Atomic uint64_t reserved; /* bytes reserved by operations in progress */
+    _Atomic uint64_t begin;                /* position of the oldest retained record */
+    _Atomic uint64_t lap;                  /* cached multiple of ring_bytes, usually the last one before `end` */
     _Atomic uint32_t waiting;
-    _Atomic uint32_t held_up;            /* number of waiters other than the resync thread */
+    _Atomic uint32_t waiting_writers;      /* number of waiters other than the resync thread */
     _Atomic enum recording_state state;
-    _Atomic bool filling;                /* the copy is being resynced */
-    _Atomic bool all;                    /* set by segment_changes_record_all() */
-    _Atomic bool held;                   /* set by segment_changes_hold() */
-    bool journaled;                      /* stripes store the end position of their last record (journaled.h) */
-    _Atomic uint8_t *followed;           /* owned; per stripe during a resync: 1 if the copy has its data or checksum; set under its permits */
+    _Atomic bool resyncing;                /* the copy is being resynced */
+    _Atomic bool all;                      /* record every change, even during a resync; set by segment_changes_record_all() */
+    _Atomic bool writers_blocked;          /* set by segment_changes_block_writers() */
+    bool journaled;                        /* stripes store the end position of their last record (journaled.h) */
+    _Atomic uint8_t *stripe_synced;        /* owned; per stripe during a resync: 1 if the copy has its data or checksum; set under its permits */
 };
 
-void recording_free(struct changes *changes);
+void recording_free(struct change_log *changes);
 
 /** Upper bound on what an operation records besides its data: ranges, counters, a lane, locks and participants. */
 #define RECORDING_EXTRA_BYTES (256u << 10)
 
-/** Reserves log space for up to `most` bytes. Returns false if the log is full and `wait` is false. Sets *changes to NULL if recording has stopped. */
-bool recording_reserve(struct changes **changes, uint64_t most, bool wait);
-static inline bool recording_begin(struct changes **changes, uint64_t most, bool wait)
+/** Reserves log space for up to `max_bytes` bytes. Returns false if the log is full and `wait` is false. Sets *changes to NULL if recording has stopped. */
+bool recording_reserve(struct change_log **changes, uint64_t max_bytes, bool wait);
+static inline bool recording_begin(struct change_log **changes, uint64_t max_bytes, bool wait)
 {
-    return __builtin_expect(!*changes, 1) || recording_reserve(changes, most, wait);
+    return __builtin_expect(!*changes, 1) || recording_reserve(changes, max_bytes, wait);
 }
 
 /** Reserves log space for a resync, blocking if necessary. Briefly leaves at least half of the log to writers. Returns `changes`, or NULL if recording is
  *  off. */
-struct changes *recording_reserve_for_fill(struct changes *changes, uint64_t most);
+struct change_log *recording_reserve_for_resync(struct change_log *changes, uint64_t max_bytes);
 
-void recording_release(struct changes *changes, uint64_t most);
-static inline void recording_end(struct changes *changes, uint64_t most)
+void recording_release(struct change_log *changes, uint64_t max_bytes);
+static inline void recording_end(struct change_log *changes, uint64_t max_bytes)
 {
     if (__builtin_expect(changes != NULL, 0))
-        recording_release(changes, most);
+        recording_release(changes, max_bytes);
 }
 
 /** Returns the log space needed to record a write of `length` bytes. */
@@ -115,17 +115,17 @@ static inline uint64_t recording_range_bytes(uint64_t length)
 }
 
 /** Returns true if a change to this range must be recorded, or false if the resync will send its stripes later. The caller must hold their permits. */
-static inline bool recording_is_needed(const struct changes *changes, uint64_t offset, uint64_t length)
+static inline bool recording_is_needed(const struct change_log *changes, uint64_t offset, uint64_t length)
 {
-    bool due = !atomic_load_explicit(&changes->filling, memory_order_relaxed) || atomic_load_explicit(&changes->all, memory_order_relaxed);
+    bool due = !atomic_load_explicit(&changes->resyncing, memory_order_relaxed) || atomic_load_explicit(&changes->all, memory_order_relaxed);
     for (uint64_t stripe = offset >> STRIPE_SHIFT; !due && stripe <= (offset + length - 1) >> STRIPE_SHIFT; stripe++)
-        due = atomic_load_explicit(&changes->followed[stripe], memory_order_relaxed);
+        due = atomic_load_explicit(&changes->stripe_synced[stripe], memory_order_relaxed);
     return due;
 }
 
 /** Records the data of a range and its page counters. */
-void recording_put_range(struct changes *changes, uint64_t offset, uint64_t length);
-static inline void recording_range(struct changes *changes, uint64_t offset, uint64_t length)
+void recording_put_range(struct change_log *changes, uint64_t offset, uint64_t length);
+static inline void recording_put_range_if_on(struct change_log *changes, uint64_t offset, uint64_t length)
 {
     if (__builtin_expect(changes != NULL, 0) && recording_is_needed(changes, offset, length))
         recording_put_range(changes, offset, length);
@@ -133,29 +133,30 @@ static inline void recording_range(struct changes *changes, uint64_t offset, uin
 
 /** Records all ranges of `redo` (which may be NULL) together with the first `lane_bytes` bytes of a lane. If the lane has a new body, pass it as `body` and
  *  it is recorded first; otherwise pass NULL. */
-void recording_put_lane(struct changes *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes, const struct lane_body *body);
-static inline void recording_lane(struct changes *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
-                                  const struct lane_body *body)
+void recording_put_lane(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
+                        const struct lane_body *body);
+static inline void recording_put_lane_if_on(struct change_log *changes, const struct redo_record *redo, struct layout_lane *lane, uint64_t lane_bytes,
+                                            const struct lane_body *body)
 {
     if (__builtin_expect(changes != NULL, 0))
         recording_put_lane(changes, redo, lane, lane_bytes, body);
 }
-#define RECORDING_WORD 8u  /* size of a lane's state word */
-#define RECORDING_HEAD 40u /* size of a lane's header, up to the body */
+#define RECORDING_LANE_STATE_BYTES 8u   /* size of a lane's state word */
+#define RECORDING_LANE_HEADER_BYTES 40u /* size of a lane's header, up to the body */
 
 /** Records bytes in the transaction section or the overflow area. */
-void recording_bytes(struct changes *changes, const void *bytes, uint64_t count);
+void recording_put_bytes(struct change_log *changes, const void *bytes, uint64_t count);
 
 /** Records a stripe's checksum. The caller must hold its permits. */
-void recording_checksum(struct changes *changes, uint32_t stripe, const struct stripe_sum *sum);
+void recording_put_checksum(struct change_log *changes, uint32_t stripe, const struct stripe_checksum *sum);
 
 /** Records that a range of the overflow area was freed. */
-void recording_overflow_freed(struct changes *changes, uint64_t offset, uint64_t bytes);
+void recording_put_overflow_freed(struct change_log *changes, uint64_t offset, uint64_t bytes);
 
 /** Records that a session was opened or closed. Reserves its own log space. */
-void recording_session(struct changes *changes, const struct layout_session *session);
+void recording_put_session(struct change_log *changes, const struct layout_session *session);
 
 /** Records the header fields after one has changed. Reserves its own log space. */
-void recording_header(struct changes *changes);
+void recording_put_header(struct change_log *changes);
 
 #endif

@@ -17,13 +17,13 @@ void decide_abort(struct segment *segment, const struct lane_id *id, enum lane_r
     lane_begin(&segment->sessions, lane, id->sequence);
     lane->failed_compare = failed_compare;
     lane_set(lane, id->sequence, LANE_ABORTED, reason);
-    recording_lane(segment->changes, NULL, lane, RECORDING_HEAD, NULL);
+    recording_put_lane_if_on(segment->changes, NULL, lane, RECORDING_LANE_HEADER_BYTES, NULL);
     view->generation = id->generation;
     view->sequence = id->sequence;
 }
 
-/* Marks a decision as applied, and wakes the snapshot agent if it was the last one pending at a closed gate. The agent stores `closed` and then loads the
- * count; we update the count and then load `closed`. Both use seq_cst, so at least one sees the other's store. */
+/* Marks a commit or abort as applied. Wakes the snapshot agent if the write gate is closed and was waiting only for this transaction. The agent stores
+ * `closed` and then loads the count; we update the count and then load `closed`. Both use seq_cst, so at least one sees the other's store. */
 static void finish_decision(struct segment *segment, uint64_t number)
 {
     if (sessions_note_decided(&segment->sessions, number) == 0 && atomic_load_explicit(&segment->gate.closed, memory_order_seq_cst))
@@ -55,7 +55,7 @@ static void notify_unlocked(const struct segment *segment, const struct lane_bod
 }
 
 /* Returns the lane of a prepared transaction and fills *body. Its session must be locked. */
-static struct layout_lane *prepared_lane(struct segment *segment, const struct lane_id *id, struct lane_body *body)
+static struct layout_lane *find_prepared_lane(struct segment *segment, const struct lane_id *id, struct lane_body *body)
 {
     struct layout_lane *lane = lane_at(&segment->sessions, decide_lane_index(segment, id));
     uint64_t word = lane_get(lane);
@@ -64,12 +64,12 @@ static struct layout_lane *prepared_lane(struct segment *segment, const struct l
     return lane;
 }
 
-static enum segment_outcome commit(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
+static enum segment_outcome commit_transaction(struct segment *segment, uint32_t writer, const struct lane_id *id, bool wait)
 {
     struct lane_body body;
-    struct layout_lane *lane = prepared_lane(segment, id, &body);
+    struct layout_lane *lane = find_prepared_lane(segment, id, &body);
     MC_ASSERT(writer < segment->writers);
-    /* Enter the gate, because other threads rely on it to wait until no preserved-page slot is in use. */
+    /* Register at the write gate, because other threads use it to wait until no writer is saving pages for a snapshot. */
     uint32_t ticket = gate_enter_decided(&segment->gate, writer);
     if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait)) {
         gate_leave(&segment->gate, writer, ticket);
@@ -80,7 +80,7 @@ static enum segment_outcome commit(struct segment *segment, uint32_t writer, con
     if (body.redo)
         redo_apply_locked(&segment->preserve, body.redo);
     lane_set(lane, id->sequence, LANE_COMMITTED, LANE_REASON_NONE);
-    recording_lane(segment->changes, body.redo, lane, RECORDING_WORD, NULL);
+    recording_put_lane_if_on(segment->changes, body.redo, lane, RECORDING_LANE_STATE_BYTES, NULL);
     lines_unlock(&segment->lines, body.locks, body.lock_count);
     lines_end(segment->stripes, body.locks, body.lock_count, -1);
     lines_give_stripes(segment->stripes, body.locks, body.lock_count);
@@ -94,7 +94,7 @@ static enum segment_outcome commit(struct segment *segment, uint32_t writer, con
 static uint64_t commit_log_bytes(struct segment *segment, const struct lane_id *id)
 {
     struct lane_body body;
-    (void)prepared_lane(segment, id, &body);
+    (void)find_prepared_lane(segment, id, &body);
     return changes_record_max(body.redo_bytes);
 }
 
@@ -102,13 +102,13 @@ enum segment_outcome segment_commit(struct segment *segment, uint32_t writer, co
 {
     CONTRACT(contract_writer_is_idle(segment, writer));
     CONTRACT(contract_has_session(segment, id));
-    struct changes *changes = segment->changes;
-    uint64_t room = changes ? commit_log_bytes(segment, id) : 0;
-    if (!recording_begin(&changes, room, wait))
+    struct change_log *changes = segment->changes;
+    uint64_t capacity = changes ? commit_log_bytes(segment, id) : 0;
+    if (!recording_begin(&changes, capacity, wait))
         return SEGMENT_BUSY;
-    enum segment_outcome outcome = commit(segment, writer, id, wait);
-    recording_end(changes, room);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, LANE_COMMITTED));
+    enum segment_outcome outcome = commit_transaction(segment, writer, id, wait);
+    recording_end(changes, capacity);
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_has_state(segment, id, LANE_COMMITTED));
     return contract_end_change(segment, writer, outcome, wait);
 }
 
@@ -121,11 +121,11 @@ static enum segment_outcome abort_transaction(struct segment *segment, const str
         return SEGMENT_DONE;
     }
     struct lane_body body;
-    struct layout_lane *lane = prepared_lane(segment, id, &body);
+    struct layout_lane *lane = find_prepared_lane(segment, id, &body);
     if (!lines_take_stripes(segment->stripes, body.locks, body.lock_count, !wait))
         return SEGMENT_BUSY;
     lane_set(lane, id->sequence, LANE_ABORTED, reason);
-    recording_lane(segment->changes, NULL, lane, RECORDING_WORD, NULL);
+    recording_put_lane_if_on(segment->changes, NULL, lane, RECORDING_LANE_STATE_BYTES, NULL);
     lines_begin(segment->stripes, body.locks, body.lock_count);
     lines_unlock(&segment->lines, body.locks, body.lock_count);
     lines_end(segment->stripes, body.locks, body.lock_count, -1);
@@ -139,11 +139,11 @@ static enum segment_outcome abort_transaction(struct segment *segment, const str
 enum segment_outcome segment_abort(struct segment *segment, const struct lane_id *id, enum lane_reason reason, bool wait)
 {
     CONTRACT(contract_has_session(segment, id));
-    struct changes *changes = segment->changes;
+    struct change_log *changes = segment->changes;
     if (!recording_begin(&changes, RECORDING_EXTRA_BYTES, wait))
         return SEGMENT_BUSY;
     enum segment_outcome outcome = abort_transaction(segment, id, reason, wait);
     recording_end(changes, RECORDING_EXTRA_BYTES);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, LANE_ABORTED));
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_has_state(segment, id, LANE_ABORTED));
     return contract_end(outcome, wait);
 }

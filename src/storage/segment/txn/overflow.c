@@ -23,12 +23,12 @@ static uint32_t pages_for(uint64_t bytes)
 
 /* ---- pages ---- */
 
-static bool is_used(const struct overflow *overflow, uint32_t page)
+static bool is_used(const struct overflow_area *overflow, uint32_t page)
 {
     return overflow->used[page / BITS] >> page % BITS & 1u;
 }
 
-static void mark_pages(struct overflow *overflow, uint32_t first, uint32_t count, bool used)
+static void mark_pages(struct overflow_area *overflow, uint32_t first, uint32_t count, bool used)
 {
     for (uint32_t page = first; page < first + count; page++) {
         uint64_t bit = UINT64_C(1) << page % BITS;
@@ -37,7 +37,7 @@ static void mark_pages(struct overflow *overflow, uint32_t first, uint32_t count
     overflow->pages_used += used ? count : 0 - count;
 }
 
-static uint32_t find_free_run(const struct overflow *overflow, uint32_t count)
+static uint32_t find_free_run(const struct overflow_area *overflow, uint32_t count)
 {
     uint32_t run = 0;
     for (uint32_t page = 0; page < overflow->pages && run < count; page++) {
@@ -48,7 +48,7 @@ static uint32_t find_free_run(const struct overflow *overflow, uint32_t count)
     return OVERFLOW_NONE;
 }
 
-static void drop_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
+static void drop_memory(const struct overflow_area *overflow, uint32_t first, uint32_t count)
 {
     int rc;
     do
@@ -56,7 +56,7 @@ static void drop_memory(const struct overflow *overflow, uint32_t first, uint32_
     while (rc != 0 && errno == EINTR); /* after any other error, the memory just stays allocated */
 }
 
-static bool allocate_memory(const struct overflow *overflow, uint32_t first, uint32_t count)
+static bool allocate_memory(const struct overflow_area *overflow, uint32_t first, uint32_t count)
 {
     int failed;
     if (!object_has_room(overflow->fd, (uint64_t)count * PAGE_BYTES, MARGIN_BYTES))
@@ -72,7 +72,7 @@ static bool allocate_memory(const struct overflow *overflow, uint32_t first, uin
 /* ---- the object ---- */
 
 /* Opens or creates the object and maps all of it. Requires the lock, or exclusive use of the area. */
-static enum mcomp_status open_object(struct overflow *overflow, bool create, struct err *err)
+static enum mcomp_status open_object(struct overflow_area *overflow, bool create, struct err *err)
 {
     struct stat st;
     uint64_t bytes = (uint64_t)overflow->pages * PAGE_BYTES;
@@ -94,7 +94,7 @@ static enum mcomp_status open_object(struct overflow *overflow, bool create, str
 }
 
 /* Grows `pages` to the size of an existing object, which a server with a larger max_message may have created. */
-static void adopt_existing_size(struct overflow *overflow)
+static void adopt_existing_size(struct overflow_area *overflow)
 {
     struct stat st;
     int fd = shm_open(overflow->name, O_RDONLY, 0);
@@ -104,16 +104,16 @@ static void adopt_existing_size(struct overflow *overflow)
         close(fd);
 }
 
-enum mcomp_status overflow_open(struct overflow *overflow, const char *grid, uint32_t node, uint64_t record_bytes, bool fresh, struct err *err)
+enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid, uint32_t node, uint64_t record_bytes, bool is_new, struct err *err)
 {
     uint64_t limit = RECORDS_AT_ONCE * record_bytes;
     object_name(overflow->name, grid, node, OBJECT_RECORDS);
     pthread_mutex_init(&overflow->lock, NULL);
     overflow->fd = -1;
-    overflow->pages_most = pages_for(limit > MIN_LIMIT_BYTES ? limit : MIN_LIMIT_BYTES);
-    overflow->pages = overflow->pages_most * ADDRESS_SPACE_FACTOR;
-    overflow->settled = fresh;
-    if (fresh)
+    overflow->pages_max = pages_for(limit > MIN_LIMIT_BYTES ? limit : MIN_LIMIT_BYTES);
+    overflow->pages = overflow->pages_max * ADDRESS_SPACE_FACTOR;
+    overflow->all_claimed = is_new;
+    if (is_new)
         shm_unlink(overflow->name);
     else
         adopt_existing_size(overflow);
@@ -123,11 +123,11 @@ enum mcomp_status overflow_open(struct overflow *overflow, const char *grid, uin
     return open_object(overflow, false, err);
 }
 
-void overflow_close(struct overflow *overflow)
+void overflow_close(struct overflow_area *overflow)
 {
     if (!overflow->used)
         return;
-    if (overflow->fd >= 0 && overflow->settled && overflow->pages_used == 0)
+    if (overflow->fd >= 0 && overflow->all_claimed && overflow->pages_used == 0)
         shm_unlink(overflow->name);
     if (overflow->base)
         munmap(overflow->base, (uint64_t)overflow->pages * PAGE_BYTES);
@@ -147,13 +147,13 @@ void overflow_remove(const char *grid, uint32_t node)
 
 /* ---- allocation ---- */
 
-uint32_t overflow_alloc(struct overflow *overflow, uint64_t bytes)
+uint32_t overflow_alloc(struct overflow_area *overflow, uint64_t bytes)
 {
     struct err err;
     uint32_t count = pages_for(bytes), page = OVERFLOW_NONE;
     pthread_mutex_lock(&overflow->lock);
     bool is_open = overflow->base || (overflow->fd < 0 && open_object(overflow, true, &err) == MCOMP_OK);
-    if (is_open && count <= overflow->pages_most && overflow->pages_used <= overflow->pages_most - count)
+    if (is_open && count <= overflow->pages_max && overflow->pages_used <= overflow->pages_max - count)
         page = find_free_run(overflow, count);
     if (page != OVERFLOW_NONE)
         mark_pages(overflow, page, count, true);
@@ -166,29 +166,29 @@ uint32_t overflow_alloc(struct overflow *overflow, uint64_t bytes)
     return OVERFLOW_NONE;
 }
 
-static bool is_in_bounds(const struct overflow *overflow, uint64_t offset, uint64_t bytes)
+static bool is_in_bounds(const struct overflow_area *overflow, uint64_t offset, uint64_t bytes)
 {
     uint64_t all = (uint64_t)overflow->pages * PAGE_BYTES;
     return offset <= all && bytes <= all - offset;
 }
 
-uint8_t *overflow_follow(struct overflow *overflow, uint64_t offset, uint64_t bytes)
+uint8_t *overflow_mirror_alloc(struct overflow_area *overflow, uint64_t offset, uint64_t bytes)
 {
     struct err err;
-    overflow->settled = false; /* page usage is unknown until the segment is reopened */
+    overflow->all_claimed = false; /* page usage is unknown until the segment is reopened */
     if (!is_in_bounds(overflow, offset, bytes) || (!overflow->base && (overflow->fd >= 0 || open_object(overflow, true, &err) != MCOMP_OK)) || !overflow->base)
         return NULL;
     uint32_t first = (uint32_t)(offset / PAGE_BYTES);
     return allocate_memory(overflow, first, pages_for(offset + bytes) - first) ? overflow->base + offset : NULL;
 }
 
-void overflow_follow_free(struct overflow *overflow, uint64_t offset, uint64_t bytes)
+void overflow_mirror_free(struct overflow_area *overflow, uint64_t offset, uint64_t bytes)
 {
     if (overflow->base && is_in_bounds(overflow, offset, bytes))
         drop_memory(overflow, (uint32_t)(offset / PAGE_BYTES), pages_for(bytes));
 }
 
-bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes)
+bool overflow_claim(struct overflow_area *overflow, uint32_t page, uint64_t bytes)
 {
     uint32_t count = pages_for(bytes);
     if (!overflow->base || page >= overflow->pages || count > overflow->pages - page)
@@ -200,25 +200,25 @@ bool overflow_claim(struct overflow *overflow, uint32_t page, uint64_t bytes)
     return true;
 }
 
-void overflow_free(struct overflow *overflow, uint32_t page, uint64_t bytes, uint64_t keep)
+void overflow_free(struct overflow_area *overflow, uint32_t page, uint64_t bytes, uint64_t keep)
 {
     uint32_t kept = pages_for(keep), count = pages_for(bytes) - kept;
     if (count == 0)
         return;
-    drop_memory(overflow, page + kept, count); /* before another thread can allocate the pages */
+    drop_memory(overflow, page + kept, count); /* release the memory before another thread can allocate the pages */
     pthread_mutex_lock(&overflow->lock);
     mark_pages(overflow, page + kept, count, false);
     pthread_mutex_unlock(&overflow->lock);
 }
 
-bool overflow_peek(const struct overflow *overflow, uint32_t page, struct overflow_record *record)
+bool overflow_peek(const struct overflow_area *overflow, uint32_t page, struct overflow_record *record)
 {
     return overflow->base && page < overflow->pages && pread(overflow->fd, record, sizeof *record, (off_t)page * PAGE_BYTES) == (ssize_t)sizeof *record;
 }
 
-void overflow_trim(struct overflow *overflow)
+void overflow_trim(struct overflow_area *overflow)
 {
-    overflow->settled = true;
+    overflow->all_claimed = true;
     if (!overflow->base)
         return;
     for (uint32_t page = 0, end; page < overflow->pages; page = end + 1) {
@@ -229,7 +229,7 @@ void overflow_trim(struct overflow *overflow)
     }
 }
 
-void overflow_clear(struct overflow *overflow)
+void overflow_clear(struct overflow_area *overflow)
 {
     if (!overflow->base)
         return;

@@ -72,13 +72,13 @@ void sessions_clear(struct sessions *sessions)
         note_end(&sessions->session[i], &sessions->table[i]);
         atomic_store_explicit(&sessions->table[i].generation, 0, memory_order_release);
         if (sessions->session[i].generation)
-            recording_session(sessions->changes, &sessions->table[i]);
+            recording_put_session(sessions->changes, &sessions->table[i]);
         sessions->session[i].generation = 0;
     }
     for (uint64_t i = 0; i < words_for((uint64_t)sessions->count * LANES); i++)
         atomic_store(&sessions->is_prepared[i], 0);
     overflow_clear(&sessions->overflow);
-    recording_overflow_freed(sessions->changes, 0, (uint64_t)sessions->overflow.pages * PAGE_BYTES);
+    recording_put_overflow_freed(sessions->changes, 0, (uint64_t)sessions->overflow.pages * PAGE_BYTES);
     memset(sessions->unit_used, 0, words_for(sessions->unit_count) * sizeof *sessions->unit_used);
     atomic_store(&sessions->prepared, 0);
     sessions->open = sessions->units_used = 0;
@@ -207,7 +207,7 @@ static void give_annex(struct sessions *sessions, const struct lane_body *body, 
 {
     uint64_t kept = (keep + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES, bytes = annex_bytes(body);
     if (bytes > kept)
-        recording_overflow_freed(sessions->changes, (uint64_t)body->page * PAGE_BYTES + kept, bytes - kept);
+        recording_put_overflow_freed(sessions->changes, (uint64_t)body->page * PAGE_BYTES + kept, bytes - kept);
     overflow_free(&sessions->overflow, body->page, bytes, keep);
 }
 
@@ -283,7 +283,7 @@ static void get_sizes(const struct layout_lane *lane, const struct overflow_reco
     *body = (struct lane_body){.participant_count = lane->participant_count,
                                .lock_count = record ? record->lock_count : lane->lock_count,
                                .redo_bytes = record ? record->redo_bytes : lane->redo_bytes,
-                               .answer_bytes = record ? record->answer_bytes : lane->answer_bytes,
+                               .answer_bytes = record ? record->reply_bytes : lane->answer_bytes,
                                .first_unit = lane->first_unit,
                                .page = record ? lane->failed_compare : OVERFLOW_NONE};
 }
@@ -313,7 +313,7 @@ void lane_begin(struct sessions *sessions, struct layout_lane *lane, uint64_t se
     if (lane_has_body(old)) {
         struct lane_body body;
         lane_body_get(sessions, lane, old, &body);
-        recording_lane(sessions->changes, NULL, lane, RECORDING_WORD, NULL);
+        recording_put_lane_if_on(sessions->changes, NULL, lane, RECORDING_LANE_STATE_BYTES, NULL);
         lane_body_free(sessions, &body);
     }
 }
@@ -332,7 +332,7 @@ void lane_put_body(struct sessions *sessions, struct layout_lane *lane, struct l
         return;
     struct overflow_record record = name_of(sessions, lane, lane_get(lane));
     record.redo_bytes = body->redo_bytes;
-    record.answer_bytes = body->answer_bytes;
+    record.reply_bytes = body->answer_bytes;
     record.lock_count = body->lock_count;
     *overflow_at(&sessions->overflow, body->page) = record;
     sessions->prepared_ns[record.lane] = clock_mono_ns();
@@ -344,19 +344,19 @@ void lane_body_shrink(struct sessions *sessions, struct layout_lane *lane, const
         return;
     struct overflow_record *record = overflow_at(&sessions->overflow, body->page);
     struct lane_body kept = *body;
-    if (record->forgotten)
+    if (record->reply_evicted)
         return;
     if (body->answer_bytes == 0) {
         lane->failed_compare = OVERFLOW_NONE;
         copy_compiler_barrier(); /* nobody looks for what is gone */
-        recording_lane(sessions->changes, NULL, lane, RECORDING_HEAD, NULL);
+        recording_put_lane_if_on(sessions->changes, NULL, lane, RECORDING_LANE_HEADER_BYTES, NULL);
         give_annex(sessions, body, 0);
         return;
     }
     record->redo_bytes = kept.redo_bytes = 0;
     copy_compiler_barrier(); /* the writes lie behind the locks: without these they would be looked for in the wrong place */
     record->lock_count = kept.lock_count = 0;
-    recording_bytes(sessions->changes, record, sizeof *record);
+    recording_put_bytes(sessions->changes, record, sizeof *record);
     give_annex(sessions, body, annex_bytes(&kept));
 }
 
@@ -370,12 +370,12 @@ static bool forget_answer(struct sessions *sessions, uint64_t number, uint64_t n
         return false;
     lane_body_get(sessions, lane, word, &body);
     struct overflow_record *record = overflow_at(&sessions->overflow, body.page);
-    if (record->forgotten)
+    if (record->reply_evicted)
         return false;
-    record->forgotten = 1;
+    record->reply_evicted = 1;
     copy_compiler_barrier();
-    record->answer_bytes = 0;
-    recording_bytes(sessions->changes, record, sizeof *record);
+    record->reply_bytes = 0;
+    recording_put_bytes(sessions->changes, record, sizeof *record);
     give_annex(sessions, &body, sizeof *record);
     return true;
 }
@@ -434,7 +434,7 @@ static void give_session(struct segment *segment, uint32_t number, const uint8_t
     for (uint32_t i = 0; i < LANES; i++)
         atomic_store_explicit(&shared->lane[i].word, 0, memory_order_relaxed);
     atomic_store_explicit(&shared->generation, generation, memory_order_release);
-    recording_session(sessions->changes, shared);
+    recording_put_session(sessions->changes, shared);
     memcpy(session->client, client, SEGMENT_CLIENT_BYTES);
     session->generation = generation;
     sessions->open++;
@@ -491,7 +491,7 @@ void segment_session_close(struct segment *segment, uint32_t number)
     }
     note_end(session, shared);
     atomic_store_explicit(&shared->generation, 0, memory_order_release);
-    recording_session(sessions->changes, shared);
+    recording_put_session(sessions->changes, shared);
     for (uint32_t i = 0; i < LANES; i++) {
         struct lane_body body;
         uint64_t word = lane_get(&shared->lane[i]);
@@ -547,7 +547,7 @@ const uint8_t *segment_lane_answer(const struct segment *segment, uint32_t sessi
     struct lane_body body;
     lane_body_get(&segment->sessions, record, lane_get(record), &body);
     *bytes = body.answer_bytes;
-    return body.page != OVERFLOW_NONE && overflow_at(&segment->sessions.overflow, body.page)->forgotten ? NULL : body.answer;
+    return body.page != OVERFLOW_NONE && overflow_at(&segment->sessions.overflow, body.page)->reply_evicted ? NULL : body.answer;
 }
 
 const struct lane_participant *segment_lane_participants(const struct segment *segment, uint32_t session, uint32_t lane, uint32_t *count)

@@ -21,7 +21,7 @@ struct session {
     uint64_t ended_words[LANES]; /* what its lanes said */
 };
 
-struct changes;
+struct change_log;
 
 struct sessions {
     struct layout_session *table; /* in the mapping */
@@ -35,8 +35,8 @@ struct sessions {
     _Alignas(64) pthread_mutex_t lock; /* guards next, open and what says so above. Under a session's lock, or else sessions are only tried */
     uint32_t next; /* where to look for a free session first */
     uint32_t open;
-    _Atomic(struct changes *) changes; /* borrowed; as segment.changes */
-    struct overflow overflow;           /* owned; for records that are too long for the units */
+    _Atomic(struct change_log *) changes; /* borrowed; as segment.changes */
+    struct overflow_area overflow;      /* owned; for records that are too long for the units */
     pthread_mutex_t unit_lock;    /* guards the rest; last of all */
     uint64_t *unit_used;          /* owned; a bit for each unit */
     uint32_t unit_next;           /* where to look for free ones first */

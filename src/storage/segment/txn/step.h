@@ -14,9 +14,9 @@
 
 enum step_result {
     STEP_DONE,    /* perform the stores and save the reply */
-    STEP_REFUSED, /* store nothing; save `refusal` with STEP_REFUSAL toggled, so a value that already has the flag becomes a compare index */
-    STEP_NOTHING, /* store and save nothing; the caller must do something else first */
-    STEP_BUSY     /* segment_prepare only: save a conflict with another transaction */
+    STEP_REFUSED, /* store nothing, and abort with `refusal` ^ STEP_REFUSAL; a value that already has the flag thus becomes a compare index */
+    STEP_NOTHING, /* change nothing and save no outcome; the caller must do something else first */
+    STEP_BUSY     /* segment_prepare() only: abort because of a conflict with another transaction */
 };
 
 /** A step and its results. Offsets are relative to the start of the segment. */
@@ -26,7 +26,7 @@ struct segment_step {
         bool write;              /* the step may store to any part of this span */
     } span[STEP_SPANS_MAX];      /* everything that run() reads; the spans must not overlap */
     uint32_t span_count;
-    uint32_t answer_bytes;       /* size of segment_items.answer, all of which is saved */
+    uint32_t answer_bytes;       /* size of the reply buffer (segment_items.answer), all of which is saved */
     uint64_t store_bytes;        /* upper bound on the bytes that run() stores */
     /** Reads the segment's data and fills in the output fields. Must not block or start another operation. */
     enum step_result (*run)(struct segment_step *step, const uint8_t *bytes);
@@ -41,8 +41,8 @@ struct segment_step {
     uint32_t refusal;
 };
 
-/** External arrays for a step with many spans and stores. The counts are in struct segment_step. */
-struct step_wide {
+/** External arrays for a step that has more spans or stores than struct segment_step can hold. The counts stay in that struct. */
+struct step_arrays {
     const struct step_span *span; /* up to MULTI_RANGES_MAX; write spans must not overlap each other */
     struct step_store *store;     /* filled by run(); up to MULTI_RANGES_MAX, each inside a write span */
     const struct step_span *kept; /* segment_prepare only, filled by run(): up to MULTI_RANGES_MAX subranges that stay locked until the decision.

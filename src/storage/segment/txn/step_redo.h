@@ -18,7 +18,7 @@ static inline bool step_may_store(const struct step_span *span, uint32_t span_co
 }
 
 /** Copies the step's stores into `redo`. If `wide` is not NULL, it supplies the spans and stores. */
-static inline void step_fill_redo(const struct segment_step *step, const struct step_wide *wide, struct redo_record *redo)
+static inline void step_fill_redo(const struct segment_step *step, const struct step_arrays *wide, struct redo_record *redo)
 {
     const struct step_store *store = wide ? wide->store : step->store;
     MC_ASSERT(step->store_count <= (wide ? MULTI_RANGES_MAX : STEP_STORES_MAX));

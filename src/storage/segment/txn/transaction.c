@@ -104,7 +104,7 @@ static void plan_few(struct plan *plan)
 /* The spans of a step. What it stores comes later. */
 static void plan_step(struct plan *plan, const struct segment_step *step)
 {
-    const struct step_wide *wide = plan->items->wide;
+    const struct step_arrays *wide = plan->items->wide;
     const struct step_span *first = wide ? wide->span : step->span;
     MC_ASSERT(plan->items->count == 0 && step->span_count <= (wide ? MULTI_RANGES_MAX : STEP_SPANS_MAX) && step->store_bytes <= plan->segment->redo_bytes);
     for (const struct step_span *span = first, *behind = first + step->span_count; span < behind; span++) {
@@ -379,7 +379,7 @@ static void execute_locked(const struct plan *plan, struct redo_record *redo, co
         if (lane)
             lane_set(lane, id->sequence, LANE_COMMITTED, LANE_REASON_NONE);
         if (lane)
-            recording_lane(segment->changes, NULL, lane, RECORDING_HEAD, body);
+            recording_put_lane_if_on(segment->changes, NULL, lane, RECORDING_LANE_HEADER_BYTES, body);
         return;
     }
     fill_adds(redo, plan);
@@ -392,7 +392,7 @@ static void execute_locked(const struct plan *plan, struct redo_record *redo, co
     } else {
         redo_store_locked(&segment->preserve, redo);
     }
-    recording_lane(segment->changes, redo, lane, RECORDING_HEAD, lane ? body : NULL);
+    recording_put_lane_if_on(segment->changes, redo, lane, RECORDING_LANE_HEADER_BYTES, lane ? body : NULL);
     end_stores(plan);
 }
 
@@ -480,7 +480,7 @@ static __attribute__((noinline)) enum segment_outcome execute_recorded(struct se
                                                                        struct segment_items *items, struct lane_view *view, bool wait)
 {
     uint64_t room = items_room(items);
-    struct changes *changes = segment->changes;
+    struct change_log *changes = segment->changes;
     if (!recording_begin(&changes, room, wait))
         return SEGMENT_BUSY;
     enum segment_outcome outcome = execute(segment, writer, id, items, view, (wait ? EXECUTE_WAITS : 0) | (changes ? EXECUTE_RECORDED : 0));
@@ -495,7 +495,7 @@ enum segment_outcome segment_execute(struct segment *segment, uint32_t writer, c
     CONTRACT(!id || contract_has_session(segment, id));
     enum segment_outcome outcome = __builtin_expect(segment->changes != NULL, 0) ? execute_recorded(segment, writer, id, items, view, wait)
                                                                                  : execute(segment, writer, id, items, view, wait ? EXECUTE_WAITS : 0);
-    CONTRACT(outcome != SEGMENT_DONE || view->sequence == 0 || contract_lane_is(segment, id, view->state));
+    CONTRACT(outcome != SEGMENT_DONE || view->sequence == 0 || contract_lane_has_state(segment, id, view->state));
     return contract_end_change(segment, writer, outcome, wait);
 }
 
@@ -557,7 +557,7 @@ static void prepare_locked(const struct plan *plan, struct preparation *preparat
     lane_set_body(lane, sequence, LANE_PREPARED, body);
     lines_begin(segment->stripes, body->locks, body->lock_count);
     lines_lock(&segment->lines, body->locks, body->lock_count);
-    recording_lane(segment->changes, NULL, lane, RECORDING_HEAD, body);
+    recording_put_lane_if_on(segment->changes, NULL, lane, RECORDING_LANE_HEADER_BYTES, body);
     lines_end(segment->stripes, body->locks, body->lock_count, 1);
 }
 
@@ -620,7 +620,7 @@ static enum segment_outcome prepare(struct segment *segment, uint32_t writer, st
 static bool plan_kept(struct plan *plan, struct layout_lock *locks, struct preparation *preparation)
 {
     const struct segment_step *step = plan->items->step;
-    const struct step_wide *wide = plan->items->wide;
+    const struct step_arrays *wide = plan->items->wide;
     struct lane_body *body = &preparation->body;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < step->store_count; i++)
@@ -690,12 +690,12 @@ enum segment_outcome segment_prepare(struct segment *segment, uint32_t writer, c
     struct preparation preparation = {.id = id, .participants = participants, .body.participant_count = participant_count};
     CONTRACT(contract_writer_is_idle(segment, writer));
     CONTRACT(contract_has_session(segment, id));
-    struct changes *changes = segment->changes;
+    struct change_log *changes = segment->changes;
     uint64_t room = changes ? items_room(items) : 0;
     if (!recording_begin(&changes, room, wait))
         return SEGMENT_BUSY;
     enum segment_outcome outcome = (items->step ? prepare_step : prepare)(segment, writer, items, &preparation, view, wait);
     recording_end(changes, room);
-    CONTRACT(outcome != SEGMENT_DONE || contract_lane_is(segment, id, view->state));
+    CONTRACT(outcome != SEGMENT_DONE || contract_lane_has_state(segment, id, view->state));
     return contract_end_change(segment, writer, outcome, wait);
 }

@@ -30,16 +30,16 @@ struct segment_difference {
  *  what adds found show the state before it. Writes and adds overlap nothing of each other, and have at most redo_bytes together; ranges without bytes do
  *  nothing, wherever they are. All is borrowed until the call returns. */
 struct segment_items {
-    const struct txn_item *items; /* kinds may be mixed */
-    uint32_t count;               /* at most MULTI_RANGES_MAX */
-    uint64_t base;                /* address of the segment's first byte, from which those of the items count */
+    const struct txn_item *items;   /* kinds may be mixed */
+    uint32_t count;                 /* at most MULTI_RANGES_MAX */
+    uint64_t base;                  /* address of the segment's first byte, from which those of the items count */
     uint8_t *answer; /* gets the bytes of the reads, in order, then the words that the adds found. Written if there is an answer at all, and perhaps if not;
                         NULL where it has no bytes */
     struct segment_difference *differences; /* gets each compare that does not hold, in order; room for all compares. NULL: nobody wants to know */
     uint32_t difference_count;              /* out */
     bool waits; /* only for segment_execute: if a compare does not hold, the outcome is SEGMENT_UNDONE, and nothing is recorded */
     struct segment_step *step; /* this is done, and there are no items. NULL: there is none */
-    const struct step_wide *wide; /* the spans and stores of the step, if it has more than fit into it, or is prepared. NULL: they are there */
+    const struct step_arrays *wide; /* the spans and stores of the step, if it has more than fit into it, or is prepared. NULL: they are there */
 };
 
 /* ---- sessions ---- */

@@ -10,7 +10,7 @@
 struct waiting {
     struct mcomp_txn *txn;
     struct op op;
-    struct turn *turn;
+    struct txn_turn *turn;
 };
 
 static struct mcomp_queue *queue, *other;
@@ -54,7 +54,7 @@ static void join_queue(struct waiting *waiting)
 static void end_txn(struct waiting *waiting)
 {
     if (waiting->turn)
-        slice_end(&fixture.grid->turns, waiting->turn, waiting->op.queue);
+        turn_end(&fixture.grid->turns, waiting->turn, waiting->op.queue);
     mcomp_txn_end(waiting->txn);
 }
 
@@ -92,12 +92,12 @@ static void first_come_first_served(void **state)
     for (uint32_t i = 0; i < 4; i++) {
         join_queue(&waiting[i]);
         assert_non_null(waiting[i].turn);
-        assert_int_equal(waiting[i].turn->has_come, i == 0);
+        assert_int_equal(waiting[i].turn->granted, i == 0);
     }
     for (uint32_t i = 0; i < 4; i++) {
-        assert_true(waiting[i].turn->has_come);
+        assert_true(waiting[i].turn->granted);
         assert_int_equal(waiting[i].op.deadline_ns, 0); /* the next run of the queue tries it */
-        assert_true(i == 3 || !waiting[i + 1].turn->has_come);
+        assert_true(i == 3 || !waiting[i + 1].turn->granted);
         end_txn(&waiting[i]);
     }
 }
@@ -115,13 +115,13 @@ static void readers_run_concurrently(void **state)
     join_queue(&reader[0]);
     join_queue(&reader[1]);
     join_queue(&last);
-    assert_false(reader[0].turn->has_come);
+    assert_false(reader[0].turn->granted);
     end_txn(&writer);
-    assert_true(reader[0].turn->has_come && reader[1].turn->has_come);
+    assert_true(reader[0].turn->granted && reader[1].turn->granted);
     end_txn(&reader[1]);
-    assert_false(last.turn->has_come);
+    assert_false(last.turn->granted);
     end_txn(&reader[0]);
-    assert_true(last.turn->has_come);
+    assert_true(last.turn->granted);
     end_txn(&last);
 }
 
@@ -138,7 +138,7 @@ static void another_queue_is_woken(void **state)
     assert_int_equal(poll(&poll_fd, 1, 0), 0);
     end_txn(&one);
     assert_int_equal(poll(&poll_fd, 1, 0), 1);
-    assert_true(two.turn->has_come);
+    assert_true(two.turn->granted);
     end_txn(&two);
 }
 

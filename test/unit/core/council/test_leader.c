@@ -47,7 +47,7 @@ static struct council_entry apply_next(struct council *council)
         return (struct council_entry){.kind = COUNCIL_NOTHING};
     assert_int_equal(entry.node, 1);
     assert_false(council_leader_next_entry(council->council_leader, &council->table, ++council->numbers, &other)); /* only one proposal at a time */
-    assert_true(table_apply(&council->table, &entry));
+    assert_true(council_table_apply(&council->table, &entry));
     return entry;
 }
 
@@ -75,7 +75,7 @@ static void report_start(struct council *council, enum council_side side, bool h
 static struct council create_paired(void)
 {
     struct council council = {0};
-    assert_true(table_open(&council.table, 2));
+    assert_true(council_table_open(&council.table, 2));
     start_leader(&council);
     report_start(&council, COUNCIL_HOME, true);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
@@ -92,7 +92,7 @@ static struct council create_paired(void)
 static void close_council(struct council *council)
 {
     council_leader_free(council->council_leader);
-    table_close(&council->table);
+    council_table_close(&council->table);
 }
 
 static void tick(struct council *council, unsigned ticks)
@@ -106,7 +106,7 @@ static void tick(struct council *council, unsigned ticks)
 static struct council create_empty(void)
 {
     struct council council = {0};
-    assert_true(table_open(&council.table, 2));
+    assert_true(council_table_open(&council.table, 2));
     start_leader(&council);
     council.start[COUNCIL_HOME] = ++council.numbers;
     council.start[COUNCIL_SECOND] = ++council.numbers;
@@ -230,8 +230,8 @@ static void delayed_message_does_not_prove_liveness(void **state)
     deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
     assert_int_equal(council.table.row[1].side, COUNCIL_SECOND);
-    late.wish = COUNCIL_START; /* from an earlier instance of the process */
-    late.start = 77;
+    late.proposal = COUNCIL_START; /* from an earlier instance of the process */
+    late.start_id = 77;
     assert_false(council_leader_record_poll(council.council_leader, &council.table, &late));
     assert_nothing(&council);
     close_council(&council);
@@ -288,7 +288,7 @@ static void primary_is_kept_when_both_restart(void **state)
     assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
     assert_int_equal(council.table.row[1].side, COUNCIL_HOME);
-    assert_int_equal(council.table.row[1].start[COUNCIL_SECOND], second);
+    assert_int_equal(council.table.row[1].start_id[COUNCIL_SECOND], second);
     close_council(&council);
 }
 
@@ -317,7 +317,7 @@ static void latest_start_supersedes_earlier_ones(void **state)
     assert_nothing(&council);
     report_start(&council, COUNCIL_HOME, true);
     deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
-    assert_int_equal(apply_next(&council).start, council.start[COUNCIL_HOME]);
+    assert_int_equal(apply_next(&council).start_id, council.start[COUNCIL_HOME]);
     deliver(&council, COUNCIL_HOME, COUNCIL_START); /* the process has not seen the entry yet */
     assert_nothing(&council);
     close_council(&council);
@@ -366,11 +366,11 @@ static void proposal_based_on_stale_row_is_ignored(void **state)
     assert_nothing(&council);
     deliver(&council, COUNCIL_HOME, COUNCIL_NOTHING);
     assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
-    wish.word = council_leader_next_token(council.council_leader);
+    wish.token = council_leader_next_token(council.council_leader);
     assert_true(council_leader_record_poll(council.council_leader, &council.table, &wish));
     assert_nothing(&council);
-    wish.seen = council.table.row[1].entry;
-    wish.word = council_leader_next_token(council.council_leader);
+    wish.seen_entry = council.table.row[1].entry;
+    wish.token = council_leader_next_token(council.council_leader);
     assert_true(council_leader_record_poll(council.council_leader, &council.table, &wish));
     assert_next(&council, COUNCIL_BACKUP, COUNCIL_HOME);
     close_council(&council);
@@ -391,8 +391,8 @@ static void lost_proposal_is_retried(void **state)
     assert_false(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
     tick(&council, 1);
     assert_true(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
-    entry.seen--; /* as if another entry had been committed first */
-    assert_false(table_apply(&council.table, &entry));
+    entry.seen_entry--; /* as if another entry had been committed first */
+    assert_false(council_table_apply(&council.table, &entry));
     assert_next(&council, COUNCIL_START, COUNCIL_HOME);
     close_council(&council);
 }

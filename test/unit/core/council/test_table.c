@@ -17,7 +17,7 @@
 static struct council_table create_table(uint32_t nodes)
 {
     struct council_table table;
-    assert_true(table_open(&table, nodes));
+    assert_true(council_table_open(&table, nodes));
     return table;
 }
 
@@ -25,7 +25,7 @@ static struct council_table create_table(uint32_t nodes)
 static bool apply(struct council_table *table, enum council_kind kind, enum council_side side)
 {
     uint64_t number = table->last + 1;
-    return table_apply(table, &(struct council_entry){kind, 1, side, table->row[1].entry, kind == COUNCIL_START ? number + 100 : 0, number + 1000});
+    return council_table_apply(table, &(struct council_entry){kind, 1, side, table->row[1].entry, kind == COUNCIL_START ? number + 100 : 0, number + 1000});
 }
 
 static void assert_row(const struct council_table *table, enum council_side side, bool has_backup, uint64_t reign)
@@ -33,7 +33,7 @@ static void assert_row(const struct council_table *table, enum council_side side
     const struct council_row *row = &table->row[1];
     assert_int_equal(row->side, side);
     assert_int_equal(row->has_backup, has_backup);
-    assert_int_equal(row->reign, reign);
+    assert_int_equal(row->primary_epoch, reign);
 }
 
 /** Returns a table in which the home process is the primary, in the epoch of entry 1, and the second process is its backup. */
@@ -60,7 +60,7 @@ static void node_starts_at_home_without_backup(void **state)
     assert_row(&table, COUNCIL_HOME, false, 1004);
     assert_int_equal(table.row[1].entry, 4);
     assert_int_equal(table.row[0].entry, 0);
-    table_close(&table);
+    council_table_close(&table);
 }
 
 static void surviving_process_serves_the_node(void **state)
@@ -72,11 +72,11 @@ static void surviving_process_serves_the_node(void **state)
         assert_true(apply(&table, kinds[i], COUNCIL_HOME));
         assert_row(&table, COUNCIL_SECOND, false, 1003);
         assert_true(table.row[1].had_backup);
-        table_close(&table);
+        council_table_close(&table);
         table = create_paired();
         assert_true(apply(&table, kinds[i], COUNCIL_SECOND));
         assert_row(&table, COUNCIL_HOME, false, 1001); /* the epoch is unchanged */
-        table_close(&table);
+        council_table_close(&table);
     }
 }
 
@@ -91,7 +91,7 @@ static void last_copy_cannot_be_removed(void **state)
     assert_row(&table, COUNCIL_SECOND, false, 1003);
     assert_true(apply(&table, COUNCIL_START, COUNCIL_SECOND));
     assert_row(&table, COUNCIL_SECOND, false, 1007);
-    table_close(&table);
+    council_table_close(&table);
 }
 
 static void switchover_starts_new_epoch(void **state)
@@ -101,7 +101,7 @@ static void switchover_starts_new_epoch(void **state)
     assert_false(apply(&table, COUNCIL_SWITCH, COUNCIL_SECOND)); /* only the primary may request a switchover */
     assert_true(apply(&table, COUNCIL_SWITCH, COUNCIL_HOME));
     assert_row(&table, COUNCIL_SECOND, true, 1004);
-    table_close(&table);
+    council_table_close(&table);
 }
 
 static void entry_based_on_stale_row_has_no_effect(void **state)
@@ -111,12 +111,12 @@ static void entry_based_on_stale_row_has_no_effect(void **state)
         struct council_table table = create_paired();
         struct council_entry entry = {(enum council_kind)kind, 1, COUNCIL_HOME, 1, kind == COUNCIL_START ? 7 : 0, 8};
         struct council_row row = table.row[1];
-        assert_false(table_accepts(&table, &entry));
-        assert_false(table_apply(&table, &entry));
+        assert_false(council_table_accepts(&table, &entry));
+        assert_false(council_table_apply(&table, &entry));
         assert_int_equal(table.row[1].entry, row.entry);
         assert_int_equal(table.row[1].last, 3); /* tells the leader that the entry had no effect */
         assert_row(&table, COUNCIL_HOME, true, 1001);
-        table_close(&table);
+        council_table_close(&table);
     }
 }
 
@@ -127,15 +127,15 @@ static void start_takes_effect_exactly_once(void **state)
     struct council_table table = create_table(NODES);
     assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
     struct council_entry backup = {COUNCIL_BACKUP, 1, COUNCIL_HOME, table.row[1].entry, 0, 5};
-    assert_true(table_accepts(&table, &backup));
+    assert_true(council_table_accepts(&table, &backup));
     struct council_entry start = {COUNCIL_START, 1, COUNCIL_SECOND, table.row[1].entry, 9, 6};
-    assert_true(table_apply(&table, &start));
+    assert_true(council_table_apply(&table, &start));
     assert_row(&table, COUNCIL_HOME, false, 1001);
-    assert_false(table_apply(&table, &backup));
-    start.seen = table.row[1].entry;
-    assert_false(table_apply(&table, &start));
-    assert_int_equal(table.row[1].start[COUNCIL_SECOND], 9);
-    table_close(&table);
+    assert_false(council_table_apply(&table, &backup));
+    start.seen_entry = table.row[1].entry;
+    assert_false(council_table_apply(&table, &start));
+    assert_int_equal(table.row[1].start_id[COUNCIL_SECOND], 9);
+    council_table_close(&table);
 }
 
 static void invalid_entries_have_no_effect(void **state)
@@ -148,12 +148,12 @@ static void invalid_entries_have_no_effect(void **state)
         {COUNCIL_OUT, 1, COUNCIL_HOME, 2, 1, 9},         {COUNCIL_OUT, 1, COUNCIL_HOME, 3, 0, 9},
     };
     for (unsigned i = 0; i < sizeof invalid / sizeof *invalid; i++) {
-        assert_false(table_accepts(&table, &invalid[i]));
-        assert_false(table_apply(&table, &invalid[i]));
+        assert_false(council_table_accepts(&table, &invalid[i]));
+        assert_false(council_table_apply(&table, &invalid[i]));
         assert_row(&table, COUNCIL_HOME, true, 1001);
         assert_int_equal(table.last, 3 + i); /* an invalid entry still uses up an index */
     }
-    table_close(&table);
+    council_table_close(&table);
 }
 
 /* ---- encoding ---- */
@@ -165,9 +165,9 @@ static struct council_entry random_entry(struct rng *rng)
         .kind = kind,
         .node = (uint32_t)rng_next(rng),
         .side = rng_chance(rng, 500) ? COUNCIL_HOME : COUNCIL_SECOND,
-        .seen = rng_next(rng),
-        .start = kind == COUNCIL_START ? rng_next(rng) | 1 : 0,
-        .reign = rng_next(rng) | 1,
+        .seen_entry = rng_next(rng),
+        .start_id = kind == COUNCIL_START ? rng_next(rng) | 1 : 0,
+        .primary_epoch = rng_next(rng) | 1,
     };
 }
 
@@ -183,9 +183,9 @@ static void entries_round_trip(void **state)
         assert_int_equal(read.kind, entry.kind);
         assert_int_equal(read.node, entry.node);
         assert_int_equal(read.side, entry.side);
-        assert_int_equal(read.seen, entry.seen);
-        assert_int_equal(read.start, entry.start);
-        assert_int_equal(read.reign, entry.reign);
+        assert_int_equal(read.seen_entry, entry.seen_entry);
+        assert_int_equal(read.start_id, entry.start_id);
+        assert_int_equal(read.primary_epoch, entry.primary_epoch);
         assert_false(council_entry_decode(&read, bytes, COUNCIL_ENTRY_BYTES - 1));
         assert_false(council_entry_decode(&read, bytes, sizeof bytes));
         bytes[rng_below(&rng, COUNCIL_ENTRY_BYTES)] ^= (uint8_t)(1u << rng_below(&rng, 8));
@@ -200,8 +200,8 @@ static void assert_same_bytes(const struct council_table *table, const uint8_t *
 {
     uint8_t *again = malloc(count);
     assert_non_null(again);
-    assert_int_equal(table_bytes(table), count);
-    table_encode(table, again);
+    assert_int_equal(council_table_bytes(table), count);
+    council_table_encode(table, again);
     assert_memory_equal(again, bytes, count);
     free(again);
 }
@@ -214,9 +214,9 @@ static struct council_table random_table(struct rng *rng)
         struct council_entry entry = random_entry(rng);
         entry.node %= NODES + 1;
         if (entry.node < NODES && rng_chance(rng, 900))
-            entry.seen = table.row[entry.node].entry;
-        bool accepted = table_accepts(&table, &entry);
-        assert_int_equal(table_apply(&table, &entry), accepted);
+            entry.seen_entry = table.row[entry.node].entry;
+        bool accepted = council_table_accepts(&table, &entry);
+        assert_int_equal(council_table_apply(&table, &entry), accepted);
     }
     return table;
 }
@@ -228,24 +228,24 @@ static void tables_round_trip(void **state)
     uint8_t bytes[512];
     for (unsigned i = 0; i < 5000; i++) {
         struct council_table table = random_table(&rng), other = random_table(&rng), larger = create_table(NODES + 1);
-        size_t count = table_bytes(&table);
+        size_t count = council_table_bytes(&table);
         assert_true(count <= sizeof bytes);
-        table_encode(&table, bytes);
-        assert_false(table_decode(&larger, bytes, count));
-        assert_false(table_decode(&other, bytes, count - 1));
-        assert_true(table_decode(&other, bytes, count));
+        council_table_encode(&table, bytes);
+        assert_false(council_table_decode(&larger, bytes, count));
+        assert_false(council_table_decode(&other, bytes, count - 1));
+        assert_true(council_table_decode(&other, bytes, count));
         assert_same_bytes(&other, bytes, count);
         /* Corrupt bytes are either rejected, leaving the table unchanged, or decode to another valid table. */
         bytes[rng_below(&rng, (uint32_t)count)] ^= (uint8_t)(1u << rng_below(&rng, 8));
-        if (table_decode(&other, bytes, count)) {
+        if (council_table_decode(&other, bytes, count)) {
             assert_same_bytes(&other, bytes, count);
         } else {
-            table_encode(&table, bytes);
+            council_table_encode(&table, bytes);
             assert_same_bytes(&other, bytes, count);
         }
-        table_close(&table);
-        table_close(&other);
-        table_close(&larger);
+        council_table_close(&table);
+        council_table_close(&other);
+        council_table_close(&larger);
     }
 }
 
@@ -256,15 +256,15 @@ static void random_bytes_are_rejected(void **state)
     struct council_table table = create_table(NODES);
     uint8_t bytes[512];
     for (unsigned i = 0; i < 100000; i++) {
-        size_t count = rng_chance(&rng, 500) ? table_bytes(&table) : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES : rng_below(&rng, sizeof bytes);
+        size_t count = rng_chance(&rng, 500) ? council_table_bytes(&table) : rng_chance(&rng, 500) ? COUNCIL_ENTRY_BYTES : rng_below(&rng, sizeof bytes);
         for (size_t j = 0; j < count; j++)
             bytes[j] = (uint8_t)rng_next(&rng);
         struct council_entry entry;
         assert_false(council_entry_decode(&entry, bytes, count));
-        assert_false(table_decode(&table, bytes, count));
+        assert_false(council_table_decode(&table, bytes, count));
     }
     assert_int_equal(table.last, 0);
-    table_close(&table);
+    council_table_close(&table);
 }
 
 int main(void)

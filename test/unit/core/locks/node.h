@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "core/locks/owners.h"
+#include "core/locks/lockmgr.h"
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)
@@ -19,14 +19,14 @@
 /** The results delivered to a waiting request. */
 struct reply {
     int count;
-    enum owners_result says;
-    struct owners_grant taken;
-    struct owners_view view;
-    struct owners_holder holders[OWNERS_REPLY_MAX > 32 ? 32 : OWNERS_REPLY_MAX];
+    enum lockmgr_result says;
+    struct lockmgr_grant taken;
+    struct lockmgr_lock_info view;
+    struct lockmgr_holder holders[LOCKMGR_REPLY_MAX > 32 ? 32 : LOCKMGR_REPLY_MAX];
 };
 
 struct node {
-    struct owners *owners;
+    struct lockmgr *owners;
     uint64_t now_ns, word[WORDS], memory, numbers;
     bool frozen; /* if true, lock words cannot be written */
     bool locked; /* if true, lock words can be neither read nor written */
@@ -66,27 +66,27 @@ static inline uint64_t node_reserve(void *arg, uint64_t minimum, uint64_t count)
 }
 
 /** Starts or restarts the simulated server, keeping the node's memory. */
-static inline void node_start(struct node *node, struct owners_callbacks calls, uint64_t grace_ns)
+static inline void node_start(struct node *node, struct lockmgr_callbacks calls, uint64_t grace_ns)
 {
     struct err err;
     calls.swap = node_swap;
     calls.read = node_read;
     calls.reserve = node_reserve;
     calls.arg = node;
-    struct owners_options options = {.calls = calls, .memory = node->memory, .utc_ns = 1800000000u * SECOND + node->now_ns, .grace_ns = grace_ns,
+    struct lockmgr_options options = {.callbacks = calls, .memory_id = node->memory, .utc_ns = 1800000000u * SECOND + node->now_ns, .grace_ns = grace_ns,
                                      .replaced = node->replaced, .bytes_max = 1 << 20, .seed = 12345};
-    owners_close(node->owners);
-    assert_int_equal(owners_open(&node->owners, &options, node->now_ns, &err), MCOMP_OK);
+    lockmgr_close(node->owners);
+    assert_int_equal(lockmgr_open(&node->owners, &options, node->now_ns, &err), MCOMP_OK);
 }
 
-/** Advances the clock by `ns`, calling owners_tick() at each deadline. */
+/** Advances the clock by `ns`, calling lockmgr_tick() at each deadline. */
 static inline void node_advance(struct node *node, uint64_t ns)
 {
     uint64_t end_ns = node->now_ns + ns;
-    while (owners_due_ns(node->owners) <= end_ns) {
-        if (owners_due_ns(node->owners) > node->now_ns)
-            node->now_ns = owners_due_ns(node->owners);
-        owners_tick(node->owners, node->now_ns);
+    while (lockmgr_next_due_ns(node->owners) <= end_ns) {
+        if (lockmgr_next_due_ns(node->owners) > node->now_ns)
+            node->now_ns = lockmgr_next_due_ns(node->owners);
+        lockmgr_tick(node->owners, node->now_ns);
     }
     node->now_ns = end_ns;
 }

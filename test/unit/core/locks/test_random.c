@@ -13,7 +13,7 @@
 #define STEPS 250u
 #define CLIENTS 4u
 #define TICKETS 64u /* maximum number outstanding at a time */
-#define GRACE ((uint64_t)OWNERS_LEASE_MS_MAX * MS)
+#define GRACE ((uint64_t)LOCKMGR_LEASE_MS_MAX * MS)
 
 struct ticket {
     enum { NONE, WAITING, HELD } state;
@@ -26,7 +26,7 @@ struct ticket {
 };
 
 struct client {
-    struct owners_conn contact;
+    struct lockmgr_conn contact;
     bool connected, claims; /* claims: the server has restarted since the client's last request */
     uint64_t last_contact_ns, away_ns;
     uint32_t lease_ms;
@@ -49,15 +49,15 @@ static bool has_valid_lease(const struct client *c)
 static bool believes_it_holds(const struct ticket *t)
 {
     const struct client *c = &client[t->client];
-    bool away = !c->connected && !c->claims && node.now_ns >= c->away_ns + OWNERS_RECONNECT_NS;
-    bool notified = t->memory != node.memory && node.now_ns >= replaced_ns + OWNERS_LEASE_MS_MAX * MS; /* a KeepOwner would have reported the loss by now */
+    bool away = !c->connected && !c->claims && node.now_ns >= c->away_ns + LOCKMGR_RECONNECT_NS;
+    bool notified = t->memory != node.memory && node.now_ns >= replaced_ns + LOCKMGR_LEASE_MS_MAX * MS; /* a KeepOwner would have reported the loss by now */
     return t->state == HELD && has_valid_lease(c) && !away && !notified;
 }
 
 /** Checks and records a grant. `earlier` means that it may have happened while the client was disconnected, so order is not checked. */
 static void record_grant(struct ticket *t, uint64_t value, bool earlier)
 {
-    uint64_t number = value >> OWNERS_HOLDERS_BITS;
+    uint64_t number = value >> LOCKMGR_HOLDERS_BITS;
     bool others = false;
     for (struct ticket *o = ticket; o < ticket + TICKETS; o++) {
         if (o == t || o->word != t->word || o->state == NONE)
@@ -78,60 +78,60 @@ static void record_grant(struct ticket *t, uint64_t value, bool earlier)
     t->memory = node.memory;
 }
 
-static void taken_cb(void *arg, void *request, enum owners_result says, const struct owners_grant *taken)
+static void taken_cb(void *arg, void *request, enum lockmgr_result says, const struct lockmgr_grant *taken)
 {
     struct ticket *t = request;
     (void)arg;
-    if (says == OWNERS_GONE || says == OWNERS_LATER)
+    if (says == LOCKMGR_DISCONNECTED || says == LOCKMGR_RETRY)
         return; /* the client will reconnect */
-    if (taken->taken)
+    if (taken->acquired)
         record_grant(t, taken->value, false);
     else
         t->state = NONE;
 }
 
-static const struct owners_callbacks calls = {.taken = taken_cb};
+static const struct lockmgr_callbacks calls = {.on_acquire_result = taken_cb};
 
-static struct owners_request build_request(const struct ticket *t)
+static struct lockmgr_request build_request(const struct ticket *t)
 {
-    struct owners_request request = {.ticket = t->number, .address = 8 * t->word, .shared = t->shared, .lease_ms = client[t->client].lease_ms};
+    struct lockmgr_request request = {.ticket = t->number, .address = 8 * t->word, .shared = t->shared, .lease_ms = client[t->client].lease_ms};
     request.id.bytes[0] = (uint8_t)(1 + t->client);
     if (t->state == HELD) {
         request.value = t->value;
-        request.memory = t->memory;
+        request.memory_id = t->memory;
     }
     request.waited_ns = node.now_ns - t->asked_ns;
     if (t->waits_until_ns > node.now_ns)
-        request.wait_ms = t->waits_until_ns == UINT64_MAX ? OWNERS_NO_LIMIT_MS : (uint32_t)((t->waits_until_ns - node.now_ns) / MS);
+        request.wait_ms = t->waits_until_ns == UINT64_MAX ? LOCKMGR_NO_LIMIT_MS : (uint32_t)((t->waits_until_ns - node.now_ns) / MS);
     return request;
 }
 
 static void send_request(struct ticket *t)
 {
     struct client *c = &client[t->client];
-    struct owners_request request = build_request(t);
-    struct owners_grant taken;
-    struct owners_ticket *waits;
+    struct lockmgr_request request = build_request(t);
+    struct lockmgr_grant taken;
+    struct lockmgr_ticket *waits;
     bool had = t->state == HELD, again = t->connection != 0;
     t->connection = c->contact.number;
-    enum owners_result says = owners_acquire(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
-    if (says == OWNERS_LATER) { /* a real client would retry, or treat the lock as lost */
+    enum lockmgr_result says = lockmgr_acquire(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
+    if (says == LOCKMGR_RETRY) { /* a real client would retry, or treat the lock as lost */
         t->state = NONE;
         return;
     }
     c->last_contact_ns = node.now_ns;
-    if (!had && says != OWNERS_REPLACED)
+    if (!had && says != LOCKMGR_REPLACED)
         replacement[t->word] = 0;
-    if (says == OWNERS_WAITING) {
+    if (says == LOCKMGR_WAITING) {
         assert_false(had);
-        owners_attach(waits, t);
+        lockmgr_attach_request(waits, t);
         return;
     }
-    assert_true(says == OWNERS_DONE || (says == OWNERS_REPLACED && !had));
-    if (says == OWNERS_REPLACED || !taken.taken)
+    assert_true(says == LOCKMGR_DONE || (says == LOCKMGR_REPLACED && !had));
+    if (says == LOCKMGR_REPLACED || !taken.acquired)
         t->state = NONE;
     else if (had)
-        assert_int_equal(taken.value >> OWNERS_HOLDERS_BITS, t->value >> OWNERS_HOLDERS_BITS);
+        assert_int_equal(taken.value >> LOCKMGR_HOLDERS_BITS, t->value >> LOCKMGR_HOLDERS_BITS);
     else
         record_grant(t, taken.value, again);
 }
@@ -155,12 +155,12 @@ static void release(struct rng *rng, uint32_t client_index)
     struct ticket *t = &ticket[rng_below(rng, TICKETS)];
     if (t->state == NONE || t->client != client_index)
         return;
-    struct owners_request request = build_request(t);
+    struct lockmgr_request request = build_request(t);
     uint64_t memory = t->memory;
     bool held, believed = believes_it_holds(t);
     t->state = NONE; /* the release may grant the lock to others immediately */
-    enum owners_result says = owners_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
-    assert_int_equal(says, OWNERS_DONE);
+    enum lockmgr_result says = lockmgr_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
+    assert_int_equal(says, LOCKMGR_DONE);
     assert_true(held || !believed || memory != node.memory);
     client[client_index].last_contact_ns = node.now_ns;
 }
@@ -169,7 +169,7 @@ static void disconnect(struct client *c)
 {
     if (!c->connected)
         return;
-    owners_disconnected(node.owners, &c->contact, node.now_ns);
+    lockmgr_on_disconnect(node.owners, &c->contact, node.now_ns);
     c->contact.number = 0;
     c->connected = false;
     c->away_ns = node.now_ns;
@@ -180,8 +180,8 @@ static void reconnect(struct client *c)
 {
     if (c->connected)
         return;
-    bool late = c->claims ? node.now_ns >= started_ns + GRACE : node.now_ns >= c->away_ns + OWNERS_RECONNECT_NS;
-    c->contact = (struct owners_conn){.number = ++connections};
+    bool late = c->claims ? node.now_ns >= started_ns + GRACE : node.now_ns >= c->away_ns + LOCKMGR_RECONNECT_NS;
+    c->contact = (struct lockmgr_conn){.number = ++connections};
     c->connected = true;
     c->claims = false;
     for (int state = HELD; state >= (int)WAITING; state--)
@@ -201,12 +201,12 @@ static void restart(uint64_t grace_ns)
             t->state = NONE;
         else
             t->late |= node.frozen; /* the word may show the lock as free, so the first request gets it */
-    owners_shut_down(node.owners);
+    lockmgr_shut_down(node.owners);
     started_ns = node.now_ns;
     for (struct client *c = client; c < client + CLIENTS; c++) {
         if (!c->connected)
             continue;
-        c->contact = (struct owners_conn){0};
+        c->contact = (struct lockmgr_conn){0};
         c->connected = false;
         c->claims = true;
     }
@@ -225,7 +225,7 @@ static void replace_memory(struct rng *rng)
         if (t->state == HELD && !(server_goes_on && client[t->client].connected))
             t->state = NONE; /* the client finds out on reconnect; until then only fencing protects the data */
     if (server_goes_on) {
-        owners_restored(node.owners, node.memory, node.now_ns);
+        lockmgr_on_restore(node.owners, node.memory, node.now_ns);
         return;
     }
     node.replaced = true;
@@ -235,11 +235,11 @@ static void replace_memory(struct rng *rng)
 
 static void renew_lease(uint32_t client_index)
 {
-    uint64_t lost[OWNERS_REPLY_MAX];
-    struct owners_id id = {.bytes = {(uint8_t)(1 + client_index)}};
+    uint64_t lost[LOCKMGR_REPLY_MAX];
+    struct lock_owner_id id = {.bytes = {(uint8_t)(1 + client_index)}};
     size_t count;
     bool known;
-    assert_int_equal(owners_renew(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count), OWNERS_DONE);
+    assert_int_equal(lockmgr_renew(node.owners, &client[client_index].contact, &id, false, node.now_ns, &known, lost, &count), LOCKMGR_DONE);
     client[client_index].last_contact_ns = known ? node.now_ns : client[client_index].last_contact_ns;
     for (size_t i = 0; i < count; i++)
         for (struct ticket *t = ticket; t < ticket + TICKETS; t++)
@@ -285,7 +285,7 @@ static void check_settled_state(void)
     node.frozen = false;
     node_advance(&node, 100 * MS);
     expire_leases();
-    bool pause = node.now_ns < (started_ns > replaced_ns ? started_ns : replaced_ns + OWNERS_LEASE_MS_MAX * MS) + 2 * SECOND;
+    bool pause = node.now_ns < (started_ns > replaced_ns ? started_ns : replaced_ns + LOCKMGR_LEASE_MS_MAX * MS) + 2 * SECOND;
     for (uint32_t word = 0; word < WORDS; word++) {
         uint32_t has = 0, waits = 0;
         bool alone = false;
@@ -297,8 +297,8 @@ static void check_settled_state(void)
             alone |= holds && !t->shared;
             waits += t->state == WAITING && client[t->client].connected && has_valid_lease(&client[t->client]);
         }
-        uint64_t low = node.word[word] & OWNERS_EXCLUSIVE;
-        assert_true(alone ? low == OWNERS_EXCLUSIVE : low >= has);
+        uint64_t low = node.word[word] & LOCKMGR_EXCLUSIVE;
+        assert_true(alone ? low == LOCKMGR_EXCLUSIVE : low >= has);
         assert_true(waits == 0 || low > 0 || pause);
         assert_true(!replacement[word] || node.word[word] == replacement[word]);
     }
@@ -322,7 +322,7 @@ static void simulate(uint64_t seed)
         if (i % 10 == 9)
             check_settled_state();
     }
-    owners_shut_down(node.owners);
+    lockmgr_shut_down(node.owners);
 }
 
 /** Set SEED=N to rerun a single seed. */
@@ -341,7 +341,7 @@ static int teardown(void **state)
     (void)state;
     if (current_seed)
         print_error("with SEED=%" PRIu64 "\n", current_seed);
-    owners_close(node.owners);
+    lockmgr_close(node.owners);
     return 0;
 }
 

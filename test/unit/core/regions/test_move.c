@@ -41,12 +41,12 @@ static uint64_t fill(uint8_t *bytes, uint64_t segment_bytes, uint32_t nodes, uin
 {
     uint64_t size = segment_bytes * nodes;
     struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_default_slots(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
+                                         .header = {.slots = region_default_slots(segment_bytes), .used = regions, .generation = 5, .next_id = 100}};
     uint64_t begin = region_directory_start(&directory);
     for (uint64_t at = 0; at < begin; at++)
         bytes[at] = (uint8_t)(at * 31 % 251 + 1);
     for (uint32_t i = 0; i < regions; i++) {
-        struct region_entry entry = {.state = REGION_IN_USE, .place = i, .info = {.id = i + 1, .address = i * 64, .bytes = 64, .alignment = 64}};
+        struct region_entry entry = {.state = REGION_IN_USE, .slot = i, .info = {.id = i + 1, .address = i * 64, .bytes = 64, .alignment = 64}};
         snprintf(entry.info.name, sizeof entry.info.name, "region-%u", (unsigned)i);
         region_entry_encode(&entry, bytes + region_entry_address(size, i));
     }
@@ -68,7 +68,8 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
     assert_int_equal(region_move_plan(&move, &old, after, segment_after, &err), MCOMP_OK);
     for (uint64_t at = 0; at < after; at += PAGE) /* page by page, as real callers do */
         assert_int_equal(region_move_apply(&move, &old, at, PAGE, reshaped + at, &err), MCOMP_OK);
-    for (uint64_t at = 0, end, from; (from = region_move_next(&move, at, &end)) != UINT64_MAX; at = end) { /* bytes outside the reported ranges are unchanged */
+    /* Bytes outside the reported ranges are unchanged. */
+    for (uint64_t at = 0, end, from; (from = region_move_next_range(&move, at, &end)) != UINT64_MAX; at = end) {
         assert_true(from >= at && end > from && end <= after);
         assert_memory_equal(reshaped + at, bytes + at, from - at);
     }
@@ -82,7 +83,7 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
     for (uint64_t at = begin; at < moved && at < before; at++) /* the old directory's space is zeroed for reuse */
         assert_int_equal(reshaped[at], 0);
     if (moved >= before)
-        assert_true(directory.header.places >= region_default_slots(segment_after)); /* as many slots as in a new grid */
+        assert_true(directory.header.slots >= region_default_slots(segment_after)); /* as many slots as in a new grid */
     region_directory_free(&directory);
     region_move_free(&move);
     free(bytes);
@@ -140,10 +141,10 @@ static uint8_t *build_grid(const struct test_region *placed, uint32_t count, uin
     uint8_t *bytes = calloc(1, capacity);
     uint64_t size = 64 * STRIPE;
     struct region_directory directory = {.grid_bytes = size, .segment_bytes = segment_bytes,
-                                         .header = {.places = region_default_slots(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
+                                         .header = {.slots = region_default_slots(segment_bytes), .used = count, .generation = 5, .next_id = 100}};
     assert_non_null(bytes);
     for (uint32_t i = 0; i < count; i++) {
-        struct region_entry entry = {.state = REGION_IN_USE, .place = i,
+        struct region_entry entry = {.state = REGION_IN_USE, .slot = i,
                                      .info = {.id = i + 1, .address = placed[i].address, .bytes = placed[i].bytes, .alignment = 64}};
         snprintf(entry.info.name, sizeof entry.info.name, "%s", placed[i].name);
         region_entry_encode(&entry, bytes + region_entry_address(size, i));
@@ -184,7 +185,7 @@ static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64
     for (uint64_t at = 0; at < region_directory_start(&directory); at++) /* the old locations are zeroed */
         named -= reshaped[at] != 0;
     assert_int_equal(named, 0);
-    *left = move.left[0];
+    *left = move.unplaced_name[0];
     region_directory_free(&directory);
     region_move_free(&move);
     free(bytes);

@@ -61,7 +61,7 @@ static void placement_is_first_fit(void **state)
 {
     (void)state;
     struct region_entry entries[SLOTS];
-    struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.places = SLOTS}, entries, 0};
+    struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.slots = SLOTS}, entries, 0};
     size_t placed = 0, refused = 0;
     for (unsigned round = 0; round < ROUNDS; round++) {
         struct region_spec spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};

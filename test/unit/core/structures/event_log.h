@@ -37,7 +37,7 @@ static inline uint8_t *event_log_block(const struct event_log *log, uint32_t blo
 
 static inline enum dict_status event_log_next_block(struct event_log *log)
 {
-    struct events_block closed, opened;
+    struct events_block_header closed, opened;
     const struct events_ring ring = events_next_block(&log->dict);
     enum dict_status says = events_advance(event_log_block(log, log->dict.current), &closed, &opened);
     if (says != DICT_DONE)

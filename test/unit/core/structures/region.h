@@ -16,14 +16,14 @@ struct region {
     uint64_t length;
     struct dict dict;
     struct dict_compaction *room;     /* Owned. */
-    struct dict_change change;  /* Changes of the last step. */
+    struct dict_change change;      /* Changes of the last step. */
     struct dict_step_result answer;
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
-    uint32_t rooms;             /* How often space was freed. */
-    const uint64_t *gone;       /* Unreferenced long values, as in struct dict_full_block. */
+    uint32_t rooms;                 /* How often space was freed. */
+    const uint64_t *gone;           /* Unreferenced long values, as in struct dict_full_block. */
     uint32_t gone_count;
     bool (*is_held)(uint64_t id); /* As in struct dict_full_block. */
-    struct dict_reads *reads;   /* Owned. NULL if reads are not tracked. */
+    struct dict_read_bitmap *reads; /* Owned. NULL if reads are not tracked. */
 };
 
 static inline void region_reload(struct region *region)
@@ -57,7 +57,7 @@ static inline uint32_t region_find(const struct region *region, uint64_t hash)
 {
     uint32_t slot = dict_slot(&region->dict, hash), word;
     memcpy(&word, region->bytes + dict_slot_offset(slot), sizeof word);
-    return dict_block_of(&region->dict, slot, word);
+    return dict_block_of_slot(&region->dict, slot, word);
 }
 
 static inline uint8_t *region_block(const struct region *region, uint32_t block)
@@ -90,7 +90,7 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
                                    region->bytes + DICT_TABLE_AT, dict_step_bytes(step), NULL, 0, region->gone, region->gone_count,
                                    region->reads ? &region->reads[from] : NULL, region->is_held};
     enum dict_status says = dict_free_space(dict, &full, now_us / 1000, room);
-    if (says != DICT_DONE || room->needed_count > 0)
+    if (says != DICT_DONE || room->referenced_count > 0)
         return says == DICT_DONE ? DICT_REFUSED : says;
     region->rooms++;
     if (region->reads)
@@ -120,7 +120,7 @@ static inline enum dict_status region_execute(struct region *region, struct dict
         if (region->answer.has_value)
             memcpy(region->value, region->answer.value.data, region->answer.value.bytes);
         for (uint32_t j = 0; says == DICT_DONE && j < region->change.store_count; j++) {
-            const struct dict_store *store = &region->change.store[j];
+            const struct dict_block_write *store = &region->change.store[j];
             MC_ASSERT(store->at <= DICT_BLOCK_BYTES && store->bytes <= DICT_BLOCK_BYTES - store->at);
             memcpy(block + store->at, store->data, store->bytes);
         }

@@ -182,14 +182,14 @@ static void test_allow(void **state)
     (void)state;
     for (uint32_t left = 10; left-- > 0;) {
         assert_true(allow(1, NOW_US));
-        assert_int_equal(region.answer.left, left);
+        assert_int_equal(region.answer.remaining, left);
     }
     assert_false(allow(1, NOW_US));
     assert_int_equal(region.answer.retry_ms, 6000);
     assert_false(allow(1, NOW_US + 6 * SECOND_US - 1));
     assert_true(allow(1, NOW_US + 6 * SECOND_US));
     assert_false(allow(2, NOW_US + 12 * SECOND_US));
-    assert_int_equal(region.answer.left, 1);
+    assert_int_equal(region.answer.remaining, 1);
     assert_true(allow(10, NOW_US + 70 * SECOND_US));
 }
 

@@ -65,7 +65,7 @@ static uint32_t count_entries(void)
     uint32_t entries = 0;
     for (uint32_t block = 0; block < region.dict.used; block++) {
         struct dict_counts counts;
-        assert_true(dict_count(region_block(&region, block), &counts));
+        assert_true(dict_parse_counts(region_block(&region, block), &counts));
         entries += counts.entries;
     }
     return entries;
@@ -143,8 +143,8 @@ static void test_a_cache_drops_no_needed_piece(void **state)
     region_open(&region, 1u << 20, true);
     while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + stored) == DICT_DONE)
         stored++;
-    assert_true(stored > 100 && region.room->needed_count > 0);
-    assert_int_equal(region.room->needed[0].id, 1);
+    assert_true(stored > 100 && region.room->referenced_count > 0);
+    assert_int_equal(region.room->referenced[0].id, 1);
     for (uint32_t i = 0; i < stored; i++)
         assert_true(has_piece(1, i, DICT_PIECE_BYTES));
 }
@@ -166,9 +166,9 @@ static void test_a_cache_keeps_claimed_pieces(void **state)
         assert_int_equal(execute_piece_step(DICT_PUT, 2, i, DICT_PIECE_BYTES, NOW_US + i), DICT_DONE);
     while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + 50 + stored) == DICT_DONE)
         stored++;
-    assert_true(stored > 50 && region.room->needed_count > 0);
-    for (uint32_t i = 0; i < region.room->needed_count; i++)
-        assert_int_equal(region.room->needed[i].id, 1);
+    assert_true(stored > 50 && region.room->referenced_count > 0);
+    for (uint32_t i = 0; i < region.room->referenced_count; i++)
+        assert_int_equal(region.room->referenced[i].id, 1);
 }
 
 static void test_owning_entry(void **state)
@@ -190,10 +190,10 @@ static void test_owning_entry(void **state)
     assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change), DICT_REFUSED);
     step.value = (struct dict_value){DICT_TEXT, 1, key};
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
-    assert_int_equal(region.answer.gone.id, 5);
-    assert_int_equal(region.answer.gone.bytes, 5000);
+    assert_int_equal(region.answer.released.id, 5);
+    assert_int_equal(region.answer.released.bytes, 5000);
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
-    assert_int_equal(region.answer.gone.id, 0);
+    assert_int_equal(region.answer.released.id, 0);
 }
 
 int main(void)

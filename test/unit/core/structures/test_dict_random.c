@@ -76,7 +76,7 @@ static void check_key(struct model *model, uint64_t seed, uint32_t number)
     if (says == DICT_REFUSED && model->cache && model->region.rooms > 0)
         value->there = false;
     CHECK((says == DICT_DONE) == is_live(model, value));
-    CHECK(says != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.end_ms == value->end_ms));
+    CHECK(says != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.expiry_ms == value->end_ms));
 }
 
 static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t long_values)

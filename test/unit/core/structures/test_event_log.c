@@ -35,9 +35,9 @@ static uint64_t read_all(struct event_log *log, uint64_t after, uint32_t entries
 {
     uint64_t first = 0;
     while (after < log->number) {
-        struct events_run run;
+        struct events_range run;
         struct event event;
-        const uint8_t *block = event_log_block(log, events_find(&log->dict, after + 1, event_log_read_header, log));
+        const uint8_t *block = event_log_block(log, events_find_block(&log->dict, after + 1, event_log_read_header, log));
         assert_true(events_select(block, after + 1, entries, 65536, &run));
         assert_true(run.entries >= 1 && run.entries <= entries && (run.number == after + 1 || !first));
         const uint8_t *at = block + run.at;
@@ -137,7 +137,7 @@ static void test_damage(void **state)
     assert_non_null(block);
     for (uint32_t round = 0; round < 5000; round++) {
         struct events_change change;
-        struct events_run run;
+        struct events_range run;
         struct event event;
         memcpy(block, event_log_block(&log, round % 2), DICT_BLOCK_BYTES);
         for (uint32_t i = 1 + rng_below(&rng, 8); i > 0; i--)

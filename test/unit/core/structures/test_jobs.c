@@ -52,7 +52,7 @@ static void free_space(uint32_t block, uint64_t number, uint32_t bytes)
 {
     uint8_t key[JOBS_KEY_BYTES];
     struct dict *dict = &queue.region.dict;
-    jobs_key(number, key);
+    jobs_encode_key(number, key);
     const struct dict_step step = {.hash = dict_hash(dict, key, sizeof key), .key_bytes = sizeof key, .value.bytes = bytes + 16};
     uint32_t to = dict_choose_target_block(dict, block, step.hash, region_read_header, &queue.region);
     uint64_t here_us = le64_get(due_word(block));
@@ -70,9 +70,9 @@ static uint32_t earliest_block(void)
     return best;
 }
 
-static struct jobs_view load_view(uint32_t block)
+static struct jobs_step_input load_view(uint32_t block)
 {
-    struct jobs_view view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
+    struct jobs_step_input view = {.dict = &queue.region.dict, .block = region_block(&queue.region, block), .due_us = le64_get(due_word(block)),
                              .now_us = queue.now_us, .started_us = queue.started_us};
     memcpy(&view.head, queue.region.bytes + JOBS_HEADER_AT, sizeof view.head);
     return view;
@@ -81,7 +81,7 @@ static struct jobs_view load_view(uint32_t block)
 static void store(uint32_t block)
 {
     for (uint32_t i = 0; i < queue.change.block.store_count; i++) {
-        const struct dict_store *one = &queue.change.block.store[i];
+        const struct dict_block_write *one = &queue.change.block.store[i];
         memcpy(region_block(&queue.region, block) + one->at, one->data, one->bytes);
     }
     le64_put(due_word(block), queue.change.due_us);
@@ -95,19 +95,19 @@ static enum dict_status step(const struct job_step *step)
     for (;;) {
         uint64_t number = step->kind == JOB_PUT ? queue.last + 1 : step->number;
         uint8_t key[JOBS_KEY_BYTES];
-        jobs_key(number, key);
+        jobs_encode_key(number, key);
         uint32_t block = step->kind == JOB_TAKE ? earliest_block() : region_find(&queue.region, dict_hash(&queue.region.dict, key, sizeof key));
-        struct jobs_view view = load_view(block);
+        struct jobs_step_input view = load_view(block);
         if (step->kind == JOB_TAKE && (view.due_us == 0 || view.due_us > queue.now_us))
             return DICT_REFUSED;
         enum dict_status says = jobs_eval_step(&view, step, &queue.change);
-        if (says == DICT_TIDY)
-            assert_int_equal(jobs_tidy(&view, &queue.change), DICT_DONE);
-        if (says == DICT_DONE || says == DICT_TIDY)
+        if (says == DICT_STALE_DUE_TIME)
+            assert_int_equal(jobs_correct_due_time(&view, &queue.change), DICT_DONE);
+        if (says == DICT_DONE || says == DICT_STALE_DUE_TIME)
             store(block);
         else if (says == DICT_NO_SPACE)
             free_space(block, number, step->value.bytes);
-        if (says != DICT_TIDY && says != DICT_NO_SPACE)
+        if (says != DICT_STALE_DUE_TIME && says != DICT_NO_SPACE)
             return says;
     }
 }
@@ -169,7 +169,7 @@ static void random_change(struct rng *rng)
     uint64_t number;
     struct model_job *job = any_job(rng, &number);
     struct job_step change = {.kind = (enum job_step_kind)(JOB_KEEP + rng_below(rng, 3)), .number = number, .token = job->token,
-                              .after_ms = 1000 + rng_below(rng, 1000), .unused = rng_below(rng, 2)};
+                              .after_ms = 1000 + rng_below(rng, 1000), .refund_attempt = rng_below(rng, 2)};
     bool is_right = job->token != 0 && job->phase == JOB_TAKEN;
     if (rng_below(rng, 8) == 0) {
         change.token--; /* An outdated token. */
@@ -187,7 +187,7 @@ static void random_change(struct rng *rng)
     if (change.kind == JOB_DONE) {
         job->phase = (enum job_phase)0;
     } else if (change.kind == JOB_RETRY) {
-        job->attempts -= change.unused;
+        job->attempts -= change.refund_attempt;
         job->phase = job->attempts >= ATTEMPTS ? JOB_FAILED : JOB_WAITING;
         job->token = 0;
     }
@@ -264,7 +264,7 @@ static void test_damage(void **state)
         random_put(&rng);
     }
     for (uint32_t round = 0; round < 20000; round++) {
-        struct jobs_view view = load_view(0);
+        struct jobs_step_input view = load_view(0);
         memcpy(block, region_block(&queue.region, 0), DICT_BLOCK_BYTES);
         for (uint32_t i = rng_below(&rng, 8); i > 0; i--)
             block[rng_below(&rng, rng_below(&rng, 2) ? 8192 : DICT_BLOCK_BYTES)] = (uint8_t)rng_below(&rng, 256);
@@ -273,7 +273,7 @@ static void test_damage(void **state)
         const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)), .number = 1 + rng_below(&rng, 300),
                                      .value = {DICT_DATA, 0, NULL}};
         enum dict_status says = jobs_eval_step(&view, &any, &queue.change);
-        says = says == DICT_TIDY ? jobs_tidy(&view, &queue.change) : says;
+        says = says == DICT_STALE_DUE_TIME ? jobs_correct_due_time(&view, &queue.change) : says;
         for (uint32_t i = 0; says == DICT_DONE && i < queue.change.block.store_count; i++)
             assert_true(queue.change.block.store[i].at + queue.change.block.store[i].bytes <= DICT_BLOCK_BYTES);
     }

@@ -48,7 +48,7 @@ static void counts_leave_the_window_one_period_later(void **state)
 {
     (void)state;
     assert_true(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US));
-    assert_int_equal(region.answer.left, 6);
+    assert_int_equal(region.answer.remaining, 6);
     assert_true(allow(DICT_ALLOW_STRICT, 6, 10, NOW_US + 20 * SECOND_US));
     assert_false(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US + 50 * SECOND_US + 1));
     assert_int_equal(region.answer.retry_ms, 10000);
@@ -56,7 +56,7 @@ static void counts_leave_the_window_one_period_later(void **state)
     assert_int_equal(region.answer.retry_ms, 30000);
     assert_false(allow(DICT_ALLOW_STRICT, 1, 10, NOW_US + PERIOD_US));
     assert_false(allow(DICT_ALLOW_STRICT, 5, 10, NOW_US + PERIOD_US + 1));
-    assert_int_equal(region.answer.left, 4);
+    assert_int_equal(region.answer.remaining, 4);
     assert_true(allow(DICT_ALLOW_STRICT, 4, 10, NOW_US + PERIOD_US + 1));
     struct dict_entry entry;
     assert_int_equal(region_get(&region, "ana", 3, NOW_US + 3 * PERIOD_US, &entry), DICT_REFUSED);
@@ -69,7 +69,7 @@ static void the_largest_limit_does_not_overflow(void **state)
     assert_false(allow(DICT_ALLOW_STRICT, 2, UINT32_MAX, NOW_US));
     assert_true(allow(DICT_ALLOW_STRICT, 1, UINT32_MAX, NOW_US));
     assert_false(allow(DICT_ALLOW_STRICT, 1, 5, NOW_US)); /* The limit was lowered. */
-    assert_int_equal(region.answer.left, 0);
+    assert_int_equal(region.answer.remaining, 0);
 }
 
 static void a_request_with_an_older_time_frees_nothing_early(void **state)
@@ -130,8 +130,8 @@ static void check_random_calls(struct rng *rng, uint32_t limit, uint32_t count_m
             assert_true(allowed_since(*now_us + (region.answer.retry_ms - 1) * 1000 - PERIOD_US - late_us) + count > limit);
             denied++;
         }
-        assert_true(allowed_since(*now_us - PERIOD_US) + region.answer.left <= limit);
-        assert_true(allowed_since(*now_us - PERIOD_US - late_us) + region.answer.left >= limit);
+        assert_true(allowed_since(*now_us - PERIOD_US) + region.answer.remaining <= limit);
+        assert_true(allowed_since(*now_us - PERIOD_US - late_us) + region.answer.remaining >= limit);
         is_retry = !is_allowed && rng_below(rng, 4) == 0;
         *now_us += is_retry ? region.answer.retry_ms * 1000 : rng_below(rng, (uint32_t)(PERIOD_US * count_max / limit / 2));
         count = is_retry ? count : 1 + rng_below(rng, count_max);

@@ -92,10 +92,10 @@ static void roles(void **unused)
     assert_int_equal(rights_check(admin, true, 0, 8192, &err), MCOMP_OK);
     assert_int_equal(rights_check(admin, true, 0, 8193, &err), MCOMP_PERMISSION_DENIED);
     assert_int_equal(rights_check(node, false, 0, 1, &err), MCOMP_PERMISSION_DENIED);
-    assert_int_equal(admin->may & MAY_BE_NODE, 0);
-    assert_int_equal(a->may, 0);
-    assert_int_equal(c->may, MAY_SNAPSHOT | MAY_RESTORE);
-    assert_int_equal(d->may, MAY_MONITOR);
+    assert_int_equal(admin->privileges & MAY_BE_NODE, 0);
+    assert_int_equal(a->privileges, 0);
+    assert_int_equal(c->privileges, MAY_SNAPSHOT | MAY_RESTORE);
+    assert_int_equal(d->privileges, MAY_MONITOR);
     assert_true(admin->owner != a->owner && a->owner != c->owner && node->owner != a->owner);
     assert_true(rights_include(admin, c) && rights_include(admin, d) && rights_include(c, a) && rights_include(a, a));
     assert_true(!rights_include(c, d) && !rights_include(d, c) && !rights_include(a, d) && !rights_include(admin, node));

@@ -172,7 +172,7 @@ static void lost(void *arg, uint32_t node, const struct err *err)
 static int set_up(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct dialler_callbacks calls = {.greet = greet, .frame = frame, .lost = lost, .arg = fixture};
+    const struct dialler_callbacks calls = {.build_greeting = greet, .frame = frame, .lost = lost, .arg = fixture};
     struct err err;
     fixture->loop = ev_loop_new(0);
     fixture->config = (struct config){.nodes = 1, .node = fixture->node};

@@ -31,18 +31,18 @@ struct pair {
     struct err server_err, client_err;
 };
 
-static struct context *context_in(const char *grid, const char *name, const char *uri, const struct certificate_defects *odd)
+static struct tls_context *context_in(const char *grid, const char *name, const char *uri, const struct certificate_defects *odd)
 {
-    struct context_files files;
-    struct context *context;
+    struct tls_context_files files;
+    struct tls_context *context;
     struct err err;
     authority_issue(authority, folder, name, uri, odd, &files);
-    if (context_open(&context, &files, grid, &err) != MCOMP_OK)
+    if (tls_context_open(&context, &files, grid, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     return context;
 }
 
-static struct context *context_of(const char *name, const char *uri, const struct certificate_defects *odd)
+static struct tls_context *context_of(const char *name, const char *uri, const struct certificate_defects *odd)
 {
     return context_in("main", name, uri, odd);
 }
@@ -67,7 +67,7 @@ static bool is_over(enum channel_step step)
     return step != CHANNEL_WANTS_READ && step != CHANNEL_WANTS_WRITE;
 }
 
-static void shake_hands(struct pair *pair, struct context *server, struct context *client, uint32_t node)
+static void shake_hands(struct pair *pair, struct tls_context *server, struct tls_context *client, uint32_t node)
 {
     open_pair(pair);
     assert_true(channel_accept(&pair->server, server));
@@ -180,10 +180,10 @@ static void end_both_ways(struct pair *pair)
     assert_int_equal(channel_recv(&pair->client, &byte, 1), 0);
 }
 
-static void allow_only(struct context *context, const char *suite)
+static void allow_only(struct tls_context *context, const char *suite)
 {
     struct identity self;
-    SSL *session = context_new_session(context, &self);
+    SSL *session = tls_context_new_session(context, &self);
     assert_int_equal(SSL_CTX_set_ciphersuites(SSL_get_SSL_CTX(session), suite), 1);
     SSL_free(session);
 }
@@ -191,7 +191,7 @@ static void allow_only(struct context *context, const char *suite)
 static void bytes_arrive_with(const char *suite)
 {
     struct pair pair;
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
     allow_only(server, suite);
     shake_hands(&pair, server, client, 1);
     if (pair.server_step != CHANNEL_READY || pair.client_step != CHANNEL_READY)
@@ -201,8 +201,8 @@ static void bytes_arrive_with(const char *suite)
     assert_string_equal(peer->name, "ana");
     assert_string_equal(peer->serial, "a1b");
     assert_int_equal(channel_peer(&pair.client)->node, 1);
-    context_close(server); /* connections outlive their context */
-    context_close(client);
+    tls_context_close(server); /* connections outlive their context */
+    tls_context_close(client);
     carry_both_ways(&pair);
     trim_keeps_what_is_there(&pair);
     last_byte_waits_for_its_sender(&pair);
@@ -241,10 +241,10 @@ static void receive_can_block(void **state)
     char heard[8];
     for (size_t i = 0; i < SUITES; i++) {
         struct pair pair;
-        struct context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
+        struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
         allow_only(server, suites[i]);
         shake_hands(&pair, server, client, 1);
-        bool waits = channel_tls_wait(&pair.client);
+        bool waits = channel_tls_allow_blocking(&pair.client);
         assert_int_equal(waits, i + 1 < SUITES);
         assert_int_equal(channel_recv(&pair.client, heard, sizeof heard), -1);
         assert_int_equal(errno, EAGAIN);
@@ -252,15 +252,15 @@ static void receive_can_block(void **state)
         assert_int_equal(channel_recv(&pair.client, heard, sizeof heard), -1);
         assert_int_equal(received_with, MSG_DONTWAIT); /* only once */
         close_pair(&pair);
-        context_close(server);
-        context_close(client);
+        tls_context_close(server);
+        tls_context_close(client);
     }
 }
 
 /** A peer with a valid certificate that drives OpenSSL directly. */
-static SSL *connect_by_hand(struct pair *pair, struct context *server, const char *suite)
+static SSL *connect_by_hand(struct pair *pair, struct tls_context *server, const char *suite)
 {
-    struct context_files files;
+    struct tls_context_files files;
     authority_issue(authority, folder, "eve", "mcomp://main/user/eve", NULL, &files);
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     assert_int_equal(SSL_CTX_use_certificate_file(context, files.cert, SSL_FILETYPE_PEM), 1);
@@ -300,7 +300,7 @@ static void new_keys_have_bounds_with(const char *suite)
     struct pair pair;
     char said[] = "with new keys", heard[sizeof said];
     const struct iovec part = {said, sizeof said};
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL);
     SSL *eve = connect_by_hand(&pair, server, suite);
     assert_true(ask_for_keys(&pair, eve, 3));
     assert_int_equal(SSL_write(eve, said, sizeof said), sizeof said);
@@ -313,7 +313,7 @@ static void new_keys_have_bounds_with(const char *suite)
     assert_in_range(channel_unsent_bytes(&pair.server), 0, 256u << 10);
     SSL_free(eve);
     close_pair(&pair);
-    context_close(server);
+    tls_context_close(server);
 }
 
 static void key_updates_are_limited(void **state)
@@ -328,7 +328,7 @@ static void records_may_come_in_parts_with(const char *suite)
 {
     struct pair pair;
     char said[] = "in parts", heard[sizeof said], *record;
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL);
     SSL *eve = connect_by_hand(&pair, server, suite);
     BIO *out = BIO_new(BIO_s_mem());
     SSL_set0_wbio(eve, out);
@@ -349,7 +349,7 @@ static void records_may_come_in_parts_with(const char *suite)
     }
     SSL_free(eve);
     close_pair(&pair);
-    context_close(server);
+    tls_context_close(server);
 }
 
 static void records_may_come_in_parts(void **state)
@@ -367,7 +367,7 @@ static void errors_after_data_are_reported(void **state)
     char said[] = "and then nonsense", heard[sizeof said], rest[64];
     const uint8_t nonsense[5 + 32] = {0x17, 3, 3, 0, 32};
     const struct iovec part = {said, sizeof said}, places[] = {{heard, sizeof heard}, {rest, sizeof rest}};
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
     shake_hands(&pair, server, client, 1);
     assert_int_equal(channel_send(&pair.server, &part, 1), sizeof said);
     assert_int_equal(write(pair.server.fd, nonsense, sizeof nonsense), sizeof nonsense);
@@ -377,8 +377,8 @@ static void errors_after_data_are_reported(void **state)
     assert_int_equal(socket_receive(&pair.client, places, 2), -1);
     assert_int_equal(errno, EPROTO);
     close_pair(&pair);
-    context_close(server);
-    context_close(client);
+    tls_context_close(server);
+    tls_context_close(client);
 }
 
 /** An alert or a close must not flush the unaccepted last byte either. */
@@ -388,7 +388,7 @@ static void closing_does_not_flush_last_byte(void **state)
     const uint8_t nonsense[5 + 32] = {0x17, 3, 3, 0, 32};
     char said[16000] = {1}, heard[sizeof said];
     const struct iovec all = {said, sizeof said};
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
     for (size_t i = 0; i < SUITES; i++) {
         struct pair pair;
         allow_only(server, suites[i]);
@@ -404,8 +404,8 @@ static void closing_does_not_flush_last_byte(void **state)
         assert_true(channel_recv(&pair.server, heard, sizeof heard) <= 0);
         close_pair(&pair);
     }
-    context_close(server);
-    context_close(client);
+    tls_context_close(server);
+    tls_context_close(client);
 }
 
 static int sends_left = -1; /* number of send(2) calls that will still succeed, or -1 for all */
@@ -437,7 +437,7 @@ static void sent_bytes_count_as_accepted(void **state)
     (void)state;
     const size_t most = 600000, first = 16000;
     char *said = calloc(1, most), *heard = malloc(most);
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL), *client = context_of("ana", "mcomp://main/user/ana", NULL);
     for (int round = 0; round < 8; round++) {
         struct pair pair;
         const struct iovec before = {said, first}, all = {said, most};
@@ -458,8 +458,8 @@ static void sent_bytes_count_as_accepted(void **state)
         sends_left = -1;
         close_pair(&pair);
     }
-    context_close(server);
-    context_close(client);
+    tls_context_close(server);
+    tls_context_close(client);
     free(said);
     free(heard);
 }
@@ -486,10 +486,10 @@ static void clients_are_refused(void **state)
         {{.from_days = 2, .to_days = 9}, "user ana|not valid before|the clock of node 1 says|set the clock"},
         {{.issuer = stranger}, "user ana|not issued by the authority of grid \"main\"|same ca.crt|mcomp cert user ana"},
     };
-    struct context *server = context_of("node-1", "mcomp://main/node/1", NULL);
+    struct tls_context *server = context_of("node-1", "mcomp://main/node/1", NULL);
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         struct pair pair;
-        struct context *client = context_of("ana", "mcomp://main/user/ana", &table[i].odd);
+        struct tls_context *client = context_of("ana", "mcomp://main/user/ana", &table[i].odd);
         shake_hands(&pair, server, client, 1);
         assert_int_equal(pair.server_step, CHANNEL_REFUSED);
         assert_int_equal(pair.server_err.code, MCOMP_UNAUTHENTICATED);
@@ -500,21 +500,21 @@ static void clients_are_refused(void **state)
         assert_int_equal(channel_send(&pair.server, &told, 1), 20);
         assert_int_equal(channel_recv(&pair.client, text, sizeof text), 20);
         close_pair(&pair);
-        context_close(client);
+        tls_context_close(client);
     }
-    context_close(server);
+    tls_context_close(server);
 }
 
 /** A context for node 1 or for ana, with other settings. */
-static struct context *context_with(const char *uri, const char *revoked, enum config_records records)
+static struct tls_context *context_with(const char *uri, const char *revoked, enum config_records records)
 {
-    struct context_files files;
-    struct context *context;
+    struct tls_context_files files;
+    struct tls_context *context;
     struct err err;
     authority_issue(authority, folder, strrchr(uri, '/') + 1, uri, NULL, &files);
     snprintf(files.revoked, sizeof files.revoked, "%s", revoked);
     files.records = records;
-    if (context_open(&context, &files, "main", &err) != MCOMP_OK)
+    if (tls_context_open(&context, &files, "main", &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     return context;
 }
@@ -524,23 +524,23 @@ static void revoked_certificates_are_refused(void **state)
 {
     (void)state;
     struct pair pair;
-    struct context *server = context_with("mcomp://main/node/1", "1b a1b ", CONFIG_RECORDS_MCOMP);
-    struct context *client = context_with("mcomp://main/admin/root", "a1 a1b0 0a1b ", CONFIG_RECORDS_MCOMP);
+    struct tls_context *server = context_with("mcomp://main/node/1", "1b a1b ", CONFIG_RECORDS_MCOMP);
+    struct tls_context *client = context_with("mcomp://main/admin/root", "a1 a1b0 0a1b ", CONFIG_RECORDS_MCOMP);
     shake_hands(&pair, server, client, 1);
     assert_int_equal(pair.client_step, CHANNEL_READY);
     assert_int_equal(pair.server_step, CHANNEL_REFUSED);
     expect_words(&pair.server_err, "the certificate a1b of admin root was revoked");
     close_pair(&pair);
-    context_close(server);
-    context_close(client);
+    tls_context_close(server);
+    tls_context_close(client);
     server = context_with("mcomp://main/node/1", "", CONFIG_RECORDS_MCOMP);
     client = context_with("mcomp://main/admin/root", "a1b ", CONFIG_RECORDS_MCOMP);
     shake_hands(&pair, server, client, 1);
     assert_int_not_equal(pair.client_step, CHANNEL_READY);
     expect_words(&pair.client_err, "the certificate a1b of node 1 was revoked");
     close_pair(&pair);
-    context_close(server);
-    context_close(client);
+    tls_context_close(server);
+    tls_context_close(client);
 }
 
 /* The two sides interoperate when only one has records = "openssl". */
@@ -549,8 +549,8 @@ static void interoperates_with_openssl_records(void **state)
     (void)state;
     for (int i = 0; i < 3; i++) {
         struct pair pair;
-        struct context *server = context_with("mcomp://main/node/1", "", i == 1 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
-        struct context *client = context_with("mcomp://main/user/ana", "", i == 2 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
+        struct tls_context *server = context_with("mcomp://main/node/1", "", i == 1 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
+        struct tls_context *client = context_with("mcomp://main/user/ana", "", i == 2 ? CONFIG_RECORDS_MCOMP : CONFIG_RECORDS_OPENSSL);
         shake_hands(&pair, server, client, 1);
         assert_int_equal(pair.server_step, CHANNEL_READY);
         assert_int_equal(channel_has_own_records(&pair.server), i == 1);
@@ -558,8 +558,8 @@ static void interoperates_with_openssl_records(void **state)
         carry_both_ways(&pair);
         end_both_ways(&pair);
         close_pair(&pair);
-        context_close(server);
-        context_close(client);
+        tls_context_close(server);
+        tls_context_close(client);
     }
 }
 
@@ -576,10 +576,10 @@ static void nodes_are_refused(void **state)
         {"mcomp://main/node/2", {0}, "node 2 answers there, not node 1", "does not accept our certificate"},
         {"mcomp://main/user/eve", {0}, "user eve answers there, not that of node 1", "does not accept our certificate"},
     };
-    struct context *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *client = context_of("ana", "mcomp://main/user/ana", NULL);
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         struct pair pair;
-        struct context *server = context_of("node-1", table[i].uri, &table[i].odd);
+        struct tls_context *server = context_of("node-1", table[i].uri, &table[i].odd);
         shake_hands(&pair, server, client, 1);
         assert_int_equal(pair.client_step, CHANNEL_FAILED);
         assert_int_equal(pair.client_err.code, MCOMP_UNAUTHENTICATED);
@@ -587,29 +587,29 @@ static void nodes_are_refused(void **state)
         assert_int_equal(pair.server_step, CHANNEL_FAILED);
         expect_words(&pair.server_err, table[i].server);
         close_pair(&pair);
-        context_close(server);
+        tls_context_close(server);
     }
-    context_close(client);
+    tls_context_close(client);
 }
 
 static void another_grid_is_named(void **state)
 {
     (void)state;
     struct pair pair;
-    struct context *client = context_in("other", "ana", "mcomp://other/user/ana", NULL), *server = context_of("node-1", "mcomp://main/node/1", NULL);
+    struct tls_context *client = context_in("other", "ana", "mcomp://other/user/ana", NULL), *server = context_of("node-1", "mcomp://main/node/1", NULL);
     shake_hands(&pair, server, client, 1);
     assert_int_equal(pair.client_step, CHANNEL_FAILED);
     expect_words(&pair.client_err, "node 1 of grid \"main\" answers there|this is grid \"other\"|compare the addresses");
     close_pair(&pair);
-    context_close(client);
-    context_close(server);
+    tls_context_close(client);
+    tls_context_close(server);
 }
 
 static void plaintext_peers_are_detected(void **state)
 {
     (void)state;
     struct pair pair;
-    struct context *client = context_of("ana", "mcomp://main/user/ana", NULL);
+    struct tls_context *client = context_of("ana", "mcomp://main/user/ana", NULL);
     open_pair(&pair);
     assert_true(channel_connect(&pair.client, client, 1));
     assert_int_equal(channel_handshake(&pair.client, &pair.client_err), CHANNEL_WANTS_READ);
@@ -619,7 +619,7 @@ static void plaintext_peers_are_detected(void **state)
     assert_int_equal(channel_handshake(&pair.client, &pair.client_err), CHANNEL_FAILED);
     expect_words(&pair.client_err, "answers without TLS|section security");
     close_pair(&pair);
-    context_close(client);
+    tls_context_close(client);
 }
 
 /* ---- files ---- */
@@ -627,33 +627,33 @@ static void plaintext_peers_are_detected(void **state)
 static void invalid_files_are_rejected(void **state)
 {
     (void)state;
-    struct context_files fine, other, files;
-    struct context *context;
+    struct tls_context_files fine, other, files;
+    struct tls_context *context;
     struct err err;
     authority_issue(authority, folder, "one", "mcomp://main/node/1", NULL, &fine);
     authority_issue(authority, folder, "two", "mcomp://main/node/2", NULL, &other);
     files = fine;
     memcpy(files.key, other.key, sizeof files.key);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "two.key|belongs to another certificate");
     memcpy(files.key, fine.cert, sizeof files.key);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "one.crt|no private key");
     files = fine;
     memcpy(files.cert + strlen(files.cert), ".not", 5);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_NOT_FOUND);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_NOT_FOUND);
     expect_words(&err, "one.crt.not|No such file|mcomp cert");
-    assert_int_equal(context_open(&context, &fine, "other", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &fine, "other", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "one.crt|for grid \"main\", and this is grid \"other\"");
     const struct certificate_defects nobody = {.uri = ""}, two = {.uri = "mcomp://main/user/a,URI:mcomp://main/user/b"}, wrong = {.uri = "mcomp://main/boss/a"};
     authority_issue(authority, folder, "odd", "", &nobody, &files);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "odd.crt|does not say who it is for");
     authority_issue(authority, folder, "odd", "", &two, &files);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "odd.crt|several names");
     authority_issue(authority, folder, "odd", "", &wrong, &files);
-    assert_int_equal(context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
+    assert_int_equal(tls_context_open(&context, &files, "main", &err), MCOMP_INVALID_ARGUMENT);
     expect_words(&err, "odd.crt|mcomp://main/boss/a|must be");
 }
 
@@ -661,29 +661,29 @@ static void invalid_files_are_rejected(void **state)
 static void files_are_reloaded(void **state)
 {
     (void)state;
-    struct context_files files;
+    struct tls_context_files files;
     struct identity self;
     struct err err;
-    struct context *context = context_of("late", "mcomp://main/user/early", NULL);
-    assert_int_equal(context_refresh(context, &err), MCOMP_OK);
+    struct tls_context *context = context_of("late", "mcomp://main/user/early", NULL);
+    assert_int_equal(tls_context_refresh(context, &err), MCOMP_OK);
     authority_issue(authority, folder, "late", "mcomp://main/user/later", NULL, &files);
-    context_get_identity(context, &self);
+    tls_context_get_identity(context, &self);
     assert_string_equal(self.name, "early");
-    assert_int_equal(context_refresh(context, &err), MCOMP_OK);
-    context_get_identity(context, &self);
+    assert_int_equal(tls_context_refresh(context, &err), MCOMP_OK);
+    tls_context_get_identity(context, &self);
     assert_string_equal(self.name, "later");
     assert_int_equal(unlink(files.key), 0);
-    assert_int_equal(context_refresh(context, &err), MCOMP_NOT_FOUND);
-    assert_int_equal(context_reload(context, &files, &err), MCOMP_NOT_FOUND);
-    context_get_identity(context, &self);
+    assert_int_equal(tls_context_refresh(context, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(tls_context_reload(context, &files, &err), MCOMP_NOT_FOUND);
+    tls_context_get_identity(context, &self);
     assert_string_equal(self.name, "later");
-    assert_int_equal(context_check_dates(context, &err), MCOMP_OK);
-    context_close(context);
+    assert_int_equal(tls_context_check_dates(context, &err), MCOMP_OK);
+    tls_context_close(context);
     const struct certificate_defects ended = {.from_days = -3, .to_days = -1};
     context = context_of("late", "mcomp://main/user/late", &ended);
-    assert_int_equal(context_check_dates(context, &err), MCOMP_UNAUTHENTICATED);
+    assert_int_equal(tls_context_check_dates(context, &err), MCOMP_UNAUTHENTICATED);
     expect_words(&err, "late.crt| expired at ");
-    context_close(context);
+    tls_context_close(context);
 }
 
 static int set_up(void **state)

@@ -16,7 +16,7 @@ struct folder {
     char path[64], cert[96], key[96];
 };
 
-static void put(const char *path, const struct issue_pem *pem)
+static void put(const char *path, const struct pem_buffer *pem)
 {
     FILE *file = fopen(path, "w");
     assert_non_null(file);
@@ -27,16 +27,16 @@ static void put(const char *path, const struct issue_pem *pem)
 /** Creates a CA that is valid for the given number of days. */
 static void make_authority(struct folder *folder, uint32_t days)
 {
-    struct issue_pem cert, key;
+    struct pem_buffer cert, key;
     snprintf(folder->path, sizeof folder->path, "/tmp/mcomp-test-issue-XXXXXX");
     assert_non_null(mkdtemp(folder->path));
     snprintf(folder->cert, sizeof folder->cert, "%s/ca.crt", folder->path);
     snprintf(folder->key, sizeof folder->key, "%s/ca.key", folder->path);
-    assert_int_equal(issue_authority("g", days, &cert, &key, NULL), MCOMP_OK);
+    assert_int_equal(issue_ca_certificate("g", days, &cert, &key, NULL), MCOMP_OK);
     put(folder->cert, &cert);
     put(folder->key, &key);
-    issue_pem_free(&cert);
-    issue_pem_free(&key);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
 }
 
 static void expired_ca_can_only_renew_itself(void **state)
@@ -44,7 +44,7 @@ static void expired_ca_can_only_renew_itself(void **state)
     (void)state;
     struct folder folder;
     struct issuer *issuer;
-    struct issue_pem cert, key;
+    struct pem_buffer cert, key;
     struct err err;
     const struct certificate_spec wish = {.identity = {.role = IDENTITY_USER, .grid = "g", .name = "ana"}, .days = 1};
     make_authority(&folder, 0);
@@ -52,12 +52,12 @@ static void expired_ca_can_only_renew_itself(void **state)
     assert_int_equal(issue_certificate(issuer, &wish, &cert, &key, &err), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(issue_renewal(issuer, folder.cert, 1, &cert, &err), MCOMP_OK);
     put(folder.cert, &cert);
-    issue_pem_free(&cert);
+    pem_buffer_free(&cert);
     issuer_close(issuer);
     assert_int_equal(issuer_open(&issuer, folder.cert, folder.key, &err), MCOMP_OK);
     assert_int_equal(issue_certificate(issuer, &wish, &cert, &key, &err), MCOMP_OK);
-    issue_pem_free(&cert);
-    issue_pem_free(&key);
+    pem_buffer_free(&cert);
+    pem_buffer_free(&key);
     issuer_close(issuer);
     unlink(folder.cert);
     unlink(folder.key);

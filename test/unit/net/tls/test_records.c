@@ -17,7 +17,7 @@
 enum { ALERT = 21, HANDSHAKE = 22, DATA = 23 };
 
 static char folder[] = "/tmp/mcomp-records-XXXXXX";
-static struct context_files files;
+static struct tls_context_files files;
 
 /* ---- shared keys without a handshake ---- */
 
@@ -25,17 +25,17 @@ static struct context_files files;
 static const char line[] = "CLIENT_TRAFFIC_SECRET_0 00 9E40646ce79a7f9dc05af8889bce6552875afa0b06df0087f792ebb7c17504a5";
 
 /** Sets up a record layer that reads its own output, so that a test can act as the peer. */
-static struct records *open_echo(bool connected)
+static struct record_layer *open_echo(bool connected)
 {
-    struct records *records = calloc(1, sizeof *records);
-    struct keys_secrets secrets = {0};
+    struct record_layer *records = calloc(1, sizeof *records);
+    struct traffic_secrets secrets = {0};
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     SSL *session = SSL_new(context);
     const SSL_CIPHER *cipher = SSL_CIPHER_find(session, (const uint8_t[]){0x13, 0x01});
     keys_parse_keylog_line(&secrets, line);
     assert_int_equal(secrets.client.count, 32);
     records->key_max = RECORD_KEY_MAX;
-    records->connected = connected;
+    records->is_client = connected;
     assert_true(keys_open(&records->in, cipher, &secrets.client, false) && keys_open(&records->out, cipher, &secrets.client, true));
     SSL_free(session);
     SSL_CTX_free(context);
@@ -43,7 +43,7 @@ static struct records *open_echo(bool connected)
 }
 
 /** Encrypts arbitrary content as a record of any type. */
-static size_t say(struct records *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
+static size_t say(struct record_layer *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
     const uint8_t head[] = {DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
@@ -63,7 +63,7 @@ static void matches_rfc_8448_example(void **state)
                                   0xb7, 0x4d, 0x7f, 0xf1, 0x15, 0x3e, 0xfd, 0x6d, 0xb6, 0xd0, 0xb0, 0xe3};
     uint8_t said[50], sealed[200], heard[100];
     size_t data;
-    struct records *records = open_echo(false);
+    struct record_layer *records = open_echo(false);
     for (size_t i = 0; i < sizeof said; i++)
         said[i] = (uint8_t)i;
     assert_int_equal(records_seal(records, said, sizeof said, sealed), sizeof record);
@@ -88,14 +88,14 @@ static void invalid_contents_are_rejected(void **state)
         uint8_t alert;
     } table[] = {
         {DATA, 3, {1, 2, 3}, RECORD_DATA, 0},
-        {DATA, 0, {0}, RECORD_NOTHING, 0},
+        {DATA, 0, {0}, RECORD_CONTROL, 0},
         {ALERT, 2, {2, SSL_AD_CLOSE_NOTIFY}, RECORD_END, 0},
-        {ALERT, 2, {1, SSL_AD_USER_CANCELLED}, RECORD_NOTHING, 0},
+        {ALERT, 2, {1, SSL_AD_USER_CANCELLED}, RECORD_CONTROL, 0},
         {ALERT, 2, {1, SSL_AD_UNKNOWN_CA}, RECORD_FAILED, SSL_AD_UNKNOWN_CA},
         {ALERT, 1, {2}, RECORD_FAILED, SSL_AD_DECODE_ERROR},
         {ALERT, 4, {1, SSL_AD_CLOSE_NOTIFY, 1, 0}, RECORD_FAILED, SSL_AD_DECODE_ERROR},
         {HANDSHAKE, 0, {0}, RECORD_FAILED, SSL_AD_UNEXPECTED_MESSAGE},
-        {HANDSHAKE, 5, {24, 0, 0, 1, 0}, RECORD_NOTHING, 0},
+        {HANDSHAKE, 5, {24, 0, 0, 1, 0}, RECORD_CONTROL, 0},
         {HANDSHAKE, 6, {24, 0, 0, 1, 0, 24}, RECORD_FAILED, SSL_AD_UNEXPECTED_MESSAGE},
         {HANDSHAKE, 5, {24, 0, 0, 1, 2}, RECORD_FAILED, SSL_AD_ILLEGAL_PARAMETER},
         {HANDSHAKE, 4, {24, 0, 0, 0}, RECORD_FAILED, SSL_AD_DECODE_ERROR},
@@ -108,7 +108,7 @@ static void invalid_contents_are_rejected(void **state)
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         uint8_t record[64], heard[64];
         size_t data;
-        struct records *records = open_echo(false);
+        struct record_layer *records = open_echo(false);
         size_t bytes = say(records, table[i].kind, table[i].content, table[i].bytes, record);
         if (records_unseal(records, record, bytes, heard, &data) != table[i].result || records->alert != table[i].alert)
             fail_msg("row %zu: alert %d", i, records->alert);
@@ -125,25 +125,25 @@ static void tickets_are_skipped(void **state)
     uint8_t record[64], heard[64];
     size_t data;
     for (size_t cut = 1; cut < sizeof ticket; cut++) {
-        struct records *records = open_echo(true);
+        struct record_layer *records = open_echo(true);
         size_t first = say(records, HANDSHAKE, ticket, cut, record);
-        assert_int_equal(records_unseal(records, record, first, heard, &data), RECORD_NOTHING);
+        assert_int_equal(records_unseal(records, record, first, heard, &data), RECORD_CONTROL);
         size_t second = say(records, HANDSHAKE, ticket + cut, sizeof ticket - cut, record);
-        assert_int_equal(records_unseal(records, record, second, heard, &data), RECORD_NOTHING);
-        assert_true(records->renew);
+        assert_int_equal(records_unseal(records, record, second, heard, &data), RECORD_CONTROL);
+        assert_true(records->must_update_key);
         assert_int_equal(records->in.records, 0);
         records_close(records);
     }
-    struct records *records = open_echo(true);
+    struct record_layer *records = open_echo(true);
     size_t bytes = say(records, HANDSHAKE, ticket, 5, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_NOTHING);
+    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_CONTROL);
     bytes = say(records, DATA, ticket, 5, record);
     assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
     records_close(records);
     records = open_echo(true);
     for (unsigned i = 0; i <= RECORD_IDLE_MAX; i++) {
         bytes = say(records, HANDSHAKE, ticket, 7, record);
-        assert_int_equal(records_unseal(records, record, bytes, heard, &data), i < RECORD_IDLE_MAX ? RECORD_NOTHING : RECORD_FAILED);
+        assert_int_equal(records_unseal(records, record, bytes, heard, &data), i < RECORD_IDLE_MAX ? RECORD_CONTROL : RECORD_FAILED);
     }
     records_close(records);
 }
@@ -156,7 +156,7 @@ static void corruption_is_detected(void **state)
     uint8_t said[] = "all or nothing", record[64], heard[64];
     size_t data;
     for (size_t bit = 0; bit < 8 * (TLS_HEADER_BYTES + sizeof said + 1 + KEYS_TAG_BYTES); bit++) {
-        struct records *records = open_echo(false);
+        struct record_layer *records = open_echo(false);
         size_t bytes = records_seal(records, said, sizeof said, record);
         record[bit / 8] ^= (uint8_t)(1 << bit % 8);
         memset(heard, 0, sizeof heard);
@@ -165,7 +165,7 @@ static void corruption_is_detected(void **state)
         assert_memory_equal(heard, none, sizeof none);
         records_close(records);
     }
-    struct records *records = open_echo(false);
+    struct record_layer *records = open_echo(false);
     size_t bytes = records_seal(records, said, sizeof said, record);
     assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_DATA);
     assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
@@ -186,7 +186,7 @@ static void record_length_is_limited(void **state)
     uint8_t *said = calloc(1, ROOM), *record = malloc(ROOM), *heard = malloc(ROOM);
     size_t data;
     const uint8_t none[] = {DATA, 3, 3, 0x41, 1}, most[] = {DATA, 3, 3, 0x41, 0};
-    struct records *records = open_echo(false);
+    struct record_layer *records = open_echo(false);
     assert_int_equal(records_peek_length(most, 4), 0);
     assert_int_equal(records_peek_length(most, 5), 0);
     assert_int_equal(records_peek_length(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
@@ -207,7 +207,7 @@ static void record_length_is_limited(void **state)
 
 /* ---- OpenSSL as the peer ---- */
 
-static struct keys_secrets seen;
+static struct traffic_secrets seen;
 static uint8_t fragment; /* the TLSEXT_max_fragment_length_* value that the peer requests as a client */
 
 static void see_keys(const SSL *session, const char *text)
@@ -233,7 +233,7 @@ static SSL *make_side(bool accepting, const char *suite)
 }
 
 /** Returns the peer's session. The peer writes to an output buffer that it does not read itself. */
-static SSL *meet(struct records **records, bool accepting, const char *suite)
+static SSL *meet(struct record_layer **records, bool accepting, const char *suite)
 {
     SSL *own = make_side(accepting, suite), *other = make_side(!accepting, suite);
     BIO *there = BIO_new(BIO_s_mem()), *back = BIO_new(BIO_s_mem());
@@ -251,7 +251,7 @@ static SSL *meet(struct records **records, bool accepting, const char *suite)
 }
 
 /** Receives all that the peer has sent. Returns the number of data bytes. */
-static size_t hear(struct records *records, SSL *other, uint8_t *heard)
+static size_t hear(struct record_layer *records, SSL *other, uint8_t *heard)
 {
     char *at;
     size_t left = (size_t)BIO_get_mem_data(SSL_get_wbio(other), &at), got = 0, data, bytes;
@@ -259,7 +259,7 @@ static size_t hear(struct records *records, SSL *other, uint8_t *heard)
     memcpy(copy, at, left);
     (void)BIO_reset(SSL_get_wbio(other));
     for (; (bytes = records_peek_length(record, left)) > 0; record += bytes, left -= bytes) {
-        assert_in_range(records_unseal(records, record, bytes, heard + got, &data), RECORD_DATA, RECORD_NOTHING);
+        assert_in_range(records_unseal(records, record, bytes, heard + got, &data), RECORD_DATA, RECORD_CONTROL);
         got += data;
     }
     assert_int_equal(left, 0);
@@ -267,7 +267,7 @@ static size_t hear(struct records *records, SSL *other, uint8_t *heard)
     return got;
 }
 
-static void tell(struct records *records, SSL *other, const uint8_t *said, size_t bytes, uint8_t *record)
+static void tell(struct record_layer *records, SSL *other, const uint8_t *said, size_t bytes, uint8_t *record)
 {
     size_t renewed = records_need_key_update(records) ? records_update_key(records, record) : 0;
     size_t sealed = records_seal(records, said, bytes, record + renewed);
@@ -277,7 +277,7 @@ static void tell(struct records *records, SSL *other, const uint8_t *said, size_
 
 static void talk(bool accepting, const char *suite)
 {
-    struct records *records;
+    struct record_layer *records;
     uint8_t *said = malloc(ROOM), *record = malloc(ROOM), *heard = malloc(4 * ROOM);
     SSL *other = meet(&records, accepting, suite);
     for (size_t i = 0; i < ROOM; i++)
@@ -312,7 +312,7 @@ static void talk(bool accepting, const char *suite)
 static void interoperates_with_openssl(void **state)
 {
     (void)state;
-    struct records *records;
+    struct record_layer *records;
     for (int accepting = 0; accepting < 2; accepting++) {
         talk(accepting, "TLS_AES_128_GCM_SHA256");
         talk(accepting, "TLS_AES_256_GCM_SHA384");
@@ -325,7 +325,7 @@ static void interoperates_with_openssl(void **state)
 static void short_records_are_left_to_openssl(void **state)
 {
     (void)state;
-    struct records *records;
+    struct record_layer *records;
     fragment = TLSEXT_max_fragment_length_512;
     SSL_free(meet(&records, true, "TLS_AES_128_GCM_SHA256"));
     fragment = TLSEXT_max_fragment_length_DISABLED;

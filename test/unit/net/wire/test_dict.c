@@ -318,7 +318,7 @@ static void results(void **state)
     pass(&full, &response, &arena);
     assert_true(wire_decode_step_result(response.txn->step.data, response.txn->step.bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_INTEGER && answer.value.integer == INT64_MIN);
-    assert_true(answer.allowed && answer.left == 300 && answer.retry_after_ms == 70000);
+    assert_true(answer.allowed && answer.remaining == 300 && answer.retry_after_ms == 70000);
     result = (Mcomp__V1__TransactionResult){.base = result.base, .outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED, .reason = 2,
                                             .refusal = MCOMP__V1__REFUSAL__REFUSAL_FULL};
     pass(&full, &response, &arena);

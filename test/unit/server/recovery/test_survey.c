@@ -51,12 +51,12 @@ static void both_processes_of_a_node_are_addressed(void **state)
     struct mcomp_error error;
     (void)state;
     assert_int_equal(survey_connect(&grid, &config, 0, false, &listen_at, &error), MCOMP_OK);
-    assert_string_equal(route_text(grid, 0, PROCESS_HOME), "127.0.0.1:7200");
-    assert_string_equal(route_text(grid, 0, PROCESS_SECOND), "192.0.2.2:7110");
+    assert_string_equal(route_address_text(grid, 0, PROCESS_HOME), "127.0.0.1:7200");
+    assert_string_equal(route_address_text(grid, 0, PROCESS_SECOND), "192.0.2.2:7110");
     mcomp_close(grid);
     assert_int_equal(survey_connect(&grid, &config, 0, true, &listen_at, &error), MCOMP_OK);
-    assert_string_equal(route_text(grid, 0, PROCESS_HOME), "192.0.2.1:7100");
-    assert_string_equal(route_text(grid, 0, PROCESS_SECOND), "127.0.0.1:7200");
+    assert_string_equal(route_address_text(grid, 0, PROCESS_HOME), "192.0.2.1:7100");
+    assert_string_equal(route_address_text(grid, 0, PROCESS_SECOND), "127.0.0.1:7200");
     mcomp_close(grid);
 }
 

@@ -39,7 +39,7 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
     }
     if (records->records.len > 0)
         MC_ASSERT(segment_apply(peer->copy, records->reign, records->first, records->records.data, records->records.len, &err) == MCOMP_OK);
-    result.applied = segment_applied(peer->copy, &reign);
+    result.applied = segment_applied_position(peer->copy, &reign);
     result.follows = reign == records->reign;
     result.applied = result.follows ? result.applied : 0;
     result.differ = differ;

@@ -32,7 +32,7 @@ static void set_up(struct env *env)
 {
     char text[512];
     struct err err;
-    const struct council_row row = {.entry = 5, .reign = EPOCH, .side = COUNCIL_HOME};
+    const struct council_row row = {.entry = 5, .primary_epoch = EPOCH, .side = COUNCIL_HOME};
     snprintf(env->grid, sizeof env->grid, "follower-%d", getpid());
     int n = snprintf(text, sizeof text, "grid = \"%s\" segment_size = \"1MiB\" nodes = 1 copies = 2 state = \"/nonexistent\"\n"
                      "node 0 { address = \"127.0.0.1:1\" second_address = \"127.0.0.1:2\" }\n", env->grid);
@@ -115,7 +115,7 @@ static uint32_t start_resync(struct env *env, int fd, uint64_t first)
 static void assert_position(const struct env *env, uint64_t position)
 {
     uint64_t reign;
-    assert_int_equal(segment_applied(env->backup.segment, &reign), position);
+    assert_int_equal(segment_applied_position(env->backup.segment, &reign), position);
     assert_int_equal(reign, EPOCH);
 }
 
@@ -149,14 +149,14 @@ static void only_current_primary_may_send_records(void **state)
     set_up(&env);
     int fd = connect_to_backup(&env);
     assert_int_not_equal(start_resync(&env, fd, 0), MCOMP__V1__STATUS__STATUS_OK);
-    env.backup.row.reign = EPOCH + 1;
+    env.backup.row.primary_epoch = EPOCH + 1;
     assert_int_not_equal(send_handshake(&env, fd), MCOMP__V1__STATUS__STATUS_OK);
-    env.backup.row = (struct council_row){.entry = 4, .reign = EPOCH}; /* the primary has seen a newer row */
+    env.backup.row = (struct council_row){.entry = 4, .primary_epoch = EPOCH}; /* the primary has seen a newer row */
     assert_int_not_equal(send_handshake(&env, fd), MCOMP__V1__STATUS__STATUS_OK);
     assert_int_not_equal(start_resync(&env, fd, 0), MCOMP__V1__STATUS__STATUS_OK);
     env.backup.row.entry = 5;
     assert_int_equal(send_handshake(&env, fd), MCOMP__V1__STATUS__STATUS_OK);
-    env.backup.row = (struct council_row){.entry = 6, .reign = EPOCH + 1}; /* the primary has been replaced */
+    env.backup.row = (struct council_row){.entry = 6, .primary_epoch = EPOCH + 1}; /* the primary has been replaced */
     assert_int_not_equal(start_resync(&env, fd, 0), MCOMP__V1__STATUS__STATUS_OK);
     close(fd);
     tear_down(&env);

@@ -98,7 +98,7 @@ static void assign_role(bool serves)
 {
     pthread_mutex_lock(&council_member.lock);
     council_member.row.entry++;
-    council_member.row.reign += 1000;
+    council_member.row.primary_epoch += 1000;
     const struct council_member_options options = council_member.options;
     council_member.row.side = serves ? options.side : 1 - options.side;
     pthread_mutex_unlock(&council_member.lock);

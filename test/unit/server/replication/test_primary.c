@@ -103,7 +103,7 @@ static int setup(void **state)
     struct config_endpoint here = {.host = "127.0.0.1", .port = env->peer.port};
     snprintf(here.text, sizeof here.text, "127.0.0.1:%u", here.port);
     env->node[1].second_address = here;
-    env->row = (struct council_row){.entry = 5, .reign = FOLLOWER_EPOCH, .side = COUNCIL_HOME};
+    env->row = (struct council_row){.entry = 5, .primary_epoch = FOLLOWER_EPOCH, .side = COUNCIL_HOME};
     sem_init(&env->event, 0, 0);
     *state = env;
     return 0;
@@ -181,10 +181,10 @@ static void assert_copies_equal(struct env *env)
     uint64_t reign;
     assert_true(feed_wait(env->feed));
     peer_stop(&env->peer);
-    follower->applied = segment_applied(follower->copy, &reign);
+    follower->applied = segment_applied_position(follower->copy, &reign);
     follower->was_corrupted = true; /* unused bytes may differ */
     follower_assert_equal(follower);
-    assert_false(segment_is_filling(follower->copy));
+    assert_false(segment_is_resyncing(follower->copy));
 }
 
 /* ---- tests ---- */
@@ -365,7 +365,7 @@ static void *wait_for_confirmation(void *arg)
 static void replaced_primary_never_sends_pending_replies(void **state)
 {
     struct env *env = *state;
-    const struct council_row other = {.entry = 99, .reign = 8, .side = COUNCIL_SECOND}, again = {.entry = 100, .reign = FOLLOWER_EPOCH};
+    const struct council_row other = {.entry = 99, .primary_epoch = 8, .side = COUNCIL_SECOND}, again = {.entry = 100, .primary_epoch = FOLLOWER_EPOCH};
     pthread_t thread;
     void *confirmed;
     start_paired(env);
@@ -419,7 +419,7 @@ static void epoch_can_start_with_backup_in_sync(void **state)
     fixture_close(env->follower.fixture);
     env->follower.fixture->options.copies = true;
     fixture_open(env->follower.fixture);
-    segment_follow_equal(env->follower.copy, FOLLOWER_EPOCH);
+    segment_follow_in_sync(env->follower.copy, FOLLOWER_EPOCH);
     peer_start(&env->peer);
     open_primary(env, &env->row);
     assert_int_equal(primary_mode(env->primary), PARTNER_PAIRED);

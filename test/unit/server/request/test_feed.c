@@ -388,19 +388,19 @@ static void journal_gets_changes_that_resync_would_skip(void **state)
     struct env *env = *state;
     struct segment *segment = env->fixture->segment;
     (void)feed_subscribe(env->feed, &env->partner, false);
-    segment_fill_begin(segment);
+    segment_resync_begin(segment);
     assert_int_equal(recorded_by_write(env), 0);
     (void)feed_subscribe(env->feed, &env->journal, false);
     assert_true(recorded_by_write(env) > 0);
     feed_unsubscribe(env->feed, &env->journal);
     assert_int_equal(recorded_by_write(env), 0);
-    segment_fill_end(segment);
+    segment_resync_end(segment);
     assert_true(recorded_by_write(env) > 0);
     feed_unsubscribe(env->feed, &env->partner);
     /* The reverse order: a resync starts while the journal is already receiving. */
     (void)feed_subscribe(env->feed, &env->journal, true);
     (void)feed_subscribe(env->feed, &env->partner, false);
-    segment_fill_begin(segment);
+    segment_resync_begin(segment);
     assert_true(recorded_by_write(env) > 0);
 }
 

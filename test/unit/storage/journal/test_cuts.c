@@ -101,7 +101,7 @@ static void corruption_is_not_mistaken_for_the_end(void **state)
     uint8_t *now = fixture_read_file(fixture, &file_bytes);
     fixture_close(fixture);
     fixture_mark_durable(fixture);
-    for (size_t at = JOURNAL_FIRST; at < last; at += SECTOR) {
+    for (size_t at = JOURNAL_FIRST_BLOCK_AT; at < last; at += SECTOR) {
         bool end = false;
         enum mcomp_status code = MCOMP_OK;
         now[at + 100] ^= 1;
@@ -170,7 +170,7 @@ static bool is_in_gap(const struct model *model)
 {
     bool open = false;
     for (unsigned i = 0; i < model->count; i++)
-        open = (open || model->block[i].flags & JOURNAL_FILL) && !(model->block[i].flags & JOURNAL_FULL);
+        open = (open || model->block[i].flags & JOURNAL_GAP_BEGIN) && !(model->block[i].flags & JOURNAL_GAP_END);
     return open;
 }
 
@@ -250,7 +250,7 @@ static void simulate_kill(struct model *model)
     model->count = model->synced;
     model->begin.offset = 0;
     model->kills++;
-    append(model, JOURNAL_FILL);
+    append(model, JOURNAL_GAP_BEGIN);
 }
 
 static void cut_power(struct model *model)
@@ -292,7 +292,7 @@ static void run_random_step(struct model *model)
     } else if (what < 30) {
         sync_journal(model);
     } else if (open && (full || what < 45)) {
-        append(model, JOURNAL_FULL);
+        append(model, JOURNAL_GAP_END);
     } else if (!open && (full || what < 34)) {
         bool durable = fixture_random(&model->random) % 4 != 0, begun = model->begin.offset != 0;
         if (begun)

@@ -62,8 +62,8 @@ static void write_history(struct fixture *fixture, struct history *history, unsi
         add_base(fixture, history, seed);
         for (unsigned i = 0; i < 20; i++)
             append_random(fixture, history, 0, seed);
-        append_random(fixture, history, JOURNAL_FILL, seed);
-        append_random(fixture, history, JOURNAL_FILL | JOURNAL_FULL, seed);
+        append_random(fixture, history, JOURNAL_GAP_BEGIN, seed);
+        append_random(fixture, history, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, seed);
         append_random(fixture, history, 0, seed);
     }
     update_header(fixture);
@@ -97,7 +97,7 @@ static enum mcomp_status replay(const struct fixture *fixture, const char *name,
 /** Applies one random corruption to `content`. Returns the new file size. */
 static size_t damage(uint8_t *content, size_t bytes, size_t used, uint64_t *seed)
 {
-    size_t at = fixture_random(seed) % (fixture_random(seed) % 8 ? used : JOURNAL_FIRST), sector = at / SECTOR * SECTOR;
+    size_t at = fixture_random(seed) % (fixture_random(seed) % 8 ? used : JOURNAL_FIRST_BLOCK_AT), sector = at / SECTOR * SECTOR;
     switch (fixture_random(seed) % 6) {
     case 0:
         content[at] ^= (uint8_t)(1u << fixture_random(seed) % 8);
@@ -212,7 +212,7 @@ static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
     append(fixture, &history, 0, 8);
     fixture_close(fixture);
     uint8_t *content = fixture_read_file(fixture, &bytes);
-    memset(content + JOURNAL_FIRST, 0, SECTOR);
+    memset(content + JOURNAL_FIRST_BLOCK_AT, 0, SECTOR);
     fixture_write_file(fixture, content, bytes);
     free(content);
     assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_DATA_LOSS);
@@ -241,7 +241,7 @@ static void old_format_opens_and_damage_is_detected(void **state)
     fixture_write_file(fixture, content, bytes);
     assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_OK);
     assert_int_equal(position, history.position[history.count]);
-    for (size_t size = JOURNAL_FIRST; size < JOURNAL_FIRST + history.count * JOURNAL_PAGE; size += JOURNAL_PAGE) {
+    for (size_t size = JOURNAL_FIRST_BLOCK_AT; size < JOURNAL_FIRST_BLOCK_AT + history.count * JOURNAL_PAGE; size += JOURNAL_PAGE) {
         fixture_write_file(fixture, content, size);
         assert_int_equal(replay(fixture, FIXTURE_NAME, &history, &position), MCOMP_DATA_LOSS);
     }

@@ -169,7 +169,7 @@ static void read_error_is_not_mistaken_for_the_end(void **state)
     fixture_open(fixture);
     fault.read_errno = EIO;
     assert_int_equal(journal_read(fixture->journal, &block, &end, &err), MCOMP_INTERNAL);
-    assert_int_equal(journal_resume(fixture->journal, JOURNAL_FIRST, &err), MCOMP_INTERNAL);
+    assert_int_equal(journal_resume(fixture->journal, JOURNAL_FIRST_BLOCK_AT, &err), MCOMP_INTERNAL);
     fault.read_errno = 0;
     fixture_expect(fixture, 1, 104);
 }

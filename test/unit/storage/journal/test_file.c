@@ -81,9 +81,9 @@ static void replay_stops_before_incomplete_gap_fill(void **state)
 {
     struct fixture *fixture = *state;
     fixture_append(fixture, 0, 1, 104);
-    fixture_append(fixture, JOURNAL_FILL, 2, 200);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN, 2, 200);
     fixture_append(fixture, 0, 3, 5000);
-    fixture_append(fixture, JOURNAL_FILL, 4, 200); /* killed again */
+    fixture_append(fixture, JOURNAL_GAP_BEGIN, 4, 200); /* killed again */
     fixture_append(fixture, 0, 5, 5000);
     fixture_sync(fixture);
     struct journal_location next = *journal_next_location(fixture->journal);
@@ -95,9 +95,9 @@ static void replay_stops_before_incomplete_gap_fill(void **state)
     fixture_expect_end(fixture);
     assert_ok(journal_resume(fixture->journal, last, &err), err);
     assert_int_equal(journal_next_location(fixture->journal)->position, next.position);
-    fixture_append(fixture, JOURNAL_FULL, 6, 8);
-    fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 7, 8);
-    fixture_append(fixture, JOURNAL_FILL, 8, 8);
+    fixture_append(fixture, JOURNAL_GAP_END, 6, 8);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, 7, 8);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN, 8, 8);
     fixture_close(fixture);
     fixture_open(fixture);
     const size_t bytes[] = {104, 200, 5000, 200, 5000, 8, 8};
@@ -138,7 +138,7 @@ static void journal_can_be_resized(void **state)
     for (unsigned i = 0; i < 20; i++)
         fixture_append(fixture, 0, seed++, 50000);
     assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err); /* cannot shrink yet */
-    assert_int_equal(journal_bytes(fixture->journal), 3 * JOURNAL_BYTES_MIN - JOURNAL_FIRST);
+    assert_int_equal(journal_bytes(fixture->journal), 3 * JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
     fixture_sync(fixture);
     fixture_close(fixture);
     fixture_open(fixture);
@@ -158,7 +158,7 @@ static void journal_can_be_resized(void **state)
     assert_true(seed > first + 5);
     assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err);
-    assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST);
+    assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
     fixture_append(fixture, 0, 5, 50000);
     fixture_close(fixture);
     fixture_open(fixture);
@@ -198,7 +198,7 @@ static void invalid_files_are_rejected(void **state)
     change_header(fixture, offsetof(struct journal_header, format), 2);
     expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
-    change_header(fixture, offsetof(struct journal_header, needs), 1);
+    change_header(fixture, offsetof(struct journal_header, required_features), 1);
     expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
     change_header(fixture, offsetof(struct journal_header, base_offset), 1);

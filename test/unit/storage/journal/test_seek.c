@@ -59,7 +59,7 @@ static struct journal *open_past(const struct fixture *fixture, uint64_t until_n
 {
     struct journal *past;
     struct err err;
-    assert_ok(journal_open_past(&past, fixture->directory, FIXTURE_NAME, until_ns, &err), err);
+    assert_ok(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, until_ns, &err), err);
     return past;
 }
 
@@ -69,7 +69,7 @@ static void reader_sees_blocks_up_to_requested_time(void **state)
     uint64_t time_ns[6];
     struct journal *past;
     struct err err;
-    assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, now(), &err), MCOMP_NOT_FOUND);
+    assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, now(), &err), MCOMP_NOT_FOUND);
     uint64_t before_ns = now();
     write_base(fixture, 100);
     for (unsigned i = 0; i < 6; i++) {
@@ -87,7 +87,7 @@ static void reader_sees_blocks_up_to_requested_time(void **state)
         expect_end(past);
         journal_close(past);
     }
-    assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, before_ns, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, before_ns, &err), MCOMP_OUT_OF_RANGE);
     assert_non_null(strstr(err.text, "has had all data since"));
 }
 
@@ -97,9 +97,9 @@ static void time_in_gap_returns_state_before_gap(void **state)
     struct fixture *fixture = *state;
     write_base(fixture, 100);
     fixture_append(fixture, 0, 1, 800);
-    fixture_append(fixture, JOURNAL_FILL, 2, 800);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN, 2, 800);
     uint64_t within_ns = now();
-    fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 3, 800);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, 3, 800);
     uint64_t after_ns = now();
     fixture_sync(fixture);
     struct journal *past = open_past(fixture, within_ns);
@@ -143,11 +143,11 @@ static void old_bases_are_readable_until_overwritten(void **state)
         for (unsigned i = 0; i < 6; i++)
             fixture_append(fixture, 0, seed++, OTHER);
         fixture_sync(fixture);
-        assert_ok(journal_get_past(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         for (unsigned i = 0; i <= lap; i++) {
             struct journal *past;
             if (since_ns[i] < seen_ns) {
-                assert_int_equal(journal_open_past(&past, fixture->directory, FIXTURE_NAME, since_ns[i], &err), MCOMP_OUT_OF_RANGE);
+                assert_int_equal(journal_open_at_time(&past, fixture->directory, FIXTURE_NAME, since_ns[i], &err), MCOMP_OUT_OF_RANGE);
                 assert_non_null(strstr(err.text, "A larger journal_size keeps more"));
                 refused++;
                 continue;
@@ -203,7 +203,7 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     struct err err;
     size_t seen = 0;
     bool is_final;
-    assert_ok(journal_open_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
+    assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
     assert_int_equal(found.last_ns, shown_ns);
     expect_block(past, base, BASE);
     for (bool end = false; !end;) {
@@ -232,7 +232,7 @@ static void reading_to_mark_returns_earlier_records(void **state)
     expect_mark(fixture, t + 29, t + 20, 100, 1200);
     expect_mark(fixture, t + 40, t + 40, 100, 2400);
     expect_mark(fixture, t + 999, t + 50, 100, 2400);
-    assert_int_equal(journal_open_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
+    assert_int_equal(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, t + 9, &found, &(bool){false}, &err), MCOMP_OUT_OF_RANGE);
     uint64_t since_ns = write_base(fixture, 101);
     fixture_append(fixture, 0, 5, 800);
     fixture_sync(fixture);
@@ -258,8 +258,8 @@ static void newest_marks_are_listed_for_recovery(void **state)
     append_marked(fixture, 5, (struct journal_mark){900, 900, end});
     journal_add_mark(fixture->journal, &(struct journal_mark){900, 950, end}); /* extends the same mark */
     fixture_append(fixture, 0, 6, 800);
-    fixture_append(fixture, JOURNAL_FILL, 7, 800);
-    fixture_append(fixture, JOURNAL_FILL | JOURNAL_FULL, 8, 800); /* does not count as a change */
+    fixture_append(fixture, JOURNAL_GAP_BEGIN, 7, 800);
+    fixture_append(fixture, JOURNAL_GAP_BEGIN | JOURNAL_GAP_END, 8, 800); /* does not count as a change */
     fixture_sync(fixture);
     assert_ok(journal_get_marks(fixture->directory, FIXTURE_NAME, marks, &count, &age_ns, &err), err);
     assert_int_equal(count, JOURNAL_LISTED_MARKS);
@@ -299,7 +299,7 @@ static void base_that_the_writer_skipped_is_not_offered(void **state)
         fixture_append(fixture, 0, 3, 5 * BASE);
         fixture_sync(fixture);
         assert_true(journal_next_location(fixture->journal)->offset < end / 2);
-        assert_ok(journal_get_past(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
+        assert_ok(journal_get_history_start(fixture->directory, FIXTURE_NAME, false, clock_utc_ns(), &seen_ns, &err), err);
         assert_int_equal(seen_ns, middle_ns);
     }
 }
@@ -334,7 +334,7 @@ static void disabled_journal_rejects_later_times(void **state)
     fixture_append(fixture, 0, 1, 800);
     fixture_sync(fixture);
     struct journal_info facts = *journal_get_info(fixture->journal);
-    facts.ended = true;
+    facts.outdated = true;
     assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
     struct journal *past = open_past(fixture, since_ns);
     expect_block(past, 100, BASE);

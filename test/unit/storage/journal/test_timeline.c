@@ -44,8 +44,8 @@ static void ambiguous_time_is_rejected(void **state)
     assert_non_null(strstr(err.text, "@-130s or @-30s"));
     assert_int_equal(resolve(&timeline, 950 - 130, true, 950), 920);
     assert_int_equal(resolve(&timeline, 950 - 30, true, 950), 1020);
-    assert_int_equal(timeline_resolves_since(&timeline, T0, T0 + 950 * S), 0);
-    assert_int_equal(timeline_resolves_since(&timeline, T0, T0 + 2000 * S), T0 + 1000 * S + 1);
+    assert_int_equal(timeline_earliest_resolvable(&timeline, T0, T0 + 950 * S), 0);
+    assert_int_equal(timeline_earliest_resolvable(&timeline, T0, T0 + 2000 * S), T0 + 1000 * S + 1);
     assert_int_equal(timeline_to_utc(&timeline, T0 + 1020 * S), T0 + 920 * S);
     assert_int_equal(timeline_to_utc(&timeline, T0 + 920 * S), T0 + 920 * S);
 }
@@ -75,7 +75,7 @@ static void clock_that_boots_an_hour_ahead_makes_nothing_ambiguous(void **state)
     assert_int_equal(resolve(&timeline, 900, true, 1300), 900);
 }
 
-/** A time resolves only to the second at which the clock showed it, and every time since timeline_resolves_since() does resolve. */
+/** A time resolves only to the second at which the clock showed it, and every time since timeline_earliest_resolvable() does resolve. */
 static void random_clock_steps_never_resolve_wrongly(void **state)
 {
     enum { SECONDS = 600 };
@@ -89,7 +89,7 @@ static void random_clock_steps_never_resolve_wrongly(void **state)
             shown[s] = (int64_t)s + ahead_s;
         }
         int64_t now_s = shown[SECONDS - 1];
-        uint64_t since_ns = timeline_resolves_since(&timeline, T0, T0 + (uint64_t)now_s * S);
+        uint64_t since_ns = timeline_earliest_resolvable(&timeline, T0, T0 + (uint64_t)now_s * S);
         for (uint64_t s = timeline.span[TIMELINE_SPANS - 1].from_ns ? (timeline.span[TIMELINE_SPANS - 1].from_ns - T0) / S + 1 : 0; s < SECONDS; s++) {
             uint64_t found = resolve(&timeline, shown[s], false, now_s);
             assert_true(found == s || found == REFUSED);

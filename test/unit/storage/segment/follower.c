@@ -61,7 +61,7 @@ bool follower_consume(struct follower *follower, size_t max_bytes)
     }
     uint32_t stripe;
     while (segment_pop_mismatches(follower->copy, &stripe, 1) == 1) {
-        segment_fill_mark_mismatch(follower->fixture->segment, stripe);
+        segment_resync_mark_mismatch(follower->fixture->segment, stripe);
         atomic_store(&follower->differs[stripe], true);
     }
     atomic_store(&follower->applied, follower->applied + bytes);
@@ -117,15 +117,15 @@ void follower_resync(struct follower *follower)
 {
     struct segment *segment = follower->fixture->segment;
     struct err err;
-    segment_fill_begin(segment);
-    assert_int_equal(segment_fill_compare(segment, 99, 0, segment_stripes(segment), &err), MCOMP_OK);
+    segment_resync_begin(segment);
+    assert_int_equal(segment_resync_checksums(segment, 99, 0, segment_stripe_count(segment), &err), MCOMP_OK);
     for (uint64_t end = segment_changes_end(segment); atomic_load(&follower->applied) < end;)
         sched_yield();
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++)
         if (atomic_load(&follower->differs[stripe]))
-            segment_fill_stripe(segment, stripe);
-    segment_fill_sessions(segment);
-    segment_fill_end(segment);
+            segment_resync_stripe(segment, stripe);
+    segment_record_sessions(segment);
+    segment_resync_end(segment);
 }
 
 /* ---- comparison ---- */
@@ -142,7 +142,7 @@ static void assert_lane(const struct follower *follower, uint64_t number)
     lane_body_get(original, lane, word, &body);
     lane_body_get(copied, lane_copied, word, &body_copied);
     assert_true(lane_body_bytes(&body) == lane_body_bytes(&body_copied) && body.lock_count == body_copied.lock_count);
-    if (body.page != OVERFLOW_NONE && overflow_at(&original->overflow, body.page)->forgotten)
+    if (body.page != OVERFLOW_NONE && overflow_at(&original->overflow, body.page)->reply_evicted)
         return;
     assert_memory_equal(body.participants, body_copied.participants, body.participant_count * sizeof *body.participants);
     assert_memory_equal(body.locks, body_copied.locks, body.lock_count * sizeof *body.locks);
@@ -172,7 +172,7 @@ static void assert_section(const struct follower *follower, enum layout_kind kin
 }
 
 /* Asserts that `copied` contains all data of `overflow`. Holes read as zeros. */
-static void assert_overflow(const struct overflow *overflow, const struct overflow *copied)
+static void assert_overflow(const struct overflow_area *overflow, const struct overflow_area *copied)
 {
     uint8_t original[PAGE_BYTES], actual[PAGE_BYTES];
     for (off_t at = 0, end; overflow->fd >= 0 && (at = lseek(overflow->fd, at, SEEK_DATA)) >= 0; at = end) {
@@ -190,7 +190,7 @@ void follower_assert_equal(struct follower *follower)
     const struct layout_header *original = segment->header, *copied = copy->header;
     uint64_t reign;
     assert_int_equal(follower->applied, segment_changes_end(segment));
-    assert_int_equal(segment_applied(copy, &reign), follower->applied);
+    assert_int_equal(segment_applied_position(copy, &reign), follower->applied);
     assert_int_equal(reign, FOLLOWER_EPOCH);
     assert_section(follower, LAYOUT_DATA);
     assert_section(follower, LAYOUT_WRITES);

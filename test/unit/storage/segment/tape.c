@@ -104,13 +104,13 @@ uint64_t tape_write_base(struct tape *tape)
 {
     struct segment *segment = tape->fixture->segment;
     uint64_t begin = segment_changes_end(segment);
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
-        (void)segment_journal_fill_base(segment, stripe);
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++) {
+        (void)segment_journal_record_base_stripe(segment, stripe);
         if (!tape->running)
             tape_consume(tape);
     }
-    segment_fill_sessions(segment);
-    segment_journal_fill_header(segment);
+    segment_record_sessions(segment);
+    segment_journal_record_header(segment);
     return begin;
 }
 
@@ -133,18 +133,18 @@ uint32_t tape_open(struct tape *tape)
 void tape_fill_gap(struct tape *tape)
 {
     struct segment *segment = tape->fixture->segment;
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++) {
-        (void)segment_journal_fill(segment, stripe);
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++) {
+        (void)segment_journal_record_missing(segment, stripe);
         if (!tape->running)
             tape_consume(tape);
     }
-    segment_fill_sessions(segment);
-    segment_journal_fill_header(segment);
+    segment_record_sessions(segment);
+    segment_journal_record_header(segment);
 }
 
 static uint8_t *get_part(void *bytes, uint64_t index)
 {
-    return (uint8_t *)bytes + index * SEGMENT_PAST_PART_BYTES;
+    return (uint8_t *)bytes + index * PAST_SEGMENT_PART_BYTES;
 }
 
 /** Asserts that point-in-time replay, which rebuilds only the data, matches the segment. */
@@ -152,19 +152,19 @@ static void assert_past(const struct tape *tape)
 {
     const struct segment *segment = tape->fixture->segment;
     uint8_t shape[SEGMENT_SHAPE_BYTES];
-    struct segment_past past;
+    struct past_segment past;
     struct err err;
     segment_get_shape(segment, shape);
-    assert_int_equal(segment_past_init(&past, shape, &err), MCOMP_OK);
+    assert_int_equal(past_segment_init(&past, shape, &err), MCOMP_OK);
     assert_int_equal(past.size, segment->size);
     past.get_part = get_part;
     past.arg = calloc(past.size, 1);
     assert_non_null(past.arg);
-    if (segment_past_apply(&past, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
+    if (past_segment_apply(&past, tape->records, tape->end - tape->first, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
     assert_memory_equal(past.arg, segment->bytes, past.size);
     bool is_at_mark = atomic_load(&segment->header->restore_file) == SEGMENT_RESTORE_JOURNAL;
-    assert_int_equal(segment_past_is_consistent(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
+    assert_int_equal(past_segment_is_consistent(&past), atomic_load(&segment->header->restoring) == SEGMENT_RESTORE_NONE || is_at_mark);
     free(past.arg);
 }
 

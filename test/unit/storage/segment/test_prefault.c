@@ -181,7 +181,7 @@ static void unbacked_page_does_not_crash_thread(void **state)
     assert_true(fd >= 0);
     void *mapped = mmap(NULL, PAGE_BYTES, PROT_READ, MAP_SHARED, fd, 0);
     assert_true(mapped != MAP_FAILED);
-    guard_start();
+    guard_install_handler();
     signals_block(&before);
     assert_false(guard_copy_out(&byte, mapped, 1));
     struct prefault *prefault = prefault_start(mapped, PAGE_BYTES, fd);

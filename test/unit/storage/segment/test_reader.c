@@ -20,14 +20,14 @@
 /* Revalidates the reader, as a client does after the response to Hello. */
 static bool reader_check(struct reader *reader)
 {
-    return reader_accept(reader, atomic_load(&reader->header->reading.allowed));
+    return reader_accept_token(reader, atomic_load(&reader->header->reading.allowed));
 }
 
 static bool reader_map(struct reader *reader, const struct fixture *fixture)
 {
     const struct segment_info info = segment_info(fixture->segment);
     fixture_needs_robust_list();
-    return reader_open(reader, fixture->grid, 1, info.id, false) && reader_accept(reader, segment_reading(fixture->segment));
+    return reader_open(reader, fixture->grid, 1, info.id, false) && reader_accept_token(reader, segment_reading(fixture->segment));
 }
 
 /* Tries the short read path, then the long one. Returns false if a client would have to send a request instead. */

@@ -12,7 +12,7 @@
 #define SECOND 1000000000ull
 
 /** A complete file of a round, named as it should be. */
-static void save_losses(const char *folder, const char *grid, uint32_t round, uint64_t utc_ns, struct losses losses)
+static void save_losses(const char *folder, const char *grid, uint32_t round, uint64_t utc_ns, struct loss_list losses)
 {
     struct snapshot_writer *writer;
     struct err err;
@@ -30,7 +30,7 @@ static void save_losses(const char *folder, const char *grid, uint32_t round, ui
 
 static void save_round(const char *folder, const char *grid, uint32_t round, uint64_t utc_ns)
 {
-    save_losses(folder, grid, round, utc_ns, (struct losses){0});
+    save_losses(folder, grid, round, utc_ns, (struct loss_list){0});
 }
 
 static const char *name_of(const char *grid, uint32_t round, uint64_t utc_ns)
@@ -213,7 +213,7 @@ static void damaged_files_neither_count_nor_go(void **state)
 /* The newest from before each loss stays besides those that are kept, be it damaged not; and no others. */
 static void files_from_before_a_loss_stay(void **state)
 {
-    struct losses losses = {0};
+    struct loss_list losses = {0};
     struct err err;
     for (uint32_t i = 1; i <= 12; i++) {
         if (i == 4 || i == 8)
@@ -229,7 +229,7 @@ static void files_from_before_a_loss_stay(void **state)
 
 static void losses_are_bounded(void **state)
 {
-    struct losses losses = {0};
+    struct loss_list losses = {0};
     (void)state;
     losses_add(&losses, 0);
     assert_int_equal(losses_count(&losses), 0);

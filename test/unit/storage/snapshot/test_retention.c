@@ -105,7 +105,7 @@ static void run_simulation(uint64_t seed)
     const struct retention retention = {.keep = 1 + random_below(&seed, 6), .hourly = random_below(&seed, 12), .daily = random_below(&seed, 8)};
     const uint64_t step = HOUR / 12 << random_next(&seed) % 8;
     uint64_t now = FIXTURE_UTC_NS;
-    struct losses losses = {0};
+    struct loss_list losses = {0};
     uint8_t reasons[FILES_MAX];
     all.count = pruned.count = 0;
     for (uint32_t i = 1; i <= 80; i++) {

@@ -46,7 +46,7 @@ static void run_random_workload(struct follower *follower, bool fill)
     pthread_join(consumer, NULL);
     atomic_store(&follower->drain, false);
     follower_assert_equal(follower);
-    assert_false(segment_is_filling(follower->copy));
+    assert_false(segment_is_resyncing(follower->copy));
     print_message("%lu bytes of records\n", (unsigned long)segment_changes_end(segment));
 }
 
@@ -59,17 +59,17 @@ static void copy_is_equal_after_a_random_run(void **state)
 static void resync_while_idle(struct follower *follower, bool differ)
 {
     pthread_t consumer;
-    for (uint32_t stripe = 0; stripe < segment_stripes(follower->copy); stripe++)
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(follower->copy); stripe++)
         atomic_store(&follower->differs[stripe], false);
     assert_int_equal(pthread_create(&consumer, NULL, follower_main, follower), 0);
     follower_resync(follower);
     atomic_store(&follower->drain, true);
     pthread_join(consumer, NULL);
     atomic_store(&follower->drain, false);
-    for (uint32_t stripe = 0; stripe < segment_stripes(follower->copy); stripe++)
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(follower->copy); stripe++)
         assert_int_equal(atomic_load(&follower->differs[stripe]), differ);
     follower_assert_equal(follower);
-    assert_false(segment_is_filling(follower->copy));
+    assert_false(segment_is_resyncing(follower->copy));
 }
 
 static void resync_repairs_corrupted_copy(void **state)
@@ -78,7 +78,7 @@ static void resync_repairs_corrupted_copy(void **state)
     run_random_workload(follower, false);
     follower_corrupt(follower, 3);
     segment_follow(follower->copy, FOLLOWER_EPOCH, follower->applied);
-    assert_true(segment_is_filling(follower->copy));
+    assert_true(segment_is_resyncing(follower->copy));
     follower_assert_takeover_fails(follower);
     run_random_workload(follower, true);
     follower_corrupt(follower, 4);
@@ -157,12 +157,12 @@ static void stripes_are_recorded_once_the_copy_has_them(void **state)
     const uint64_t second = STRIPE_BYTES;
     follower_consume_all(follower);
     follower_corrupt(follower, 8);
-    segment_fill_begin(segment);
+    segment_resync_begin(segment);
     uint64_t end = segment_changes_end(segment), found;
     DONE(segment_write(segment, 0, 0, 600, actor_data, true));
     DONE(segment_add(segment, 0, second, 1, &found, true));
     assert_int_equal(segment_changes_end(segment), end);
-    assert_int_equal(segment_fill_compare(segment, 9, 0, segment_stripes(segment), &err), MCOMP_OK);
+    assert_int_equal(segment_resync_checksums(segment, 9, 0, segment_stripe_count(segment), &err), MCOMP_OK);
     end = segment_changes_end(segment);
     DONE(segment_write(segment, 0, 0, 600, actor_data + 1, true)); /* recorded, because the stripe may turn out to be equal */
     assert_true(segment_changes_end(segment) > end);
@@ -171,16 +171,16 @@ static void stripes_are_recorded_once_the_copy_has_them(void **state)
     DONE(segment_write(segment, 0, 0, 600, actor_data + 2, true));
     DONE(segment_add(segment, 0, second, 1, &found, true));
     assert_int_equal(segment_changes_end(segment), end);
-    segment_fill_stripe(segment, 0);
+    segment_resync_stripe(segment, 0);
     end = segment_changes_end(segment);
     DONE(segment_add(segment, 0, second, 1, &found, true));
     assert_int_equal(segment_changes_end(segment), end);
     DONE(segment_write(segment, 0, second - 4, 8, actor_data, true)); /* recorded, because it overlaps the first stripe */
     assert_true(segment_changes_end(segment) > end);
-    for (uint32_t stripe = 1; stripe < segment_stripes(segment); stripe++)
-        segment_fill_stripe(segment, stripe);
-    segment_fill_sessions(segment);
-    segment_fill_end(segment);
+    for (uint32_t stripe = 1; stripe < segment_stripe_count(segment); stripe++)
+        segment_resync_stripe(segment, stripe);
+    segment_record_sessions(segment);
+    segment_resync_end(segment);
     DONE(segment_add(segment, 0, second, 1, &found, true));
     follower_consume_all(follower);
     follower_assert_equal(follower);
@@ -226,8 +226,8 @@ static void recording_can_be_toggled_under_load(void **state)
         for (uint64_t i = 0, random = round + 1; i < 20; i++, times++) {
             consumer = restart_recording(follower);
             if (i % 2 == 0) {
-                segment_fill_begin(segment);
-                assert_int_equal(segment_fill_compare(segment, 5, 0, (uint32_t)(fixture_random(&random) % segment_stripes(segment)), &err), MCOMP_OK);
+                segment_resync_begin(segment);
+                assert_int_equal(segment_resync_checksums(segment, 5, 0, (uint32_t)(fixture_random(&random) % segment_stripe_count(segment)), &err), MCOMP_OK);
             }
             stop_recording(follower, consumer);
         }
@@ -241,7 +241,7 @@ static void recording_can_be_toggled_under_load(void **state)
         pthread_join(consumer, NULL);
         atomic_store(&follower->drain, false);
         follower_assert_equal(follower);
-        assert_false(segment_is_filling(follower->copy));
+        assert_false(segment_is_resyncing(follower->copy));
         segment_changes_stop(segment);
     }
     print_message("recording began %u times\n", times + ROUNDS);
@@ -302,7 +302,7 @@ static void records_are_in_the_order_of_the_writes(void **state)
             sched_yield();
             continue;
         }
-        if (record->range_count == 2 && record->range[1].place == counter) {
+        if (record->range_count == 2 && record->range[1].offset == counter) {
             struct layout_writes writes;
             memcpy(&writes, (const uint8_t *)(record->range + 2) + record->range[0].length, sizeof writes);
             assert_int_equal(writes.count, last + 1);
@@ -494,7 +494,7 @@ static void corrupt_records_cannot_change_protected_sections(void **state)
     memcpy(fixed, copy->header, sizeof fixed);
     for (uint64_t at = 0, size; (size = segment_changes_get(segment, at, 3000, &records)) > 0; at += size) {
         for (uint32_t round = 0; round < 30 && size <= sizeof bytes; round++) {
-            uint64_t reign, first = segment_applied(copy, &reign);
+            uint64_t reign, first = segment_applied_position(copy, &reign);
             memcpy(bytes, records, size);
             for (uint64_t i = 0; i <= round % 4; i++)
                 bytes[actor_random(actor, i % 2 ? size : size < 100 ? size : 100)] ^= (uint8_t)(1u << actor_random(actor, 8));

@@ -90,7 +90,7 @@ static void applying_records_is_crash_atomic(void **state)
         end = stepper_run_and_kill(stepper_fork(act_apply, &batch), changes, NULL, NULL);
         assert_int_not_equal(end, STEP_BROKEN);
         open_copy(follower);
-        bool is_present = segment_applied(follower->copy, &reign) != follower->applied;
+        bool is_present = segment_applied_position(follower->copy, &reign) != follower->applied;
         if (!is_present && (present || !matches_saved(follower->copy, before, fixed_bytes)))
             fail_msg("there in part when killed at change %d", changes);
         absent += !is_present;
@@ -115,7 +115,7 @@ static void applying_checksums_is_crash_atomic(void **state)
     struct err err;
     int changes = 1;
     follower_consume_all(follower);
-    assert_int_equal(segment_fill_compare(segment, 1, 0, segment_stripes(segment), &err), MCOMP_OK);
+    assert_int_equal(segment_resync_checksums(segment, 1, 0, segment_stripe_count(segment), &err), MCOMP_OK);
     batch.bytes = segment_changes_get(segment, follower->applied, 1 << 20, &batch.records);
     assert_true(batch.bytes > 0);
     for (enum step_end end = STEP_CHANGES_REACHED; end == STEP_CHANGES_REACHED; changes++) {
@@ -128,7 +128,7 @@ static void applying_checksums_is_crash_atomic(void **state)
         end = stepper_run_and_kill(stepper_fork(act_apply, &batch), changes, NULL, NULL);
         assert_int_not_equal(end, STEP_BROKEN);
         open_copy(follower);
-        uint64_t applied = segment_applied(follower->copy, &reign);
+        uint64_t applied = segment_applied_position(follower->copy, &reign);
         assert_true(applied == follower->applied || applied == follower->applied + batch.bytes);
     }
     assert_true(changes > 5);

@@ -87,8 +87,8 @@ static void later_write_does_not_hide_journal_gap(void **state)
     tape_sync(tape);
     fixture_close(tape->fixture); /* killed before the gap is filled */
     assert_int_equal(tape_open(tape), 1);
-    assert_true(segment_journal_fill(tape->fixture->segment, 0));
-    assert_false(segment_journal_fill(tape->fixture->segment, 0));
+    assert_true(segment_journal_record_missing(tape->fixture->segment, 0));
+    assert_false(segment_journal_record_missing(tape->fixture->segment, 0));
     tape_fill_gap(tape);
     tape_assert_replay(tape);
     tape_sync(tape);
@@ -101,10 +101,10 @@ static void base_omits_unwritten_stripes(void **state)
 {
     struct tape *tape = *state;
     struct segment *segment = tape->fixture->segment;
-    assert_false(segment_journal_fill_base(segment, 1));
+    assert_false(segment_journal_record_base_stripe(segment, 1));
     DONE(segment_write(segment, 0, STRIPE_BYTES + 5000, 4, "\0\0\0\0", true)); /* changes only the write counters */
-    assert_true(segment_journal_fill_base(segment, 1));
-    assert_false(segment_journal_fill_base(segment, 2));
+    assert_true(segment_journal_record_base_stripe(segment, 1));
+    assert_false(segment_journal_record_base_stripe(segment, 2));
     tape_compact(tape);
     assert_true(tape->end - tape->first < 2 * STRIPE_BYTES);
     tape_assert_replay(tape);
@@ -185,7 +185,7 @@ static void base_contains_no_torn_writes(void **state)
         assert_int_equal(pthread_create(&threads[i], NULL, write_slots, &slot_writers[i]), 0);
     uint32_t times = 0;
     for (; atomic_load(&left) > 0 && times < FILLS / 2; times++)
-        assert_true(segment_journal_fill_base(tape->fixture->segment, 0));
+        assert_true(segment_journal_record_base_stripe(tape->fixture->segment, 0));
     for (uint32_t i = 0; i < 2; i++)
         pthread_join(threads[i], NULL);
     tape_stop_consumer(tape);
@@ -264,7 +264,7 @@ static void segment_rolls_back_to_mark(void **state)
     assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, marked - tape->first, &err), MCOMP_OK);
     assert_int_equal(segment_replay_skip(fixture->segment, tape->records + (marked - tape->first), tape->end - marked, &err), MCOMP_OK);
     segment_replay_await_grid(fixture->segment, 12345);
-    segment_replay_note_loss(fixture->segment);
+    segment_replay_mark_loss(fixture->segment);
     segment_replay_end(fixture->segment, &(struct segment_journal){.id = TAPE_ID});
     fixture_close(fixture);
     fixture->options.follow = fixture->options.replay = false;

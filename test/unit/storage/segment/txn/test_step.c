@@ -87,7 +87,7 @@ static enum segment_outcome prepare(struct segment *segment, const struct lane_i
     static const struct step_span spans[] = {{0, STRIPE_BYTES, false}, {2 * STRIPE_BYTES, STRIPE_BYTES, true}},
                                   kept[] = {{0, LOCKED_BYTES, false}, {2 * STRIPE_BYTES, LOCKED_BYTES, true}};
     struct segment_step step = {.span_count = 2, .answer_bytes = 1, .store_bytes = 1, .run = add_one_prepared, .arg = answer};
-    const struct step_wide wide = {spans, (struct step_store *)(void *)(answer + 8), kept};
+    const struct step_arrays wide = {spans, (struct step_store *)(void *)(answer + 8), kept};
     struct segment_items items = {.answer = answer, .step = &step, .wide = &wide};
     return txn_prepare(segment, 0, id, &items, view);
 }

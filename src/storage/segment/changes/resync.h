@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Stripe checksums, used by both sides of a resync (changes.h). Private to segment/. */
-#ifndef STORAGE_SEGMENT_CHANGES_FILL_H
-#define STORAGE_SEGMENT_CHANGES_FILL_H
+#ifndef STORAGE_SEGMENT_CHANGES_RESYNC_H
+#define STORAGE_SEGMENT_CHANGES_RESYNC_H
 
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/internal.h"
@@ -13,19 +13,19 @@ struct checksum_key {
 };
 
 /** Resync state on the receiving side. */
-struct fill_state {
+struct resync_receiver {
     struct checksum_key words;
     bool found;         /* `differs` may have bits set */
     uint64_t differs[]; /* bitmap of mismatched stripes that have not been requested yet */
 };
 
 /** Allocates the segment's resync state, if it has none yet. The segment owns it. Returns false if out of memory. */
-MUST_CHECK bool fill_state_alloc(struct segment *segment);
+MUST_CHECK bool resync_receiver_alloc(struct segment *segment);
 
 /** Compares a stripe with the given checksum, and records a mismatch. */
-void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum);
+void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum);
 
 /** Returns the stripe's current checksum. The caller must hold its permits or have exclusive use of the segment. */
-struct stripe_sum fill_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words);
+struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words);
 
 #endif

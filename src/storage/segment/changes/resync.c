@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "storage/segment/changes/fill.h"
+#include "storage/segment/changes/resync.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +12,7 @@
 /* ---- checksums ---- */
 
 /* splitmix64 (S. Vigna, 2015) */
-static uint64_t next_word(uint64_t *state)
+static uint64_t splitmix64_next(uint64_t *state)
 {
     uint64_t word = *state += UINT64_C(0x9e3779b97f4a7c15);
     word = (word ^ word >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
@@ -20,18 +20,18 @@ static uint64_t next_word(uint64_t *state)
     return word ^ word >> 31;
 }
 
-static void set_key(struct checksum_key *words, uint64_t key)
+static void expand_checksum_key(struct checksum_key *words, uint64_t key)
 {
     uint64_t state = key;
     if (words->key == key)
         return;
     for (size_t i = 0; i < sizeof words->word / sizeof words->word[0]; i++)
-        words->word[i] = next_word(&state);
+        words->word[i] = splitmix64_next(&state);
     words->key = key;
 }
 
 /* UMAC's NH hash (J. Black et al., 1999) with 64-bit words: one multiplication per 16 bytes. */
-static unsigned __int128 add_bytes(unsigned __int128 sum, const uint8_t *bytes, uint64_t length, const uint64_t *word)
+static unsigned __int128 nh_hash_update(unsigned __int128 sum, const uint8_t *bytes, uint64_t length, const uint64_t *word)
 {
     for (uint64_t at = 0; at < length; at += 16, word += 2) {
         uint64_t pair[2];
@@ -47,85 +47,86 @@ static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
     return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
 }
 
-struct stripe_sum fill_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
+struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
 {
     uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, length = stripe_length(segment, stripe);
     const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
-    set_key(words, key);
-    unsigned __int128 sum = add_bytes(0, segment->bytes + offset, length, words->word);
-    sum = add_bytes(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes), words->word + STRIPE_BYTES / sizeof(uint64_t));
-    return (struct stripe_sum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
+    expand_checksum_key(words, key);
+    unsigned __int128 sum = nh_hash_update(0, segment->bytes + offset, length, words->word);
+    sum = nh_hash_update(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes), words->word + STRIPE_BYTES / sizeof(uint64_t));
+    return (struct stripe_checksum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
 }
 
 /* ---- receiving side ---- */
 
 #define BITS 64u
 
-bool fill_state_alloc(struct segment *segment)
+bool resync_receiver_alloc(struct segment *segment)
 {
     if (!segment->fill_copy)
-        segment->fill_copy = calloc(1, sizeof *segment->fill_copy + (segment_stripes(segment) / BITS + 1) * sizeof(uint64_t));
+        segment->fill_copy = calloc(1, sizeof *segment->fill_copy + (segment_stripe_count(segment) / BITS + 1) * sizeof(uint64_t));
     return segment->fill_copy;
 }
 
-void fill_compare(struct segment *segment, uint32_t stripe, const struct stripe_sum *sum)
+void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum)
 {
-    struct fill_state *copy = segment->fill_copy;
-    struct stripe_sum local = fill_checksum(segment, stripe, sum->key, &copy->words);
+    struct resync_receiver *copy = segment->fill_copy;
+    struct stripe_checksum local = stripe_compute_checksum(segment, stripe, sum->key, &copy->words);
     if (memcmp(&local, sum, sizeof local) == 0)
         return;
     copy->differs[stripe / BITS] |= UINT64_C(1) << stripe % BITS;
     copy->found = true;
 }
 
-uint32_t segment_pop_mismatches(struct segment *segment, uint32_t *stripes, uint32_t most)
+uint32_t segment_pop_mismatches(struct segment *segment, uint32_t *stripes, uint32_t max_count)
 {
-    struct fill_state *copy = segment->fill_copy;
+    struct resync_receiver *copy = segment->fill_copy;
     uint32_t found = 0;
     if (!copy || !copy->found)
         return 0;
-    for (uint32_t i = 0; found < most && i <= segment_stripes(segment) / BITS; i++)
-        for (; copy->differs[i] && found < most; copy->differs[i] &= copy->differs[i] - 1)
+    for (uint32_t i = 0; found < max_count && i <= segment_stripe_count(segment) / BITS; i++)
+        for (; copy->differs[i] && found < max_count; copy->differs[i] &= copy->differs[i] - 1)
             stripes[found++] = i * BITS + (uint32_t)__builtin_ctzll(copy->differs[i]);
-    copy->found = found == most;
+    copy->found = found == max_count;
     return found;
 }
 
 /* ---- recording side ---- */
 
-void segment_fill_begin(struct segment *segment)
+void segment_resync_begin(struct segment *segment)
 {
-    for (uint32_t stripe = 0; stripe < segment_stripes(segment); stripe++)
-        atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
-    atomic_store(&segment->recorder->filling, true);
-    recording_header(segment->recorder);
-    struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
-    recording_overflow_freed(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES); /* live overflow records are resent with their sessions */
+    for (uint32_t stripe = 0; stripe < segment_stripe_count(segment); stripe++)
+        atomic_store_explicit(&segment->recorder->stripe_synced[stripe], 0, memory_order_relaxed);
+    atomic_store(&segment->recorder->resyncing, true);
+    recording_put_header(segment->recorder);
+    struct change_log *changes = recording_reserve_for_resync(segment->recorder, RECORDING_EXTRA_BYTES);
+    /* Live overflow records are resent with their sessions. */
+    recording_put_overflow_freed(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES);
     recording_end(changes, RECORDING_EXTRA_BYTES);
 }
 
 /* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */
 static void record_stripe(struct segment *segment, uint32_t stripe, uint64_t key, struct checksum_key *words)
 {
-    uint64_t length = stripe_length(segment, stripe), room = words ? RECORDING_EXTRA_BYTES : recording_range_bytes(length);
-    struct changes *changes = recording_reserve_for_fill(segment->recorder, room);
+    uint64_t length = stripe_length(segment, stripe), capacity = words ? RECORDING_EXTRA_BYTES : recording_range_bytes(length);
+    struct change_log *changes = recording_reserve_for_resync(segment->recorder, capacity);
     if (!changes)
         return;
     semaphore_read(&segment->stripes[stripe]);
-    atomic_store_explicit(&changes->followed[stripe], 1, memory_order_relaxed);
+    atomic_store_explicit(&changes->stripe_synced[stripe], 1, memory_order_relaxed);
     if (words) {
-        struct stripe_sum sum = fill_checksum(segment, stripe, key, words);
-        recording_checksum(changes, stripe, &sum);
+        struct stripe_checksum sum = stripe_compute_checksum(segment, stripe, key, words);
+        recording_put_checksum(changes, stripe, &sum);
     } else {
-        recording_range(changes, (uint64_t)stripe * STRIPE_BYTES, length);
-        if (changes->journaled) /* the journal now has the entire stripe, and writers are excluded */
+        recording_put_range_if_on(changes, (uint64_t)stripe * STRIPE_BYTES, length);
+        if (changes->journaled) /* writers are locked out and the journal gets the entire stripe, so it is no longer missing */
             atomic_store_explicit(&segment->stripes[stripe].recorded, segment_changes_end(segment), memory_order_relaxed);
     }
     semaphore_read_release(&segment->stripes[stripe]);
-    recording_release(changes, room);
+    recording_release(changes, capacity);
 }
 
-enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err)
+enum mcomp_status segment_resync_checksums(struct segment *segment, uint64_t key, uint32_t first, uint32_t count, struct err *err)
 {
     struct checksum_key *words = calloc(1, sizeof *words);
     if (!words)
@@ -136,12 +137,12 @@ enum mcomp_status segment_fill_compare(struct segment *segment, uint64_t key, ui
     return MCOMP_OK;
 }
 
-void segment_fill_mark_mismatch(struct segment *segment, uint32_t stripe)
+void segment_resync_mark_mismatch(struct segment *segment, uint32_t stripe)
 {
-    atomic_store_explicit(&segment->recorder->followed[stripe], 0, memory_order_relaxed);
+    atomic_store_explicit(&segment->recorder->stripe_synced[stripe], 0, memory_order_relaxed);
 }
 
-uint32_t segment_fill_writes(const struct segment *segment, uint32_t stripe)
+uint32_t segment_stripe_write_count(const struct segment *segment, uint32_t stripe)
 {
     return (uint32_t)(atomic_load_explicit(&segment->stripes[stripe].sequence, memory_order_relaxed) >> 2);
 }
@@ -154,18 +155,18 @@ uint64_t segment_write_activity(const struct segment *segment)
     return sum;
 }
 
-void segment_fill_stripe(struct segment *segment, uint32_t stripe)
+void segment_resync_stripe(struct segment *segment, uint32_t stripe)
 {
     record_stripe(segment, stripe, 0, NULL);
 }
 
-/* Records part of a lane body in pieces, since an earlier server may have written a body larger than one reservation. */
+/* Records part of a transaction's body in pieces, since an earlier server may have written a body larger than one reservation. */
 static void record_part(struct segment *segment, const struct lane_place *part)
 {
     for (uint64_t at = 0; at < part->bytes; at += RECORDING_EXTRA_BYTES / 2) {
         uint64_t bytes = part->bytes - at < RECORDING_EXTRA_BYTES / 2 ? part->bytes - at : RECORDING_EXTRA_BYTES / 2;
-        struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
-        recording_bytes(changes, (const uint8_t *)part->at + at, bytes);
+        struct change_log *changes = recording_reserve_for_resync(segment->recorder, RECORDING_EXTRA_BYTES);
+        recording_put_bytes(changes, (const uint8_t *)part->at + at, bytes);
         recording_end(changes, RECORDING_EXTRA_BYTES);
     }
 }
@@ -181,8 +182,8 @@ static void record_lane(struct segment *segment, struct layout_lane *lane)
         record_part(segment, &near_part);
         record_part(segment, &far_part);
     }
-    struct changes *changes = recording_reserve_for_fill(segment->recorder, RECORDING_EXTRA_BYTES);
-    recording_lane(changes, NULL, lane, RECORDING_HEAD, NULL);
+    struct change_log *changes = recording_reserve_for_resync(segment->recorder, RECORDING_EXTRA_BYTES);
+    recording_put_lane_if_on(changes, NULL, lane, RECORDING_LANE_HEADER_BYTES, NULL);
     recording_end(changes, RECORDING_EXTRA_BYTES);
 }
 
@@ -192,20 +193,20 @@ static void record_session(struct segment *segment, uint32_t number)
     struct sessions *sessions = &segment->sessions;
     struct layout_session *shared = &sessions->table[number];
     segment_session_lock(segment, number);
-    recording_session(segment->recorder, shared);
+    recording_put_session(segment->recorder, shared);
     for (uint32_t i = 0; i < LANES && sessions->session[number].generation != 0; i++)
         record_lane(segment, &shared->lane[i]);
     segment_session_unlock(segment, number);
 }
 
-void segment_fill_sessions(struct segment *segment)
+void segment_record_sessions(struct segment *segment)
 {
     for (uint32_t number = 0; number < segment->sessions.count; number++)
         record_session(segment, number);
 }
 
-void segment_fill_end(struct segment *segment)
+void segment_resync_end(struct segment *segment)
 {
-    atomic_store(&segment->recorder->filling, false);
-    recording_header(segment->recorder);
+    atomic_store(&segment->recorder->resyncing, false);
+    recording_put_header(segment->recorder);
 }
