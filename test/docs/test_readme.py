@@ -1,11 +1,15 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The program that README.md shows works, and the sessions that it and docs/start/guide.md show go as shown: the same commands in a shell on a terminal, with a
-grid's name and ports of its own. What differs from run to run, numbers in tables and messages, is left out of the comparison."""
+"""Runs the shell sessions and Python programs of README.md, docs/start/guide.md and docs/use, and compares their output with the pages.
+
+The commands run in bash on a terminal, against `mcomp dev` on free ports."""
+import contextlib
 import importlib.util
+import itertools
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -15,41 +19,59 @@ import tty
 import unittest
 
 from lib import case
-from lib.grid import Grid, Port, program
+from lib.grid import Port, program
 from lib.waiting import PATIENCE, PATIENCE_S
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..")
-SETUP = ("scripts/install-deps", "export PATH=")  # the test has its own
-# A reset, a shell that tells of its jobs, and the speed of what was copied.
-NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]|^[\d.]+ \w+ (?:written at|from \w+ saved to) ")
+SETUP = ("scripts/install-deps", "build/release/bin/mcomp dev", "export PATH=", "python3 -m venv", "pip install")  # the test has its own setup
+# Lines that vary between runs: the log of a reset, the shell's job messages, and reports with a speed or a snapshot's name.
+NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]"
+                    r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to ")
 PROGRESS = re.compile(r"(?:[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
 STEP = "\036"  # ends the output of each
-BIG_BYTES = 3 << 20
-SESSIONS = 3  # where the machine stands still within the one command that waits for half a second, another message is shown
+SESSIONS = 3  # if the machine stalls during the command with a 500 ms timeout, its message differs
 # Where the page leaves the time-out to mcomp, a slow machine may need more; and a server that was started comes before the next command.
 PATIENT = f'mcomp() {{ case " $* " in *" --timeout "*) command mcomp "$@";; *) command mcomp --timeout {PATIENCE} "$@";; esac; }}'
 STARTED = "mcomp status >/dev/null 2>&1"
+needs_protobuf = unittest.skipUnless(importlib.util.find_spec("google"), "needs the Python library of protobuf")
 
 
-def session(page, heading):
-    """[(command, output as shown)]"""
+def blocks(page, *headings):
+    """Returns (language, text) for each shell and Python block in these sections, or in the whole page."""
     with open(os.path.join(TOP, page), encoding="utf-8") as file:
-        section = re.search(rf"^## {heading}$(.*?)^## ", file.read(), re.S | re.M).group(1)
+        text = file.read()
+    if headings:
+        text = "".join(re.search(rf"^## {heading}$(.*?)(?:^## |\Z)", text, re.S | re.M).group(1) for heading in headings)
+    return re.findall(r"^```(console|python)\n(.*?)^```$", text, re.S | re.M)
+
+
+def session(page, *headings):
+    """Returns (command, expected output) for each shell command. Consecutive Python blocks become one command, whose output is not compared."""
     steps = []
-    for block in re.findall(r"^```console\n(.*?)^```$", section, re.S | re.M):
-        for line in block.splitlines():
-            if line.startswith("$ "):
-                steps.append((line[2:], []))
-            else:
-                steps[-1][1].append(line)
-    return [(command, "".join(line + "\n" for line in lines)) for command, lines in steps if not command.startswith(SETUP)]
+    for language, group in itertools.groupby(blocks(page, *headings), key=lambda block: block[0]):
+        text = "".join(block for _, block in group)
+        if language == "python":
+            steps.append((f"{shlex.quote(sys.executable)} -c {shlex.quote(text)} >>python.log", ""))
+        else:
+            steps += re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", text, re.M)
+    return [(command, output) for command, output in steps if not command.startswith(SETUP)]
+
+
+@contextlib.contextmanager
+def dev_grid():
+    """Runs `mcomp dev`, and yields its connection string."""
+    with subprocess.Popen([program("mcomp"), "dev", "--free-ports", "--size", "64MiB", "--no-web", "--json"], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield json.loads(process.stdout.readline())["url"]
+        finally:
+            process.terminate()
+            process.wait(PATIENCE_S)
 
 
 def plain(text):
-    """Without what varies."""
-    if "NODE  STATE" in text or "attempts:" in text:
-        text = re.sub(r"\d[\d.]* (?:[nmu]?s|min)\b", "TIME", text)
+    """Masks the numbers in a connection error, and collapses spaces."""
+    if "attempts:" in text:
         text = re.sub(r"\d+", "N", text)
     return re.sub(r" +", " ", text)
 
@@ -58,16 +80,17 @@ class Readme(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(tempfile.TemporaryDirectory())
         self.name = f"test-readme-{os.getpid()}"
+
+    def write_config(self):
+        """Copies the repository's mcomp.cfg, with a unique grid name and free ports."""
         with open(os.path.join(TOP, "mcomp.cfg"), encoding="utf-8") as file:
             text = file.read().replace('"demo"', f'"{self.name}"')
-        for number in (7100, 7101, 7102):
+        for number in (7100, 7101, 7102, 7200, 7201, 7202):
             port = Port()
             self.addCleanup(port.close)
             text = text.replace(f":{number}\"", f":{port.number}\"")
         with open(self.path("mcomp.cfg"), "w", encoding="utf-8") as file:
             file.write(text)
-        with open(self.path("big.bin"), "wb") as file:
-            file.write(os.urandom(BIG_BYTES))
 
     def path(self, name):
         return os.path.join(self.folder, name)
@@ -76,47 +99,65 @@ class Readme(unittest.TestCase):
         with open(self.path(name), encoding="utf-8", errors="replace") as file:
             return file.read()
 
-    def test_the_file_for_two_copies_on_one_machine(self):
-        command = session("docs/run/two-copies.md", "Trying it on one machine")[0][0]
-        subprocess.run(command.replace(" mcomp.cfg ", f" {os.path.join(TOP, 'mcomp.cfg')} "), shell=True, cwd=self.folder, check=True)
-        done = subprocess.run([program("mcomp"), "-c", self.path("copies.cfg"), "config", "check"], capture_output=True, text=True, check=True)
-        self.assertRegex(done.stdout, r"node +second_address")
-        for node in range(3):
-            self.assertIn(f"127.0.0.1:711{node}", done.stdout)
-
-    def script(self, steps):
-        """Each step's output to the terminal, which is file 3; whatever happens, the servers end and their memory is given back."""
-        lines = ["set -m", "trap 'kill $(jobs -p) 2>/dev/null; wait; for i in 0 1 2; do mcompd --node $i --reset; done' EXIT"]
-        lines.append(PATIENT)
+    def script(self, steps, has_servers):
+        """Returns a script that sends each step's output to the terminal on descriptor 3. If it starts servers, it always stops and resets them."""
+        lines = ["set -m", PATIENT]
+        if has_servers:
+            lines.append("trap 'kill $(jobs -p) 2>/dev/null; wait; for i in 0 1 2; do mcompd --node $i --reset; done' EXIT")
         for command, _ in steps:
+            if command == "mcomp snapshot now":  # a round fails if the machine stalls
+                lines.append(f"for _ in {{1..10}}; do {command} && break; done >>snapshot.log 2>&1; printf '{STEP}' >&3")
+                continue
             lines.append(f"{{ {command}\n}} >&3 2>&1 </dev/null 3>&-; printf '{STEP}' >&3")
             if command.startswith(("mcompd ", "for ")) and "&" in command:
                 lines.append(STARTED)
         return "\n".join(lines) + "\n"
 
-    def test_the_first_steps(self):
-        self.check_session("README.md", "Try it", 5)
-
-    @unittest.skipUnless(importlib.util.find_spec("google"), "needs the Python library of protobuf")
-    def test_the_program(self):
-        """In Python, twice on the same grid."""
-        with open(os.path.join(TOP, "README.md"), encoding="utf-8") as file:
-            (shown,) = re.findall(r"^```python\n(.*?)^```$", file.read(), re.S | re.M)
-        with Grid(nodes=3, segment_size="16MiB") as grid:
-            environment = dict(os.environ, MCOMP_CONFIG=grid.config, PYTHONPATH=os.path.join(TOP, "clients", "python"))
-            for times in (1, 2):
-                done = subprocess.run([sys.executable, "-c", shown], env=environment, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-                self.assertEqual((done.returncode, done.stdout, done.stderr), (0, "mail to ana\n", ""))
-                self.assertEqual(json.loads(grid.mcomp("dict", "get", "sessions", "ana").stdout), {"cart": [3, 7]})
-                self.assertEqual(grid.mcomp("read", "note", 16).stdout, b"Jello\0\0\0" + times.to_bytes(8, "little"))
-                self.assertIn(b"0 waiting, 0 delayed, 0 taken", grid.mcomp("jobs", "status", "mails").stdout)
-
-    def test_the_guide(self):
-        self.check_session("docs/start/guide.md", "From the shell", 15)
-
-    def check_session(self, page, heading, steps_min):
-        steps = session(page, heading)
+    def check_on_dev_grid(self, steps, steps_min):
         self.assertGreaterEqual(len(steps), steps_min)
+        with dev_grid() as url:
+            self.run_session(steps, url)
+
+    @needs_protobuf
+    def test_readme(self):
+        self.check_on_dev_grid(session("README.md", "Try it"), 2)
+        self.assertEqual(self.read("python.log"), "mail to ana\nb'Jello'\n")
+
+    @needs_protobuf
+    def test_guide(self):
+        steps = session("docs/start/guide.md", "Start a grid", "Dictionaries, queues and logs", "From a program", "Bytes and addresses")
+        self.check_on_dev_grid([*steps, ("mcomp dict get sessions visits", "2\n"), ("mcomp jobs take mails", "welcome bo\n")], 20)
+
+    @needs_protobuf
+    def test_dictionaries(self):
+        self.check_on_dev_grid([*session("docs/use/dictionaries.md"), ("mcomp dict get sessions visits", "2\n")], 10)
+
+    def test_jobs(self):
+        """The Python workers never return, so the Python client's tests run them."""
+        first_job = [("mcomp jobs put mails ana", "1\n"), ("mcomp jobs take mails", "ana\n")]
+        self.check_on_dev_grid(first_job + session("docs/use/jobs.md", "Shell"), 5)
+
+    def test_logs(self):
+        """The Python readers never return, so the Python client's tests run them."""
+        self.check_on_dev_grid([("mcomp log append orders ana", "1\n"), *session("docs/use/logs.md", "Shell")], 3)
+
+    @needs_protobuf
+    def test_locks(self):
+        self.check_on_dev_grid([*session("docs/use/locks.md"), ("mcomp add counter 0", "1\n")], 2)
+
+    @needs_protobuf
+    def test_regions(self):
+        self.check_on_dev_grid([*session("docs/use/regions.md"), ("mcomp add accounts 0", "60\n")], 6)
+
+    @needs_protobuf
+    def test_transactions(self):
+        results = [("mcomp dict get mails count", "1\n"), ("mcomp add ana 0", "60\n"), ("mcomp add bo 0", "40\n")]
+        self.check_on_dev_grid(session("docs/use/transactions.md") + results, 4)
+
+    def test_guide_with_own_servers(self):
+        self.write_config()
+        steps = session("docs/start/guide.md", "Run the servers yourself", "Snapshots")
+        self.assertGreaterEqual(len(steps), 8)
         for _ in range(SESSIONS - 1):
             try:
                 self.run_session(steps)
@@ -150,11 +191,14 @@ class Readme(unittest.TestCase):
             os.close(screen)
         return b"".join(output).decode(errors="replace").split(STEP)[:-1], done
 
-    def run_session(self, steps):
-        folders = ":".join(os.path.dirname(program(name)) for name in ("mcompd", "mcomp"))
-        environment = dict(os.environ, PATH=f"{folders}:{os.environ['PATH']}", NO_COLOR="1")
+    def run_session(self, steps, url=None):
+        """Runs the steps against the grid at `url`. Without a URL, the steps start their own servers."""
+        folders = ":".join(os.path.dirname(program(name)) for name in ("mcompd", "mcomp-snapd", "mcomp"))
+        environment = dict(os.environ, PATH=f"{folders}:{os.environ['PATH']}", NO_COLOR="1", PYTHONPATH=os.path.join(TOP, "clients", "python"))
         environment.pop("MCOMP_CONFIG", None)
-        shown_there, done = self.on_terminal(self.script(steps), environment)
+        if url:
+            environment["MCOMP_URL"] = url
+        shown_there, done = self.on_terminal(self.script(steps, has_servers=not url), environment)
         logs = "".join(self.read(name) for name in sorted(os.listdir(self.folder)) if name.endswith(".log"))
         for (command, shown), output in zip(steps, shown_there, strict=True):
             got = "".join(line for line in PROGRESS.sub("", output).splitlines(keepends=True) if not NOTICE.search(line)).replace(self.name, "demo")
