@@ -1,13 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Querying the nodes during recovery, and interpreting their responses. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "unit/client/fixture.h"
 
-#include <cmocka.h>
-
-#include "lib/fake_server.h"
 #include "client/conn/route.h"
 #include "server/recovery/survey.h"
 
@@ -22,9 +16,10 @@ static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **sta
     struct mcomp_error error;
     struct survey survey;
     (void)state;
+    fixture_slow_down(200); /* the survey gives a node one second to respond */
     assert_true(fake_grid_open(&fake, 1, 1 << 20, ""));
     fake_server_script(fake.servers[0], steps, sizeof steps / sizeof *steps);
-    assert_int_equal(mcomp_open(&grid, fake.config_path, NULL, &error), MCOMP_OK);
+    assert_int_equal(mcomp_open(&grid, fake.config_path, &fixture_options, &error), MCOMP_OK);
     assert_true(survey_open(&survey, grid));
 
     survey_query_all(&survey, false, &stop);

@@ -22,7 +22,10 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
     uint64_t reign;
     struct err err;
     response.id = request->id;
-    if (atomic_load(&peer->out_of_memory) && records->records.len > 0) {
+    if (records->reign == 0)
+        atomic_store(&peer->saw_no_epoch, true);
+    peer->rejecting |= atomic_load(&peer->out_of_memory) && records->records.len > 0;
+    if (peer->rejecting) {
         response.status = wire_status_put(MCOMP_RESOURCE_EXHAUSTED);
         response.message = (char *)"no memory";
         stream_send(&peer->stream, outgoing_message(&response.base));
@@ -52,12 +55,12 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
 static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
 {
     struct peer *peer = arg;
-    if (atomic_load(&peer->paused)) {
+    Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
+    MC_ASSERT(request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS);
+    if (atomic_load(&peer->paused) || (request->records->anew && atomic_load(&peer->pause_on_resync))) {
         atomic_fetch_add(&peer->stalls, 1);
         sem_wait(&peer->resume);
     }
-    Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, bytes, body);
-    MC_ASSERT(request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS);
     handle_request(peer, request);
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
@@ -79,6 +82,7 @@ static void accept_cb(struct ev_loop *loop, ev_io *watcher, int events)
         return;
     struct channel channel = channel_plain(fd);
     stream_close(&peer->stream);
+    peer->rejecting = false;
     MC_ASSERT(stream_open(&peer->stream, &calls, peer, loop, &channel, 16u << 20));
     atomic_fetch_add(&peer->connections, 1);
 }

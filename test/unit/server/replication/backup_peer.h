@@ -24,10 +24,13 @@ struct peer {
     ev_timer watch;
     struct stream stream;     /* the latest connection */
     _Atomic bool paused;      /* if true, the thread blocks on each message until `resume` is posted */
+    _Atomic bool pause_on_resync; /* like `paused`, but only for the message that starts a resync */
     sem_t resume;
     _Atomic uint32_t stalls;    /* number of messages on which the thread has blocked */
     _Atomic bool disconnect;         /* set to close the connection once */
     _Atomic bool out_of_memory;        /* if true, the handshake succeeds but records are rejected */
+    bool rejecting;             /* records were rejected on this connection, so later ones would leave a gap */
+    _Atomic bool saw_no_epoch;  /* a primary connected before it had an epoch */
     _Atomic bool stop;
     /* Fields of the primary's handshake on the latest connection. */
     _Atomic uint64_t reign, row;

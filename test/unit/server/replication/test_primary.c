@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <time.h>
 
 #include "base/clock.h"
@@ -14,6 +15,7 @@
 #include "storage/segment/internal.h"
 #include "server/request/feed.h"
 #include "server/replication/primary.h"
+#include "server/replication/record_sender.h"
 
 #define WRITES (UNDER_TSAN || UNDER_ASAN ? 200u : 5000u) /* maximum number of writes between two events */
 #define WAIT_S 60u /* generous, because the machine may be busy */
@@ -56,6 +58,19 @@ static void wait_for_event(struct env *env)
     (void)sem_timedwait(&env->event, &until);
 }
 
+/** If true, health checks count the peer as responsive until its response is in the primary's socket, however long it is descheduled. */
+static _Atomic bool ignore_peer_delay;
+
+uint64_t __real_record_sender_last_progress_ns(const struct record_sender *sender);
+uint64_t __wrap_record_sender_last_progress_ns(const struct record_sender *sender);
+
+uint64_t __wrap_record_sender_last_progress_ns(const struct record_sender *sender)
+{
+    int unread = 0; /* poll() would not report a response that is shorter than the socket's SO_RCVLOWAT */
+    (void)ioctl(dialler_stream(&sender->dialler, sender->node)->channel.fd, FIONREAD, &unread);
+    return atomic_load(&ignore_peer_delay) && unread == 0 ? clock_mono_ns() : __real_record_sender_last_progress_ns(sender);
+}
+
 /* ---- mock council ---- */
 
 static void set_row(struct env *env, bool has_backup)
@@ -65,13 +80,15 @@ static void set_row(struct env *env, bool has_backup)
     primary_set_row(env->primary, &env->row);
 }
 
+/** Waits until the condition has been true once. It may be false again on return. */
 #define WAIT_FOR(condition) \
     do { \
         uint64_t until_ns = clock_mono_ns() + WAIT_S * UINT64_C(1000000000); \
-        while (!(condition) && clock_mono_ns() < until_ns) \
+        while (!(condition)) { \
+            if (clock_mono_ns() >= until_ns) \
+                fail_msg("timed out waiting for %s", #condition); \
             wait_for_event(env); \
-        if (!(condition)) \
-            fail_msg("in vain: %s", #condition); \
+        } \
     } while (0)
 
 static void expect_proposal(struct env *env, enum council_kind wish)
@@ -105,6 +122,7 @@ static int setup(void **state)
     env->node[1].second_address = here;
     env->row = (struct council_row){.entry = 5, .primary_epoch = FOLLOWER_EPOCH, .side = COUNCIL_HOME};
     sem_init(&env->event, 0, 0);
+    atomic_store(&ignore_peer_delay, false);
     *state = env;
     return 0;
 }
@@ -214,7 +232,7 @@ static void resync_waits_for_council_row(void **state)
     assert_true(is_confirmed(env));
     primary_set_row(env->primary, &env->row);
     expect_proposal(env, COUNCIL_BACKUP);
-    assert_int_equal(atomic_load(&env->peer.connections), 1);
+    assert_false(atomic_load(&env->peer.saw_no_epoch));
     assert_false(feed_is_deposed(env->feed));
 }
 
@@ -254,13 +272,14 @@ static void caller_can_poll_for_confirmation(void **state)
         WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
     }
     /* The connection is lost during polling. */
+    uint32_t connections = atomic_load(&env->peer.connections);
     atomic_store(&env->peer.paused, true);
     write_word(env, 1);
     struct feed_ticket ticket = request_confirmation(env, true);
     WAIT_FOR(atomic_load(&env->peer.stalls) > 0);
     atomic_store(&env->peer.disconnect, true);
     peer_resume(&env->peer);
-    while (atomic_load(&env->peer.connections) < 2 || !feed_has_confirmed(env->feed, &ticket))
+    while (atomic_load(&env->peer.connections) == connections || !feed_has_confirmed(env->feed, &ticket))
         primary_poll_acks(env->primary);
     write_word(env, 2);
     ticket = request_confirmation(env, true);
@@ -273,6 +292,7 @@ static void caller_can_poll_for_confirmation(void **state)
 static void confirmation_arrives_without_polling(void **state)
 {
     struct env *env = *state;
+    atomic_store(&ignore_peer_delay, true);
     start_paired(env);
     for (uint64_t i = 0; i < 10; i++) {
         wait_for_event(env); /* usually lets the replication thread fall asleep; otherwise it polls anyway */
@@ -291,13 +311,14 @@ static void replies_wait_once_backup_is_proposed(void **state)
     peer_start(&env->peer);
     open_primary(env, &env->row);
     expect_proposal(env, COUNCIL_BACKUP);
+    uint32_t connections = atomic_load(&env->peer.connections); /* more than 1 if a handshake timed out */
     atomic_store(&env->peer.paused, true);
     struct feed_ticket ticket = request_confirmation(env, false);
     WAIT_FOR(atomic_load(&env->peer.stalls) > 0);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     atomic_store(&env->peer.disconnect, true);
     peer_resume(&env->peer);
-    WAIT_FOR(atomic_load(&env->peer.connections) == 2);
+    WAIT_FOR(atomic_load(&env->peer.connections) > connections);
     assert_int_equal(primary_mode(env->primary), PARTNER_HOLDING);
     WAIT_FOR(feed_has_confirmed(env->feed, &ticket));
     assert_int_equal(atomic_load(&env->peer.resyncs), 1); /* replication resumed without a resync */
@@ -369,6 +390,7 @@ static void replaced_primary_never_sends_pending_replies(void **state)
     pthread_t thread;
     void *confirmed;
     start_paired(env);
+    uint32_t ended = atomic_load(&env->peer.ended);
     atomic_store(&env->peer.paused, true);
     write_word(env, 1);
     struct feed_ticket ticket = request_confirmation(env, false);
@@ -379,7 +401,7 @@ static void replaced_primary_never_sends_pending_replies(void **state)
     assert_true(feed_is_deposed(env->feed));
     peer_resume(&env->peer); /* the backup's confirmation arrives too late */
     primary_set_row(env->primary, &again);
-    WAIT_FOR(atomic_load(&env->peer.ended) == 1);
+    WAIT_FOR(atomic_load(&env->peer.ended) > ended);
     assert_false(feed_has_confirmed(env->feed, &ticket));
     assert_false(is_confirmed(env));
 }
@@ -389,8 +411,7 @@ static void stalled_resync_does_not_block_writers(void **state)
 {
     struct env *env = *state;
     static uint8_t bytes[FIXTURE_REDO_BYTES];
-    atomic_store(&env->peer.paused, true);
-    sem_post(&env->peer.resume); /* respond to the handshake, then block */
+    atomic_store(&env->peer.pause_on_resync, true);
     peer_start(&env->peer);
     open_primary(env, &env->row);
     WAIT_FOR(primary_mode(env->primary) == PARTNER_RESYNCING);
@@ -398,6 +419,7 @@ static void stalled_resync_does_not_block_writers(void **state)
         DONE(segment_write(env->follower.fixture->segment, 0, 0, sizeof bytes, bytes, true));
     assert_int_equal(primary_mode(env->primary), PARTNER_ALONE);
     assert_int_equal(atomic_load(&env->wish), COUNCIL_NOTHING);
+    atomic_store(&env->peer.pause_on_resync, false);
     peer_resume(&env->peer);
     expect_proposal(env, COUNCIL_BACKUP);
     set_row(env, true);
