@@ -130,7 +130,7 @@ static void tries_last_primary_first(void **state)
     struct record record = {0};
     char there[5];
     (void)state;
-    fixture_slow_down(20); /* if the first process is slow to reply, the other is tried too */
+    fixture_slow_down(100); /* if the first process is slow to reply, the other is tried too */
     set_hello_reply(home(0), (struct fake_hello)FOLLOWS);
     set_hello_reply(second(0), (struct fake_hello){0});
     assert_served_by("away", 0);
@@ -332,15 +332,23 @@ static void slow_primary_causes_no_failover(void **state)
     struct record record = {0};
     char there[5];
     (void)state;
-    fixture_slow_down(4); /* liveness checks are still answered in time */
+    fixture_slow_down(1000); /* only fixture_skip() makes a liveness check due */
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
-    SCRIPT(0, {.action = FAKE_HOLD});
-    fixture_stop_clock(0, 1); /* connecting takes no time */
     ASSERT_OK(mcomp_queue_read(queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
-    while (fake_server_requests(home(0)) < 4)
-        assert_int_equal(mcomp_queue_run(queue, 10), 0);
-    for (unsigned i = 1; i < 4; i++)
-        assert_int_equal(fake_server_seen(home(0), i).op, WIRE_OP_STATUS);
+    run_all(queue);
+    SCRIPT(0, {.action = FAKE_HOLD});
+    ASSERT_OK(mcomp_queue_read(queue, AT, there, sizeof there, 0, record_completion, &record, &fixture.error));
+    mcomp_queue_flush(queue);
+    assert_true(fake_server_wait_requests(home(0), 2));
+    for (unsigned i = 0; i < 3; i++) {
+        unsigned ping = fake_server_requests(home(0));
+        fixture_skip(1000);
+        assert_int_equal(mcomp_queue_run(queue, 0), 0);
+        assert_true(fake_server_wait_requests(home(0), ping + 1));
+        assert_int_equal(fake_server_seen(home(0), ping).op, WIRE_OP_STATUS);
+        fixture_connect(); /* the server has one thread, so it has responded to the ping when this returns */
+        assert_int_equal(mcomp_queue_run(queue, 0), 0);
+    }
     assert_int_equal(fake_server_connections(second(0)), 0);
     fake_server_release(home(0), false);
     run_all(queue);

@@ -343,8 +343,9 @@ static void answer_that_has_come_is_not_late(void **state)
     ASSERT_OK(mcomp_queue_read(queue, 0, &byte, 1, SHORT_MS, record_completion, &record, &fixture.error));
     mcomp_queue_flush(queue);
     uint64_t late_ns = clock_mono_ns() + 2 * SHORT_MS * 1000000u;
-    while (clock_mono_ns() < late_ns)
+    do {
         ASSERT_OK(mcomp_read(fixture.grid, 0, &byte, 1, 0, &fixture.error)); /* the server answers one after the other */
+    } while (clock_mono_ns() < late_ns);
     mcomp_queue_run(queue, 0);
     assert_int_equal(record.count, 2);
     assert_int_equal(record.status, MCOMP_OK);

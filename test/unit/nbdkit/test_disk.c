@@ -197,12 +197,9 @@ static void doubt_ends_with_the_time_out(void **state)
     static uint8_t data[4096];
     struct disk *disk = open_disk(SHORT_MS);
     (void)state;
-    GROWING_TIME_OUT(ms, executed(0) == 1) { /* until it is sent in time */
-        close_disk(disk);
-        disk = open_disk(ms);
-        SCRIPT(0, {.action = FAKE_ANSWER}, {.action = FAKE_IGNORE, .times = 1000000}); /* the session is opened */
-        assert_int_not_equal(disk_do(disk, DISK_WRITE, 0, data, sizeof data, &fixture.error), MCOMP_OK);
-    }
+    SCRIPT(0, {.action = FAKE_ANSWER}, {.action = FAKE_IGNORE, .times = 1000000}); /* the session is opened */
+    fixture_stop_clock(0, 2); /* until the node has received the write */
+    assert_int_not_equal(disk_do(disk, DISK_WRITE, 0, data, sizeof data, &fixture.error), MCOMP_OK);
     assert_int_equal(disk_do(disk, DISK_READ, 4095, data, 1, &fixture.error), MCOMP_UNAVAILABLE);
     assert_contains(fixture.error.text, "an earlier write of these bytes failed");
     assert_int_equal(executed(0), 1);
@@ -220,6 +217,7 @@ static void silent_node_is_named_once(void **state)
     uint8_t byte;
     struct disk *disk = open_disk(PATIENCE_MS);
     (void)state;
+    fixture_slow_down(4); /* disk_greet() reports every node that takes 2 s to respond */
     ASSERT_OK(disk_greet(disk, 0, NODES * K, &fixture.error));
     assert_int_equal(atomic_load(&lines), 0);
     fake_server_drop_all(fixture.fake.servers[1], true);

@@ -344,7 +344,9 @@ static void node_that_is_away_is_certain(void **state)
     wait_until_unprepared();
     fake_server_drop_all(server(1), true);
     SCRIPT(0, {.action = FAKE_IGNORE});
+    fixture_stop_clock(0, 1); /* this read, and no later request, is ignored */
     assert_int_equal(mcomp_read(fixture.grid, 0, &byte, 1, 5, &fixture.error), MCOMP_DEADLINE_EXCEEDED); /* idle for long enough to be looked at */
+    fixture_stop_clock(0, 1); /* until the client has tried to send to both nodes */
     assert_int_equal(mcomp_txn_commit(txn, SHORT_MS, &result, &fixture.error), MCOMP_UNAVAILABLE);
     assert_int_equal(result.outcome, MCOMP_TXN_NOT_DONE);
     assert_int_equal(fixture.error.node, 1);

@@ -19,6 +19,7 @@ static int setup(void **state)
 {
     if (fixture_setup(state) != 0)
         return -1;
+    fixture_slow_down(1000); /* a conflict is forgotten after TURNS_HOT_NS */
     ASSERT_OK(mcomp_queue_open(fixture.grid, &queue, &fixture.error));
     ASSERT_OK(mcomp_queue_open(fixture.grid, &other, &fixture.error));
     return 0;

@@ -22,6 +22,7 @@
 #define LIMIT 4096u
 #define PLACES 3u
 #define SECOND_PORT 2u
+#define LONG_TIMEOUT_S 240. /* does not expire even on a stalled machine */
 
 /** A fake peer. It sends its number in the handshake and in reply to every frame. */
 struct place {
@@ -180,6 +181,7 @@ static int set_up(void **state)
         place_open(&fixture->place[i], fixture->loop, i);
     look_ups = 0;
     assert_int_equal(dialler_open(&fixture->dialler, &fixture->config, LOOKUP_SERVERS, fixture->loop, LIMIT, &calls, &err), MCOMP_OK);
+    fixture->dialler.address_timeout_s = LONG_TIMEOUT_S;
     *state = fixture;
     return 0;
 }
@@ -254,7 +256,11 @@ static void unresponsive_address_does_not_delay_the_next(void **state)
     struct fixture *fixture = *state;
     fixture->place[0].silent = true;
     name_places = 1 | 2 << 8;
+    fixture->dialler.address_timeout_s = 0; /* the default timeout, for the first address only */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
+    while (dialler_state(&fixture->dialler, 0) == DIAL_LOOKING_UP)
+        ev_run(fixture->loop, EVRUN_ONCE);
+    fixture->dialler.address_timeout_s = LONG_TIMEOUT_S;
     run_until(fixture, &fixture->answers, 1);
     assert_int_equal(fixture->heard, 1);
     assert_int_equal(fixture->losses, 0);
