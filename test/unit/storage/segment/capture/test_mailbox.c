@@ -10,7 +10,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
+
 #define PATIENCE_MS 60000u /* never used up */
+#define DELAY_MAX_NS UINT64_C(1000000) /* limits a series of sched_yield() calls, each of which can cost a time slice on a busy machine */
 
 static struct layout_mailbox *mailbox_of(struct fixture *fixture)
 {
@@ -231,7 +234,8 @@ static void waits_end(void **state)
         if (i % 2) /* the capture is seen to be live; else its end may come first */
             (void)segment_mailbox_wait(fixture->segment, 0, &command);
         assert_int_equal(pthread_create(&thread, NULL, wait_for_ever, &waiter), 0);
-        for (uint32_t turns = 0; turns < i % 50; turns++)
+        uint64_t until_ns = clock_mono_ns() + DELAY_MAX_NS;
+        for (uint32_t turns = 0; turns < i % 50 && clock_mono_ns() < until_ns; turns++)
             sched_yield(); /* it sleeps by now, or not yet */
         ways[i % 3](fixture, capture);
         pthread_join(thread, NULL);

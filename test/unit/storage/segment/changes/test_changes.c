@@ -14,6 +14,7 @@
 #define STEPS (UNDER_TSAN || UNDER_ASAN ? 1500u : 6000u)
 #define ROUNDS (UNDER_TSAN || UNDER_ASAN ? 4u : 10u)
 #define ADDS (UNDER_TSAN || UNDER_ASAN ? 2000u : 30000u)
+#define DRAIN_MS 20u /* a freeze may never drain: a prepared transaction may belong to an actor that has finished */
 #define CHECK_INTERVAL 8u /* check takeover after one record in this many, because attaching is slow */
 #define LONG_BYTES (UINT64_C(150) << 10) /* the lane record is too long for the units, so it goes to the overflow area */
 
@@ -32,9 +33,7 @@ static void run_random_workload(struct follower *follower, bool fill)
     for (uint32_t round = 256; round < 276; round++) {
         segment_set_max_round(segment, round);
         segment_freeze(segment);
-        for (uint32_t i = 0; i < 1000 && !segment_wait_drained(segment, 0); i++)
-            sched_yield(); /* a prepared transaction may belong to an actor that has finished */
-        if (segment_wait_drained(segment, 0))
+        if (segment_wait_drained(segment, DRAIN_MS))
             segment_cut(segment, round);
         segment_thaw(segment);
     }
