@@ -7,7 +7,7 @@
 #include "client/queue.h"
 #include "client/submit.h"
 
-struct call {
+struct sync_call {
     bool done;
     enum mcomp_status status;
     uint64_t value;
@@ -16,7 +16,7 @@ struct call {
 
 static void on_call_complete(void *arg, const struct mcomp_completion *completion)
 {
-    struct call *call = arg;
+    struct sync_call *call = arg;
     call->done = true;
     call->status = completion->status;
     call->value = completion->value;
@@ -27,7 +27,7 @@ static void on_call_complete(void *arg, const struct mcomp_completion *completio
 enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value, struct mcomp_error *error)
 {
     const struct operation *operation = &operations[submission->kind];
-    struct call call = {.error = error};
+    struct sync_call call = {.error = error};
     struct mcomp_queue *queue;
     enum mcomp_status status = operation->check(grid, submission, error);
     if (status != MCOMP_OK || (submission->length == 0 && operation->unit > 0)) /* an empty range needs no request */

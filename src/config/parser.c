@@ -40,7 +40,7 @@ static struct token next_token(struct parser *parser)
     return token;
 }
 
-static bool is_value(const struct token *token)
+static bool is_value_token(const struct token *token)
 {
     return token->kind == TOKEN_WORD || token->kind == TOKEN_STRING;
 }
@@ -97,11 +97,11 @@ static bool is_section(const struct token *token)
 static bool is_value_missing(struct parser *parser)
 {
     const struct token *next = peek(parser, 0), *second = peek(parser, 1);
-    if (!is_value(next))
+    if (!is_value_token(next))
         return next->kind != TOKEN_END;
     if (next->kind == TOKEN_WORD && (second->kind == TOKEN_EQUAL || second->kind == TOKEN_OPEN))
         return true;
-    return is_section(next) && is_value(second) && !is_section(second) && peek(parser, 2)->kind == TOKEN_OPEN;
+    return is_section(next) && is_value_token(second) && !is_section(second) && peek(parser, 2)->kind == TOKEN_OPEN;
 }
 
 static void read_setting(struct parser *parser)
@@ -116,7 +116,7 @@ static void read_setting(struct parser *parser)
         problems_add(error_list(parser, name.line), name.line, "the file ends in the middle of a setting: write %s = VALUE", name.text);
         return;
     }
-    if (!is_value(&value)) {
+    if (!is_value_token(&value)) {
         problems_add(error_list(parser, value.line), value.line, "unexpected %s: write %s = VALUE", value.text, name.text);
         if (value.kind == TOKEN_EQUAL)
             (void)next_token(parser);
@@ -146,7 +146,7 @@ static void open_section(struct parser *parser)
 {
     struct reading *reading = parser->reading;
     struct token name = next_token(parser), title = {0};
-    if (is_value(peek(parser, 0)))
+    if (is_value_token(peek(parser, 0)))
         title = next_token(parser);
     struct token open = next_token(parser);
     if (parser->section != IN_ROOT) {
@@ -211,7 +211,7 @@ static void read_item(struct parser *parser)
         const struct token *second = peek(parser, 1);
         if (second->kind == TOKEN_EQUAL)
             read_setting(parser);
-        else if (second->kind == TOKEN_OPEN || (is_value(second) && peek(parser, 2)->kind == TOKEN_OPEN))
+        else if (second->kind == TOKEN_OPEN || (is_value_token(second) && peek(parser, 2)->kind == TOKEN_OPEN))
             open_section(parser);
         else
             reject_word(parser);

@@ -228,7 +228,7 @@ static enum mcomp_status parse_url_body(struct url *url, struct err *err)
 }
 
 /** Skips the white space around a text, and one pair of quotes, which `docker run --env-file` keeps. Returns the start, and sets the length. */
-static const char *trim(const char *text, size_t *bytes)
+static const char *trim_text(const char *text, size_t *bytes)
 {
     static const char blanks[] = " \t\r\n";
     text += strspn(text, blanks);
@@ -244,7 +244,7 @@ enum mcomp_status url_parse(struct url *url, const char *text, const char *name,
 {
     *url = (struct url){0};
     size_t bytes;
-    text = trim(text, &bytes);
+    text = trim_text(text, &bytes);
     const char *scheme = strcasestr(text, URL_SCHEME);
     if (!scheme)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: write mcomp://HOST:PORT", name);

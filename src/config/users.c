@@ -113,7 +113,7 @@ const struct config_user *config_user_find(const struct config *config, const ch
 
 /* ---- ranges ---- */
 
-static char *trim(char *text)
+static char *trim_text(char *text)
 {
     text += strspn(text, " \t");
     size_t bytes = strlen(text);
@@ -133,7 +133,7 @@ static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *ra
         return false;
     }
     *dots = 0;
-    if (units_parse_bytes(trim(text), &range->from, &err) != MCOMP_OK || units_parse_bytes(trim(dots + 2), &range->to, &err) != MCOMP_OK)
+    if (units_parse_bytes(trim_text(text), &range->from, &err) != MCOMP_OK || units_parse_bytes(trim_text(dots + 2), &range->to, &err) != MCOMP_OK)
         snprintf(message, message_bytes, "%s", err.text);
     else if (range->from >= range->to)
         snprintf(message, message_bytes, "%s has no address in it: write the end, which is not part of the range, after the start", quoted);
@@ -172,7 +172,7 @@ static bool parse_range_list(char *text, uint64_t grid_bytes, struct config_rang
         next = comma ? comma + 1 : NULL;
         if (comma)
             *comma = 0;
-        if (!parse_range(trim(part), grid_bytes, &ranges->item[ranges->count], message, message_bytes))
+        if (!parse_range(trim_text(part), grid_bytes, &ranges->item[ranges->count], message, message_bytes))
             return false;
     }
     merge_ranges(ranges);

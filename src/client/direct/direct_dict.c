@@ -43,23 +43,23 @@ static inline const uint8_t *read_mapped(void *self, uint64_t offset, uint32_t l
 static enum get_outcome try_get(const struct reader *reader, uint64_t offset, const struct wire_part *part, const void *key, uint32_t key_bytes,
                              struct direct_entry *entry)
 {
-    struct reader_view glance;
+    struct reader_view view;
     struct dict_entry found;
     struct dict dict;
     struct err err;
     uint8_t head[DICT_HEADER_BYTES];
-    if (!reader_view_begin(reader, &glance))
+    if (!reader_view_begin(reader, &view))
         return GET_USE_SERVER;
-    const uint8_t *bytes = reader_view_range(reader, &glance, offset, sizeof head);
+    const uint8_t *bytes = reader_view_range(reader, &view, offset, sizeof head);
     if (!bytes)
         return GET_RETRY;
     memcpy(head, bytes, sizeof head);
-    if (!reader_view_is_valid(reader, &glance))
+    if (!reader_view_is_valid(reader, &view))
         return GET_RETRY;
     if (dict_parse_header(head, part->length, &dict, &err) != MCOMP_OK || dict.id != part->id || dict.cache || dict.attempts || dict.is_log)
         return GET_USE_SERVER; /* The server must see all reads of a cache, to choose which entries to evict. */
     uint64_t hash = dict_hash(&dict, key, key_bytes);
-    struct mapped_source source = {reader, &glance, offset};
+    struct mapped_source source = {reader, &view, offset};
     uint32_t block;
     bytes = structure_map_block((struct structure_source){read_mapped, &source}, &dict, hash, &block);
     if (!bytes)
@@ -67,7 +67,7 @@ static enum get_outcome try_get(const struct reader *reader, uint64_t offset, co
     enum dict_status status = dict_get(bytes, hash, key, key_bytes, 0, &found);
     enum get_outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
     entry->found = status == DICT_DONE;
-    return reader_view_is_valid(reader, &glance) ? outcome : GET_RETRY;
+    return reader_view_is_valid(reader, &view) ? outcome : GET_RETRY;
 }
 
 bool direct_dict_get(const struct mcomp *grid, const struct wire_part *part, const void *key, size_t key_bytes, struct direct_entry *entry)

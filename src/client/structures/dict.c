@@ -60,15 +60,16 @@ void dict_allow_malformed(struct mcomp_dict *dict)
 
 /* ---- steps ---- */
 
-static struct wire_step key_step(enum wire_step_kind kind, const void *key, size_t key_bytes)
+static struct wire_step build_key_step(enum wire_step_kind kind, const void *key, size_t key_bytes)
 {
     return (struct wire_step){.kind = kind, .key = key, .key_bytes = key_bytes};
 }
 
-static struct wire_step put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms, enum mcomp_put_condition condition,
+static struct wire_step build_put_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t expire_ms,
+                                       enum mcomp_put_condition condition,
                                const struct mcomp_value *before)
 {
-    struct wire_step step = key_step(WIRE_STEP_PUT, key, key_bytes);
+    struct wire_step step = build_key_step(WIRE_STEP_PUT, key, key_bytes);
     step.value = dict_value_to_wire(value);
     step.expire_ms = expire_ms;
     step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
@@ -77,31 +78,31 @@ static struct wire_step put_step(const void *key, size_t key_bytes, const struct
     return step;
 }
 
-static struct wire_step add_step(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
+static struct wire_step build_add_step(const void *key, size_t key_bytes, const struct mcomp_value *delta, uint64_t expire_ms)
 {
-    struct wire_step step = key_step(WIRE_STEP_ADD, key, key_bytes);
+    struct wire_step step = build_key_step(WIRE_STEP_ADD, key, key_bytes);
     step.value = dict_value_to_wire(delta);
     step.expire_ms = expire_ms;
     return step;
 }
 
-static struct wire_step remove_step(const void *key, size_t key_bytes, const struct mcomp_value *before)
+static struct wire_step build_remove_step(const void *key, size_t key_bytes, const struct mcomp_value *before)
 {
-    struct wire_step step = key_step(WIRE_STEP_REMOVE, key, key_bytes);
+    struct wire_step step = build_key_step(WIRE_STEP_REMOVE, key, key_bytes);
     step.want_before = before;
     return step;
 }
 
-static struct wire_step renew_step(const void *key, size_t key_bytes, uint64_t expire_ms)
+static struct wire_step build_renew_step(const void *key, size_t key_bytes, uint64_t expire_ms)
 {
-    struct wire_step step = key_step(WIRE_STEP_RENEW, key, key_bytes);
+    struct wire_step step = build_key_step(WIRE_STEP_RENEW, key, key_bytes);
     step.expire_ms = expire_ms;
     return step;
 }
 
-static struct wire_step allow_step(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
+static struct wire_step build_allow_step(enum wire_step_kind kind, const void *key, size_t key_bytes, const struct mcomp_limit *limit)
 {
-    struct wire_step step = key_step(kind, key, key_bytes);
+    struct wire_step step = build_key_step(kind, key, key_bytes);
     step.count = limit->count;
     step.limit = limit->most;
     step.period_ms = limit->period_ms;
@@ -157,38 +158,38 @@ static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_d
 enum mcomp_status mcomp_dict_get(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    return execute_sync(dict, key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, error);
+    return execute_sync(dict, build_key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_put(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t expire_ms,
                                  enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return execute_sync(dict, put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, error);
+    return execute_sync(dict, build_put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_remove(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before, uint32_t timeout_ms,
                                     struct mcomp_error *error)
 {
-    return execute_sync(dict, remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, error);
+    return execute_sync(dict, build_remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_add(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta, uint64_t expire_ms,
                                  struct mcomp_value *sum, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return execute_sync(dict, add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, error);
+    return execute_sync(dict, build_add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms, struct mcomp_value *value,
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return execute_sync(dict, renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, error);
+    return execute_sync(dict, build_renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_allowance ignored;
-    return execute_sync(dict, allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance : &ignored},
+    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance : &ignored},
                         timeout_ms, error);
 }
 
@@ -196,8 +197,8 @@ enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *k
                                           struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_allowance ignored;
-    return execute_sync(dict, allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance : &ignored},
-                        timeout_ms, error);
+    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance :
+                        &ignored}, timeout_ms, error);
 }
 
 /* ---- asynchronous calls ---- */
@@ -205,49 +206,50 @@ enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *k
 enum mcomp_status mcomp_queue_dict_get(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, build_key_step(WIRE_STEP_GET, key, key_bytes), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_put(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
                                        uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_value *before, uint32_t timeout_ms,
                                        mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, build_put_step(key, key_bytes, &value, expire_ms, condition, before), OPTIONAL_VALUE(before), timeout_ms, callback, arg,
+                         error);
 }
 
 enum mcomp_status mcomp_queue_dict_remove(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *before,
                                           uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, build_remove_step(key, key_bytes, before), REQUIRED_VALUE(before), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_add(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                        uint64_t expire_ms, struct mcomp_value *sum, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                        struct mcomp_error *error)
 {
-    return execute_async(queue, dict, add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, build_add_step(key, key_bytes, &delta, expire_ms), OPTIONAL_VALUE(sum), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_renew(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
                                          struct mcomp_value *value, uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, dict, renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
+    return execute_async(queue, dict, build_renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                          struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                          struct mcomp_error *error)
 {
-    return execute_async(queue, dict, allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms, callback,
-                         arg, error);
+    return execute_async(queue, dict, build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms,
+                         callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                 struct mcomp_allowance *allowance, uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                 struct mcomp_error *error)
 {
-    return execute_async(queue, dict, allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance}, timeout_ms,
-                         callback, arg, error);
+    return execute_async(queue, dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance},
+                         timeout_ms, callback, arg, error);
 }
 
 /* ---- calls within a transaction ---- */
@@ -261,18 +263,18 @@ static enum mcomp_status add_to_txn(struct mcomp_txn *txn, struct mcomp_dict *di
 enum mcomp_status mcomp_txn_dict_put(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
                                      uint64_t expire_ms, enum mcomp_put_condition condition, struct mcomp_error *error)
 {
-    return add_to_txn(txn, dict, put_step(key, key_bytes, &value, expire_ms, condition, NULL), NULL, error);
+    return add_to_txn(txn, dict, build_put_step(key, key_bytes, &value, expire_ms, condition, NULL), NULL, error);
 }
 
 enum mcomp_status mcomp_txn_dict_add(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
                                      uint64_t expire_ms, struct mcomp_value *sum, struct mcomp_error *error)
 {
-    return add_to_txn(txn, dict, add_step(key, key_bytes, &delta, expire_ms), sum, error);
+    return add_to_txn(txn, dict, build_add_step(key, key_bytes, &delta, expire_ms), sum, error);
 }
 
 enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_error *error)
 {
-    return add_to_txn(txn, dict, remove_step(key, key_bytes, NULL), NULL, error);
+    return add_to_txn(txn, dict, build_remove_step(key, key_bytes, NULL), NULL, error);
 }
 
 /* ---- scanning ---- */

@@ -87,31 +87,31 @@ enum mcomp_status mcomp_jobs_count(struct mcomp_jobs *jobs, struct mcomp_jobs_co
 
 /* ---- steps ---- */
 
-static struct jobs_step put_step(const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number)
+static struct jobs_step build_put_step(const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number)
 {
     return (struct jobs_step){.kind = JOBS_PUT, .value = dict_value_to_wire(value), .delay_ms = delay_ms, .results.number = number};
 }
 
-static struct jobs_step take_step(uint32_t lease_ms, struct mcomp_job *job)
+static struct jobs_step build_take_step(uint32_t lease_ms, struct mcomp_job *job)
 {
     return (struct jobs_step){.kind = JOBS_TAKE, .lease_ms = lease_ms, .results.job = job};
 }
 
-static struct jobs_step job_step(enum jobs_step_kind kind, const struct mcomp_job *job)
+static struct jobs_step build_job_step(enum jobs_step_kind kind, const struct mcomp_job *job)
 {
     return (struct jobs_step){.kind = kind, .number = job->number, .token = job->token};
 }
 
-static struct jobs_step keep_step(const struct mcomp_job *job, uint32_t lease_ms)
+static struct jobs_step build_keep_step(const struct mcomp_job *job, uint32_t lease_ms)
 {
-    struct jobs_step step = job_step(JOBS_KEEP, job);
+    struct jobs_step step = build_job_step(JOBS_KEEP, job);
     step.lease_ms = lease_ms;
     return step;
 }
 
-static struct jobs_step retry_step(const struct mcomp_job *job, uint64_t delay_ms, int unused)
+static struct jobs_step build_retry_step(const struct mcomp_job *job, uint64_t delay_ms, int unused)
 {
-    struct jobs_step step = job_step(JOBS_RETRY, job);
+    struct jobs_step step = build_job_step(JOBS_RETRY, job);
     step.delay_ms = delay_ms;
     step.refund_attempt = unused;
     return step;
@@ -157,7 +157,7 @@ static enum mcomp_status execute_sync(struct mcomp_jobs *jobs, struct jobs_step 
 
 enum mcomp_status jobs_release(struct mcomp_jobs *jobs, const struct mcomp_job *job, bool is_done, uint32_t timeout_ms)
 {
-    struct jobs_step step = is_done ? job_step(JOBS_DONE, job) : retry_step(job, 0, 1);
+    struct jobs_step step = is_done ? build_job_step(JOBS_DONE, job) : build_retry_step(job, 0, 1);
     struct mcomp_error error;
     enum mcomp_status status = jobs_execute_sync(jobs->structure.grid, &jobs->structure.location, &step, timeout_ms, &error);
     if (status != MCOMP_ABORTED)
@@ -178,7 +178,7 @@ static enum mcomp_status execute_async(struct mcomp_queue *queue, struct mcomp_j
 enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    return execute_sync(jobs, put_step(&value, delay_ms, number), 0, timeout_ms, error);
+    return execute_sync(jobs, build_put_step(&value, delay_ms, number), 0, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
@@ -187,7 +187,7 @@ enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct err err;
     enum mcomp_status status = lease_renewer_prepare(&jobs->renewer, job, error);
     if (status == MCOMP_OK)
-        status = execute_sync(jobs, take_step(lease_ms, job), long_wait_deadline_ns(wait_ms), timeout_ms, error);
+        status = execute_sync(jobs, build_take_step(lease_ms, job), long_wait_deadline_ns(wait_ms), timeout_ms, error);
     if (status != MCOMP_OK || lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
         return status;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
@@ -196,7 +196,7 @@ enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
 
 enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    enum mcomp_status status = execute_sync(jobs, keep_step(job, lease_ms), 0, timeout_ms, error);
+    enum mcomp_status status = execute_sync(jobs, build_keep_step(job, lease_ms), 0, timeout_ms, error);
     if (status == MCOMP_OK)
         lease_renewer_update(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS);
     return status;
@@ -215,13 +215,13 @@ static enum mcomp_status finish_job(struct mcomp_jobs *jobs, const struct mcomp_
 
 enum mcomp_status mcomp_jobs_done(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return finish_job(jobs, job, job_step(JOBS_DONE, job), timeout_ms, error);
+    return finish_job(jobs, job, build_job_step(JOBS_DONE, job), timeout_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused, uint32_t timeout_ms,
                                    struct mcomp_error *error)
 {
-    return finish_job(jobs, job, retry_step(job, delay_ms, unused), timeout_ms, error);
+    return finish_job(jobs, job, build_retry_step(job, delay_ms, unused), timeout_ms, error);
 }
 
 /** Replaces the finished *job with the newly taken one, and starts renewing its lease. */
@@ -248,7 +248,7 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
         return mcomp_jobs_take(jobs, wait_ms, lease_ms, job, timeout_ms, error);
     bool none = false;
     uint64_t until_ns = long_wait_deadline_ns(wait_ms);
-    struct jobs_step steps[2] = {job_step(JOBS_DONE, job), take_step(lease_ms, &next)};
+    struct jobs_step steps[2] = {build_job_step(JOBS_DONE, job), build_take_step(lease_ms, &next)};
     steps[1].results.none = &none;
     steps[1].wait_ms = long_wait_next_request_ms(until_ns);
     jobs_execute_pair(grid, &jobs->structure.location, steps, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)), status, errors);
@@ -257,7 +257,7 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     if (status[0] != MCOMP_OK && status[0] != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so put the new one back into the queue */
         lease_renewer_set_done(&jobs->renewer, job, true);
         if (status[1] == MCOMP_OK)
-            (void)execute_sync(jobs, retry_step(&next, 0, 1), 0, timeout_ms, NULL);
+            (void)execute_sync(jobs, build_retry_step(&next, 0, 1), 0, timeout_ms, NULL);
         mcomp_value_free(&next.value);
         if (error)
             *error = errors[0];
@@ -280,13 +280,13 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
 enum mcomp_status mcomp_queue_jobs_put(struct mcomp_queue *queue, struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number,
                                        uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, jobs, put_step(&value, delay_ms, number), timeout_ms, callback, arg, error);
+    return execute_async(queue, jobs, build_put_step(&value, delay_ms, number), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job,
                                         uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct jobs_step step = take_step(lease_ms, job);
+    struct jobs_step step = build_take_step(lease_ms, job);
     step.wait_ms = wait_ms < WAIT_MS_MAX ? wait_ms : WAIT_MS_MAX;
     return execute_async(queue, jobs, step, long_wait_extend_timeout(jobs->structure.grid, timeout_ms, step.wait_ms), callback, arg, error);
 }
@@ -294,19 +294,19 @@ enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_
 enum mcomp_status mcomp_queue_jobs_keep(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms,
                                         uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, jobs, keep_step(job, lease_ms), timeout_ms, callback, arg, error);
+    return execute_async(queue, jobs, build_keep_step(job, lease_ms), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_jobs_done(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t timeout_ms,
                                         mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, jobs, job_step(JOBS_DONE, job), timeout_ms, callback, arg, error);
+    return execute_async(queue, jobs, build_job_step(JOBS_DONE, job), timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_jobs_retry(struct mcomp_queue *queue, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused,
                                          uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return execute_async(queue, jobs, retry_step(job, delay_ms, unused), timeout_ms, callback, arg, error);
+    return execute_async(queue, jobs, build_retry_step(job, delay_ms, unused), timeout_ms, callback, arg, error);
 }
 
 /* ---- calls within a transaction ---- */
@@ -320,18 +320,18 @@ static enum mcomp_status add_to_txn(struct mcomp_txn *txn, struct mcomp_jobs *jo
 enum mcomp_status mcomp_txn_jobs_put(struct mcomp_txn *txn, struct mcomp_jobs *jobs, struct mcomp_value value, uint64_t delay_ms, uint64_t *number,
                                      struct mcomp_error *error)
 {
-    return add_to_txn(txn, jobs, put_step(&value, delay_ms, number), error);
+    return add_to_txn(txn, jobs, build_put_step(&value, delay_ms, number), error);
 }
 
 enum mcomp_status mcomp_txn_jobs_done(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, struct mcomp_error *error)
 {
-    return add_to_txn(txn, jobs, job_step(JOBS_DONE, job), error);
+    return add_to_txn(txn, jobs, build_job_step(JOBS_DONE, job), error);
 }
 
 enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
                                        struct mcomp_error *error)
 {
-    return add_to_txn(txn, jobs, retry_step(job, delay_ms, 0), error);
+    return add_to_txn(txn, jobs, build_retry_step(job, delay_ms, 0), error);
 }
 
 /* ---- scanning ---- */

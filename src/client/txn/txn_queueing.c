@@ -70,10 +70,10 @@ static void lines_add(struct line_set *to, const struct line_set *from)
         to->bits[i] |= from->bits[i];
 }
 
-static void lines_intersect(struct line_set *lines, const struct line_set *with)
+static void lines_intersect(struct line_set *lines, const struct line_set *other)
 {
     for (uint32_t i = 0; i < TURN_WORDS; i++)
-        lines->bits[i] &= with->bits[i];
+        lines->bits[i] &= other->bits[i];
 }
 
 void txn_queueing_record_conflict(struct txn_queueing *turns, const struct mcomp_txn *txn, uint32_t node, uint64_t now_ns)

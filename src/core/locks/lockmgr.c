@@ -453,9 +453,9 @@ static void on_grace_timer(struct lockmgr *manager, uint64_t now_ns)
 static void resume_lock(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t now_ns)
 {
     lock_advance(manager, lock, now_ns);
-    uint64_t least_ns = now_ns + (lock->timer.heap_index ? REFUSED_NS : 0);
+    uint64_t min_ns = now_ns + (lock->timer.heap_index ? REFUSED_NS : 0);
     for (struct lockmgr_ticket *ticket = lock->queue.oldest; ticket; ticket = ticket->newer)
-        timers_set(&manager->timers, &ticket->timer, ticket->until_ns > least_ns ? ticket->until_ns : least_ns);
+        timers_set(&manager->timers, &ticket->timer, ticket->until_ns > min_ns ? ticket->until_ns : min_ns);
     lock_free_if_unused(manager, lock);
 }
 

@@ -124,13 +124,13 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
 
 uint32_t region_find_free_slot(const struct region_directory *directory)
 {
-    uint32_t places = directory->header.slots;
-    for (uint32_t slot = 0; slot < places; slot++) {
+    uint32_t slots = directory->header.slots;
+    for (uint32_t slot = 0; slot < slots; slot++) {
         bool taken = false;
         for (size_t i = 0; i < directory->count && !taken; i++)
             taken = directory->entries[i].slot == slot;
         if (!taken)
             return slot;
     }
-    return places;
+    return slots;
 }

@@ -11,11 +11,11 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
 {
     struct region_directory usual = *moved;
     uint64_t fit = moved->segment_bytes < REGION_PAGE_BYTES ? 0 : (moved->segment_bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES;
-    uint32_t places = old->header.slots;
+    uint32_t slots = old->header.slots;
     usual.header.slots = region_default_slots(moved->segment_bytes);
-    if (usual.header.slots > places && region_directory_start(&usual) >= region_directory_start(old))
-        places = usual.header.slots;
-    return places < fit ? places : (uint32_t)fit;
+    if (usual.header.slots > slots && region_directory_start(&usual) >= region_directory_start(old))
+        slots = usual.header.slots;
+    return slots < fit ? slots : (uint32_t)fit;
 }
 
 /* ---- regions that must be on a single node ---- */

@@ -65,8 +65,8 @@ static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_
     const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
     uint64_t first = first_block_offset(offset, dict_table_end(&dict));
     /* A queue starts with one block, because taking a job checks every used block. */
-    uint32_t blocks = count_fitting_blocks(bytes, first), least = dict.attempts ? 1 : INITIAL_BLOCKS;
-    uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > least ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : least;
+    uint32_t blocks = count_fitting_blocks(bytes, first), minimum = dict.attempts ? 1 : INITIAL_BLOCKS;
+    uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > minimum ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : minimum;
     bool is_cache = !dict.attempts && header->options & OPTION_CACHE;
     header->format = FORMAT;
     header->parts = header->parts ? header->parts : 1;

@@ -235,7 +235,7 @@ static void write_table(const struct dict *dict, const struct dict_full_block *f
 
 uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64_t seed, dict_header_reader *read_header, void *arg)
 {
-    uint32_t best = DICT_NO_BLOCK, least = UNITS_ALL * UNIT;
+    uint32_t best = DICT_NO_BLOCK, minimum = UNITS_ALL * UNIT;
     if (dict->used < dict->blocks)
         return dict->used;
     /* A step of 0 would sample the same block every time. */
@@ -244,10 +244,10 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
         uint8_t header[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
-        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(header, &counts) || counts.used_bytes >= least)
+        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(header, &counts) || counts.used_bytes >= minimum)
             continue;
         best = block;
-        least = counts.used_bytes;
+        minimum = counts.used_bytes;
     }
     return best;
 }

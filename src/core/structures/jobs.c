@@ -46,8 +46,8 @@ bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
 
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
 {
-    uint64_t least_us = job->phase == JOB_TAKEN && job->token < started_us ? started_us + JOBS_GRACE_US : 0;
-    return job->due_us > least_us ? job->due_us : least_us;
+    uint64_t min_us = job->phase == JOB_TAKEN && job->token < started_us ? started_us + JOBS_GRACE_US : 0;
+    return job->due_us > min_us ? job->due_us : min_us;
 }
 
 /** Marks the job as failed. Its token changes predictably, so that a client that saw the failed job in a scan can retry it, whether or not the failure
@@ -113,7 +113,7 @@ static uint64_t earlier_due_time(uint64_t a, uint64_t b)
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
-static void consider_job(struct next_job *next, const struct job *job, uint64_t due_us)
+static void update_next_job(struct next_job *next, const struct job *job, uint64_t due_us)
 {
     bool is_next = next->job.number == 0 || due_us < next->due_us || (due_us == next->due_us && job->number < next->job.number);
     next->after_us = earlier_due_time(next->after_us, is_next ? next->due_us : due_us);
@@ -145,7 +145,7 @@ static bool find_next_job(const struct jobs_step_input *view, struct next_job *n
             if (!jobs_parse_entry(&stored, &job) || job.number == 0)
                 return false;
             if (job.phase != JOB_FAILED)
-                consider_job(next, &job, jobs_due_us(&job, view->started_us));
+                update_next_job(next, &job, jobs_due_us(&job, view->started_us));
         }
     }
     return left == 0;

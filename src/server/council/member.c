@@ -127,9 +127,14 @@ static void fill_poll(void *arg, struct council_poll_request *request)
 {
     struct council_member *member = arg;
     LOCK_GUARD(&member->lock);
-    *request = (struct council_poll_request){.node = member->options.node, .side = member->options.side, .seen_entry = member->row.entry,
-    .start_id = member->start_id,
-                                .has_copy = member->options.has_copy, .generation = member->generation};
+    *request = (struct council_poll_request){
+        .node = member->options.node,
+        .side = member->options.side,
+        .seen_entry = member->row.entry,
+        .start_id = member->start_id,
+        .has_copy = member->options.has_copy,
+        .generation = member->generation,
+    };
     if (!member->has_started)
         request->proposal = COUNCIL_START;
     else if (member->proposal_entry == member->row.entry)

@@ -114,9 +114,15 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
     struct council_poll_request *request = &poller->poll;
     if (poller->is_pending) /* a new poll supersedes the pending one */
         send_reply(poller);
-    *request = (struct council_poll_request){.node = request->node, .side = request->side, .seen_entry = from->seen, .start_id = from->start,
-    .has_copy = from->has_copy,
-                                .generation = from->generation, .token = from->word};
+    *request = (struct council_poll_request){
+        .node = request->node,
+        .side = request->side,
+        .seen_entry = from->seen,
+        .start_id = from->start,
+        .has_copy = from->has_copy,
+        .generation = from->generation,
+        .token = from->word,
+    };
     request->proposal = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;
     poller->id = id;
     poller->is_pending = true;

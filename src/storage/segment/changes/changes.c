@@ -60,7 +60,7 @@ static bool has_space(const struct change_log *changes, uint64_t max_bytes, uint
 }
 
 /* Returns true if a reservation must wait. `writes` is set for writers, which segment_changes_block_writers() also blocks. */
-static bool must_wait(const struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
+static bool reservation_must_wait(const struct change_log *changes, uint64_t max_bytes, uint64_t limit, bool writes)
 {
     enum recording_state state = atomic_load(&changes->state);
     return (state == RECORDING_ON || state == RECORDING_STARTING) && (!has_space(changes, max_bytes, limit) ||
@@ -73,7 +73,7 @@ static void wait_for_space(struct change_log *changes, uint64_t max_bytes, uint6
     uint64_t until_ns = is_resync ? clock_mono_ns() + RESYNC_PAUSE_NS : 0;
     atomic_fetch_add(&changes->waiting, 1); /* register before rechecking, so that a thread that frees space now sees this waiter */
     atomic_fetch_add(&changes->waiting_writers, !is_resync);
-    while (must_wait(changes, max_bytes, limit, writes)) {
+    while (reservation_must_wait(changes, max_bytes, limit, writes)) {
         pthread_cond_wait(&changes->changed, &changes->lock); /* every drop of records wakes all waiters */
         limit = is_resync && clock_mono_ns() > until_ns ? changes->capacity : limit;
     }
@@ -95,7 +95,7 @@ static bool reserve_locked(struct change_log **from, uint64_t max_bytes, uint64_
     pthread_mutex_lock(&changes->lock);
     if (wait)
         wait_for_space(changes, max_bytes, limit, writes);
-    bool capacity = wait || !must_wait(changes, max_bytes, limit, writes);
+    bool capacity = wait || !reservation_must_wait(changes, max_bytes, limit, writes);
     if (atomic_load(&changes->state) == RECORDING_OFF)
         *from = NULL;
     else if (capacity && !is_tiny_record(max_bytes))

@@ -93,11 +93,11 @@ static void store_record(struct segment *segment, const struct change_record *re
             overflow_mirror_free(&segment->sessions.overflow, offset, length);
             continue;
         }
-        bool in_annex = record->range[i].offset & CHANGE_OVERFLOW;
-        if (segment->object.is_filled_next && length >= PAGE_BYTES && !in_annex)
+        bool in_overflow = record->range[i].offset & CHANGE_OVERFLOW;
+        if (segment->object.is_filled_next && length >= PAGE_BYTES && !in_overflow)
             object_write(&segment->object, offset, from, length);
         else
-            copy_in((in_annex ? segment->sessions.overflow.base : segment->object.base) + offset, from, length);
+            copy_in((in_overflow ? segment->sessions.overflow.base : segment->object.base) + offset, from, length);
         from += length;
     }
 }

@@ -157,7 +157,7 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
 {
     struct segment *segment = arg;
     struct layout_header *header = segment->header;
-    uint64_t data_place = (uint64_t)(segment->bytes - segment->object.base), offset = range->offset - data_place;
+    uint64_t data_offset = (uint64_t)(segment->bytes - segment->object.base), offset = range->offset - data_offset;
     if (range->offset == offsetof(struct layout_header, transaction_generation) && range->length == sizeof(uint64_t)) {
         uint64_t generation;
         memcpy(&generation, from, sizeof generation);
@@ -167,7 +167,7 @@ static void skip_range(void *arg, const struct change_range *range, const uint8_
         memcpy(&round, from, sizeof round);
         if (segment->skipped_round < round)
             segment->skipped_round = round;
-    } else if (range->length > 0 && range->offset >= data_place && offset < segment->size && range->length <= segment->size - offset) {
+    } else if (range->length > 0 && range->offset >= data_offset && offset < segment->size && range->length <= segment->size - offset) {
         for (uint64_t i = offset >> STRIPE_SHIFT; i <= (offset + range->length - 1) >> STRIPE_SHIFT; i++)
             atomic_store_explicit(&segment->stripes[i].recorded, LAYOUT_LACKING, memory_order_relaxed);
     }
