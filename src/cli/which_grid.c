@@ -44,7 +44,7 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
     if (cli->connect && wants_file)
         return cli_refuse_connect(cli);
     if (variable && wants_file)
-        cli->config_path = config_default_path(); /* Otherwise the library would use the variable. */
+        cli->config_path = config_default_path(); /* Name the file explicitly, or the library would use MCOMP_URL. */
     else if (variable)
         cli->connect = variable;
     if (!cli->connect)

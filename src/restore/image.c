@@ -6,22 +6,22 @@
 #include <string.h>
 
 /** Context for region_source callbacks. `status` distinguishes a damaged file from a damaged region directory. */
-struct source {
+struct reader_context {
     struct snapshot_reader *reader;
     enum mcomp_status status;
 };
 
 static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
-    struct source *source = self;
+    struct reader_context *source = self;
     source->status = snapshot_reader_read(source->reader, address, length, bytes, err);
     return source->status;
 }
 
-/** Implements region_source.find_used. Reads only the windows that the file stores. */
-static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+/** Implements region_source.find_used_address. Reads only the windows that the file stores. */
+static enum mcomp_status find_used_address(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
 {
-    struct source *source = self;
+    struct reader_context *source = self;
     uint64_t array = snapshot_reader_grid_bytes(source->reader), end = to < array ? to : array, window;
     uint8_t *bytes = malloc(SNAPSHOT_CHUNK_BYTES);
     enum mcomp_status status = bytes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -44,11 +44,11 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
     return status;
 }
 
-static struct region_source as_region_source(struct source *source)
+static struct region_source as_region_source(struct reader_context *source)
 {
     return (struct region_source){.grid_bytes = snapshot_reader_grid_bytes(source->reader),
                                   .segment_bytes = snapshot_reader_header(source->reader)->segment_size, .atomic_bytes = UINT64_MAX, .read = read_bytes,
-                                  .find_used = find_used, .self = source};
+                                  .find_used = find_used_address, .self = source};
 }
 
 enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t nodes, struct err *err)
@@ -57,7 +57,7 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
     const Mcomp__Snapshot__V1__Header *header = reader ? snapshot_reader_header(reader) : NULL;
     if (!header || (header->segment_size == segment_size && header->nodes == nodes))
         return MCOMP_OK;
-    struct source source = {.reader = reader};
+    struct reader_context source = {.reader = reader};
     const struct region_source old = as_region_source(&source);
     enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * nodes, segment_size, err);
     if (status == MCOMP_OK && image->move.unplaced_name[0])
@@ -78,7 +78,7 @@ void image_close(struct image *image)
 
 static enum mcomp_status apply_moves(const struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err)
 {
-    struct source source = {.reader = image->reader};
+    struct reader_context source = {.reader = image->reader};
     if (!image->move.end)
         return MCOMP_OK;
     const struct region_source old = as_region_source(&source);

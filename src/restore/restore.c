@@ -16,14 +16,14 @@
 #include "base/clock.h"
 #include "restore/image.h"
 
-#define SLOTS_PER_NODE 6u          /* windows in flight per node, enough to overlap reading, sending and storing */
-#define SLOTS_MAX 96u             /* total for all nodes: 24 MiB */
+#define SLOTS_PER_NODE 6u          /* snapshot windows in flight per node; enough to overlap reading, sending and storing */
+#define SLOTS_MAX 96u             /* limit on the windows in flight to all nodes, which take 24 MiB */
 #define ZEROS_MAX (UINT64_C(16) << 20) /* zero bytes per message */
-#define STARTS_MAX 32u            /* attempts per node */
+#define ATTEMPTS_MAX 32u            /* maximum transfer attempts per node */
 #define KEEPALIVE_NS UINT64_C(10000000000) /* keepalive interval; a node treats the restore as abandoned after 60 s of silence */
 
-/** A buffer for one window in flight to a node. */
-struct slot {
+/** A buffer for one window (chunk) of the snapshot while it is in flight to a node. */
+struct window_slot {
     struct restore *restore;
     uint32_t node;
     uint32_t pending; /* outstanding requests; 0 if the slot is free */
@@ -31,59 +31,59 @@ struct slot {
     uint8_t *buffer;    /* owned, SNAPSHOT_ROOM_BYTES */
 };
 
-enum lane_phase {
-    LANE_SENDING,
-    LANE_STALE,   /* the server process changed; restart once nothing is in flight */
-    LANE_RESTARTING, /* a new RestoreBegin is in flight */
-    LANE_COMPLETE
+enum transfer_phase {
+    TRANSFER_SENDING,
+    TRANSFER_STALE,   /* the server process changed; restart once nothing is in flight */
+    TRANSFER_RESTARTING, /* a new RestoreBegin is in flight */
+    TRANSFER_COMPLETE
 };
 
 /** The state of the transfer to one node. */
-struct lane {
+struct node_transfer {
     struct restore *restore;
-    enum lane_phase phase;
-    uint64_t begin, at, end; /* the node's address range; `at` is the next address to read */
-    uint64_t done;           /* bytes acknowledged */
+    enum transfer_phase phase;
+    uint64_t begin, next_address, end; /* the node's address range, and the next address to read */
+    uint64_t done;                     /* bytes acknowledged */
     uint64_t previous_id;      /* id of the node's previous restore */
     uint64_t last_reply_ns;       /* monotonic time of the last response */
     uint32_t in_flight;      /* slots and control requests in flight */
-    uint32_t starts;
+    uint32_t attempts;
 };
 
 struct restore {
     const struct restore_plan *plan;
     struct restore_result *result;
-    struct mcomp_queue *queue; /* owned */
+    struct mcomp_queue *queue;   /* owned */
     struct image image;
     uint64_t id;
     uint32_t nodes, timeout_ms;
-    uint32_t waiting;          /* outstanding control requests */
+    uint32_t waiting;            /* outstanding control requests */
     uint32_t ok_replies;
-    bool failed;               /* the error is in result->error */
-    struct lane *lanes;        /* owned */
-    struct slot *slots;        /* owned */
+    bool failed;                 /* the error is in result->error */
+    struct node_transfer *lanes; /* owned */
+    struct window_slot *slots;   /* owned */
     uint32_t slot_count, free_slots;
 };
 
 /* ---- failures ---- */
 
-/** Fails the restore. Only the first error is kept. */
+/** Fails the restore. Only the first error is recorded. */
 static void fail(struct restore *restore, const struct mcomp_error *error)
 {
     if (!restore->failed)
         restore->result->error = *error;
-    restore->result->error.span_count = 0; /* per-range outcomes are useless while nothing is served */
+    restore->result->error.span_count = 0; /* drop the per-range outcomes, which are useless while nothing is served */
     restore->failed = true;
 }
 
-static void fail_err(struct restore *restore, const struct err *err)
+static void fail_with_err(struct restore *restore, const struct err *err)
 {
     struct mcomp_error error = {.status = err->code, .sys_errno = err->sys_errno, .node = MCOMP_NO_NODE};
     snprintf(error.text, sizeof error.text, "%s", err->text);
     fail(restore, &error);
 }
 
-static void fail_completion(struct restore *restore, const struct mcomp_completion *completion)
+static void fail_with_completion(struct restore *restore, const struct mcomp_completion *completion)
 {
     struct mcomp_error error = {.status = completion->status, .node = MCOMP_NO_NODE};
     fail(restore, completion->error ? completion->error : &error);
@@ -92,16 +92,16 @@ static void fail_completion(struct restore *restore, const struct mcomp_completi
 /* ---- waiting ---- */
 
 /** Flushes the queue, waits for an event and runs completions. Returns false on failure or interruption. */
-static bool run_once(struct restore *restore)
+static bool process_events(struct restore *restore)
 {
     const struct restore_plan *plan = restore->plan;
     struct pollfd fds[] = {{.fd = mcomp_queue_fd(restore->queue), .events = POLLIN}, {.fd = plan->stop_fd, .events = POLLIN}};
     struct err err;
     mcomp_queue_flush(restore->queue);
     if (poll(fds, sizeof fds / sizeof *fds, -1) < 0 && errno != EINTR)
-        fail_err(restore, (err_sys(&err, errno, "wait for the grid"), &err));
+        fail_with_err(restore, (err_sys(&err, errno, "wait for the grid"), &err));
     if (plan->stopped(plan->arg))
-        fail_err(restore, (err_set(&err, MCOMP_CANCELLED, "interrupted"), &err));
+        fail_with_err(restore, (err_set(&err, MCOMP_CANCELLED, "interrupted"), &err));
     if (!restore->failed)
         (void)mcomp_queue_run(restore->queue, 0);
     return !restore->failed;
@@ -113,25 +113,26 @@ static bool is_selected(const struct restore *restore, uint32_t node)
     return !restore->plan->only || restore->plan->only[node];
 }
 
-static uint32_t node_of(const struct lane *lane)
+static uint32_t node_of(const struct node_transfer *transfer)
 {
-    return (uint32_t)(lane - lane->restore->lanes);
+    return (uint32_t)(transfer - transfer->restore->lanes);
 }
 
 static void on_control_reply(void *arg, const struct mcomp_completion *completion)
 {
-    struct lane *lane = arg;
-    struct restore *restore = lane->restore;
+    struct node_transfer *transfer = arg;
+    struct restore *restore = transfer->restore;
     restore->waiting--;
-    lane->last_reply_ns = clock_mono_ns();
+    transfer->last_reply_ns = clock_mono_ns();
     if (completion->status == MCOMP_OK)
         restore->ok_replies++;
     else
-        fail_completion(restore, completion);
+        fail_with_completion(restore, completion);
 }
 
 /** Calls `submit_request` for each selected node in [first, end) and waits for all responses. Its callback must decrement restore->waiting. */
-static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end, enum mcomp_status (*submit_request)(struct lane *lane, struct mcomp_error *error))
+static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end, enum mcomp_status (*submit_request)(struct node_transfer *transfer,
+                                                                                                                  struct mcomp_error *error))
 {
     struct mcomp_error error;
     restore->ok_replies = 0;
@@ -144,15 +145,15 @@ static bool call_nodes(struct restore *restore, uint32_t first, uint32_t end, en
             fail(restore, &error);
     }
     while (!restore->failed && restore->waiting > 0)
-        (void)run_once(restore);
+        (void)process_events(restore);
     return !restore->failed;
 }
 
 /* ---- control requests ---- */
 
-static enum mcomp_status submit_begin(struct lane *lane, mcomp_callback callback, struct mcomp_error *error)
+static enum mcomp_status submit_begin(struct node_transfer *transfer, mcomp_callback callback, struct mcomp_error *error)
 {
-    const struct restore *restore = lane->restore;
+    const struct restore *restore = transfer->restore;
     struct snapshot_reader *reader = restore->plan->reader;
     struct mcomp_restore params = {.id = restore->id};
     if (reader) {
@@ -160,38 +161,39 @@ static enum mcomp_status submit_begin(struct lane *lane, mcomp_callback callback
         params.round = snapshot_reader_header(reader)->round;
     }
     if (restore->plan->lost)
-        return mcomp_queue_restore_lost(restore->queue, node_of(lane), &params, restore->timeout_ms, callback, lane, error);
-    return mcomp_queue_restore_begin(restore->queue, node_of(lane), &params, restore->timeout_ms, callback, lane, error);
+        return mcomp_queue_restore_lost(restore->queue, node_of(transfer), &params, restore->timeout_ms, callback, transfer, error);
+    return mcomp_queue_restore_begin(restore->queue, node_of(transfer), &params, restore->timeout_ms, callback, transfer, error);
 }
 
-static enum mcomp_status send_begin(struct lane *lane, struct mcomp_error *error)
+static enum mcomp_status send_begin(struct node_transfer *transfer, struct mcomp_error *error)
 {
-    lane->starts++;
-    return submit_begin(lane, on_control_reply, error);
+    transfer->attempts++;
+    return submit_begin(transfer, on_control_reply, error);
 }
 
 static void on_complete_reply(void *arg, const struct mcomp_completion *completion)
 {
-    struct lane *lane = arg;
+    struct node_transfer *transfer = arg;
     if (completion->status != MCOMP_FAILED_PRECONDITION) {
-        lane->phase = completion->status == MCOMP_OK ? LANE_COMPLETE : lane->phase;
+        transfer->phase = completion->status == MCOMP_OK ? TRANSFER_COMPLETE : transfer->phase;
         on_control_reply(arg, completion);
         return;
     }
-    lane->phase = LANE_STALE;
-    lane->restore->waiting--;
+    transfer->phase = TRANSFER_STALE;
+    transfer->restore->waiting--;
 }
 
-static enum mcomp_status send_complete(struct lane *lane, struct mcomp_error *error)
+static enum mcomp_status send_complete(struct node_transfer *transfer, struct mcomp_error *error)
 {
-    const struct restore *restore = lane->restore;
-    return mcomp_queue_restore_end(restore->queue, node_of(lane), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_complete_reply, lane, error);
+    const struct restore *restore = transfer->restore;
+    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_complete_reply, transfer,
+                                   error);
 }
 
-static enum mcomp_status send_serve(struct lane *lane, struct mcomp_error *error)
+static enum mcomp_status send_start_serving(struct node_transfer *transfer, struct mcomp_error *error)
 {
-    const struct restore *restore = lane->restore;
-    return mcomp_queue_restore_end(restore->queue, node_of(lane), restore->id, MCOMP_RESTORE_SERVE, restore->timeout_ms, on_control_reply, lane, error);
+    const struct restore *restore = transfer->restore;
+    return mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_SERVE, restore->timeout_ms, on_control_reply, transfer, error);
 }
 
 /* ---- server restarts and failover ---- */
@@ -214,70 +216,70 @@ static bool save_previous_ids(struct restore *restore)
 
 static void on_restart_reply(void *arg, const struct mcomp_completion *completion)
 {
-    struct lane *lane = arg;
-    lane->in_flight--;
-    lane->phase = LANE_SENDING;
-    lane->at = lane->begin;
-    lane->done = 0;
-    lane->last_reply_ns = clock_mono_ns();
+    struct node_transfer *transfer = arg;
+    transfer->in_flight--;
+    transfer->phase = TRANSFER_SENDING;
+    transfer->next_address = transfer->begin;
+    transfer->done = 0;
+    transfer->last_reply_ns = clock_mono_ns();
     if (completion->status != MCOMP_OK)
-        fail_completion(lane->restore, completion);
+        fail_with_completion(transfer->restore, completion);
 }
 
 /** Restarts the node's transfer, unless another restore has replaced ours in the meantime. */
-static void restart_transfer(struct lane *lane)
+static void restart_transfer(struct node_transfer *transfer)
 {
-    struct restore *restore = lane->restore;
+    struct restore *restore = transfer->restore;
     struct mcomp_node_status status;
     struct mcomp_error error;
     struct err err;
-    uint32_t node = node_of(lane);
+    uint32_t node = node_of(transfer);
     if (mcomp_node_status(restore->plan->grid, node, &status, restore->timeout_ms, &error) != MCOMP_OK) {
         fail(restore, &error);
         return;
     }
     bool is_ours = status.restore_id == restore->id && status.restore_state != MCOMP_RESTORE_STATE_NONE;
     bool lost = status.restore_id == 0 && status.restore_state == MCOMP_RESTORE_STATE_LOST;
-    if (!is_ours && !lost && status.restore_id != lane->previous_id)
-        fail_err(restore, (err_set(&err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has been restored from another snapshot meanwhile", node), &err));
-    else if (lane->starts == STARTS_MAX)
-        fail_err(restore, (err_set(&err, MCOMP_UNAVAILABLE, "the server of node %" PRIu32 " was restarted again and again", node), &err));
+    if (!is_ours && !lost && status.restore_id != transfer->previous_id)
+        fail_with_err(restore, (err_set(&err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has been restored from another snapshot meanwhile", node), &err));
+    else if (transfer->attempts == ATTEMPTS_MAX)
+        fail_with_err(restore, (err_set(&err, MCOMP_UNAVAILABLE, "the server of node %" PRIu32 " was restarted again and again", node), &err));
     if (restore->failed)
         return;
-    lane->phase = LANE_RESTARTING;
-    lane->starts++;
-    lane->in_flight++;
-    if (submit_begin(lane, on_restart_reply, &error) != MCOMP_OK) {
-        lane->in_flight--;
+    transfer->phase = TRANSFER_RESTARTING;
+    transfer->attempts++;
+    transfer->in_flight++;
+    if (submit_begin(transfer, on_restart_reply, &error) != MCOMP_OK) {
+        transfer->in_flight--;
         fail(restore, &error);
     }
 }
 
 static void on_keepalive(void *arg, const struct mcomp_completion *completion)
 {
-    struct lane *lane = arg;
-    lane->in_flight--;
-    lane->last_reply_ns = clock_mono_ns();
+    struct node_transfer *transfer = arg;
+    transfer->in_flight--;
+    transfer->last_reply_ns = clock_mono_ns();
     if (completion->status == MCOMP_FAILED_PRECONDITION)
-        lane->phase = LANE_STALE;
+        transfer->phase = TRANSFER_STALE;
     else if (completion->status != MCOMP_OK)
-        fail_completion(lane->restore, completion);
+        fail_with_completion(transfer->restore, completion);
 }
 
 /** Sends a keepalive, if one is due, to a node that has all its data while others are still receiving. */
-static void keep_alive(struct lane *lane)
+static void send_keepalive_if_due(struct node_transfer *transfer)
 {
-    struct restore *restore = lane->restore;
+    struct restore *restore = transfer->restore;
     struct mcomp_error error;
-    if (lane->in_flight > 0 || clock_mono_ns() < lane->last_reply_ns + KEEPALIVE_NS)
+    if (transfer->in_flight > 0 || clock_mono_ns() < transfer->last_reply_ns + KEEPALIVE_NS)
         return;
-    lane->in_flight++;
-    enum mcomp_status status = lane->phase == LANE_COMPLETE
-        ? mcomp_queue_restore_end(restore->queue, node_of(lane), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_keepalive, lane, &error)
-        : mcomp_queue_restore_data(restore->queue, restore->id, lane->begin, NULL, 0, 0, restore->timeout_ms, on_keepalive, lane, &error);
+    transfer->in_flight++;
+    enum mcomp_status status = transfer->phase == TRANSFER_COMPLETE
+        ? mcomp_queue_restore_end(restore->queue, node_of(transfer), restore->id, MCOMP_RESTORE_COMPLETE, restore->timeout_ms, on_keepalive, transfer, &error)
+        : mcomp_queue_restore_data(restore->queue, restore->id, transfer->begin, NULL, 0, 0, restore->timeout_ms, on_keepalive, transfer, &error);
     if (status == MCOMP_OK)
         return;
-    lane->in_flight--;
+    transfer->in_flight--;
     fail(restore, &error);
 }
 
@@ -285,22 +287,22 @@ static void keep_alive(struct lane *lane)
 
 static void on_data_reply(void *arg, const struct mcomp_completion *completion)
 {
-    struct slot *slot = arg;
+    struct window_slot *slot = arg;
     struct restore *restore = slot->restore;
-    struct lane *lane = &restore->lanes[slot->node];
+    struct node_transfer *transfer = &restore->lanes[slot->node];
     if (completion->status == MCOMP_FAILED_PRECONDITION)
-        lane->phase = LANE_STALE;
+        transfer->phase = TRANSFER_STALE;
     else if (completion->status != MCOMP_OK)
-        fail_completion(restore, completion);
+        fail_with_completion(restore, completion);
     if (--slot->pending > 0)
         return;
-    lane->done += slot->bytes;
-    lane->last_reply_ns = clock_mono_ns();
-    lane->in_flight--;
+    transfer->done += slot->bytes;
+    transfer->last_reply_ns = clock_mono_ns();
+    transfer->in_flight--;
     restore->free_slots++;
 }
 
-static void submit(struct restore *restore, struct slot *slot, uint64_t address, const uint8_t *data, uint64_t bytes, uint64_t zeros)
+static void submit(struct restore *restore, struct window_slot *slot, uint64_t address, const uint8_t *data, uint64_t bytes, uint64_t zeros)
 {
     struct mcomp_error error;
     slot->pending++;
@@ -313,7 +315,7 @@ static void submit(struct restore *restore, struct slot *slot, uint64_t address,
 }
 
 /** Sends pages [from, end) of a window, one request per run of stored pages and the zeros after it. `data` holds all stored pages of the window. */
-static void submit_pages(struct restore *restore, struct slot *slot, uint64_t window, uint32_t from, uint32_t end, uint64_t pages, const uint8_t *data)
+static void submit_pages(struct restore *restore, struct window_slot *slot, uint64_t window, uint32_t from, uint32_t end, uint64_t pages, const uint8_t *data)
 {
     data += (size_t)__builtin_popcountll(pages & ((UINT64_C(1) << from) - 1)) * SNAPSHOT_PAGE_BYTES;
     for (uint32_t page = from; page < end && !restore->failed;) {
@@ -329,7 +331,7 @@ static void submit_pages(struct restore *restore, struct slot *slot, uint64_t wi
     }
 }
 
-static struct slot *find_free_slot(struct restore *restore)
+static struct window_slot *find_free_slot(struct restore *restore)
 {
     for (uint32_t i = 0; i < restore->slot_count; i++)
         if (restore->slots[i].pending == 0)
@@ -343,58 +345,59 @@ static uint64_t min_u64(uint64_t a, uint64_t b)
 }
 
 /** Sends one window of the file, or zeros up to the next window, stopping at *end. Sets *end to the address after the sent range. */
-static enum mcomp_status send_window(struct restore *restore, const struct lane *lane, struct slot *slot, uint64_t *end, struct err *err)
+static enum mcomp_status send_window(struct restore *restore, const struct node_transfer *transfer, struct window_slot *slot, uint64_t *end, struct err *err)
 {
     struct snapshot_reader *reader = restore->plan->reader;
     uint64_t window = UINT64_MAX, pages = 0;
     const uint8_t *data;
-    enum mcomp_status status = reader ? snapshot_reader_next(reader, lane->at, &window, err) : MCOMP_OK;
+    enum mcomp_status status = reader ? snapshot_reader_next(reader, transfer->next_address, &window, err) : MCOMP_OK;
     if (status != MCOMP_OK)
         return status;
-    if (window > lane->at) {
-        *end = min_u64(min_u64(*end, window), lane->at + ZEROS_MAX);
-        submit(restore, slot, lane->at, NULL, 0, *end - lane->at);
+    if (window > transfer->next_address) {
+        *end = min_u64(min_u64(*end, window), transfer->next_address + ZEROS_MAX);
+        submit(restore, slot, transfer->next_address, NULL, 0, *end - transfer->next_address);
         return MCOMP_OK;
     }
     *end = min_u64(*end, window + chunk_window_bytes(snapshot_reader_header(reader)->segment_size, window));
     status = snapshot_reader_pages(reader, window, slot->buffer, &pages, &data, err);
     if (status == MCOMP_OK)
-        submit_pages(restore, slot, window, (uint32_t)((lane->at - window) / SNAPSHOT_PAGE_BYTES), (uint32_t)((*end - window) / SNAPSHOT_PAGE_BYTES), pages,
-                     data);
+        submit_pages(restore, slot, window, (uint32_t)((transfer->next_address - window) / SNAPSHOT_PAGE_BYTES),
+                     (uint32_t)((*end - window) / SNAPSHOT_PAGE_BYTES), pages, data);
     return status;
 }
 
 /** Sends the next range of a node's data. */
-static void send_next(struct restore *restore, struct lane *lane, struct slot *slot)
+static void send_next(struct restore *restore, struct node_transfer *transfer, struct window_slot *slot)
 {
-    uint64_t end = lane->end, changed_end, changed = region_move_next_range(&restore->image.move, lane->at, &changed_end);
+    uint64_t end = transfer->end, changed_end, changed = region_move_next_range(&restore->image.move, transfer->next_address, &changed_end);
     enum mcomp_status status;
     struct err err;
-    if (changed == lane->at) {
-        end = min_u64(min_u64(end, changed_end), lane->at + SNAPSHOT_CHUNK_BYTES);
-        status = image_read(&restore->image, lane->at, end - lane->at, slot->buffer, &err);
+    if (changed == transfer->next_address) {
+        end = min_u64(min_u64(end, changed_end), transfer->next_address + SNAPSHOT_CHUNK_BYTES);
+        status = image_read(&restore->image, transfer->next_address, end - transfer->next_address, slot->buffer, &err);
         if (status == MCOMP_OK)
-            submit(restore, slot, lane->at, slot->buffer, end - lane->at, 0);
+            submit(restore, slot, transfer->next_address, slot->buffer, end - transfer->next_address, 0);
     } else {
         end = min_u64(end, changed);
-        status = send_window(restore, lane, slot, &end, &err);
+        status = send_window(restore, transfer, slot, &end, &err);
     }
     if (status != MCOMP_OK) {
         restore->result->file_bad = !restore->failed && status != MCOMP_RESOURCE_EXHAUSTED;
-        fail_err(restore, &err);
+        fail_with_err(restore, &err);
     }
-    slot->bytes = end - lane->at;
-    lane->at = end;
+    slot->bytes = end - transfer->next_address;
+    transfer->next_address = end;
 }
 
 /** Restarts the transfer or sends a keepalive if needed. Returns true if the node can accept more data. */
-static bool is_ready(struct lane *lane)
+static bool prepare_to_send(struct node_transfer *transfer)
 {
-    if (lane->phase == LANE_STALE && lane->in_flight == 0)
-        restart_transfer(lane);
-    if (lane->phase == LANE_COMPLETE || (lane->phase == LANE_SENDING && lane->at == lane->end && lane->begin < lane->end))
-        keep_alive(lane);
-    return lane->phase == LANE_SENDING && lane->at < lane->end && lane->in_flight < SLOTS_PER_NODE;
+    if (transfer->phase == TRANSFER_STALE && transfer->in_flight == 0)
+        restart_transfer(transfer);
+    if (transfer->phase == TRANSFER_COMPLETE || (transfer->phase == TRANSFER_SENDING && transfer->next_address == transfer->end &&
+                                                 transfer->begin < transfer->end))
+        send_keepalive_if_due(transfer);
+    return transfer->phase == TRANSFER_SENDING && transfer->next_address < transfer->end && transfer->in_flight < SLOTS_PER_NODE;
 }
 
 /** Fills the free slots, serving the nodes round-robin. Returns false once all data has been read. */
@@ -404,23 +407,23 @@ static bool fill_slots(struct restore *restore)
     while (more && restore->free_slots > 0 && !restore->failed) {
         more = false;
         for (uint32_t node = 0; node < restore->nodes && restore->free_slots > 0 && !restore->failed; node++) {
-            struct lane *lane = &restore->lanes[node];
-            if (!is_ready(lane) || restore->failed)
+            struct node_transfer *transfer = &restore->lanes[node];
+            if (!prepare_to_send(transfer) || restore->failed)
                 continue;
-            struct slot *slot = find_free_slot(restore);
+            struct window_slot *slot = find_free_slot(restore);
             slot->node = node;
-            send_next(restore, lane, slot);
+            send_next(restore, transfer, slot);
             if (slot->pending > 0) {
                 restore->free_slots--;
-                lane->in_flight++;
+                transfer->in_flight++;
             }
             mcomp_queue_flush(restore->queue);
             more = true;
         }
     }
     for (uint32_t node = 0; node < restore->nodes; node++)
-        any |= restore->lanes[node].phase != LANE_COMPLETE &&
-               (restore->lanes[node].phase != LANE_SENDING || restore->lanes[node].at < restore->lanes[node].end);
+        any |= restore->lanes[node].phase != TRANSFER_COMPLETE &&
+               (restore->lanes[node].phase != TRANSFER_SENDING || restore->lanes[node].next_address < restore->lanes[node].end);
     return any;
 }
 
@@ -437,14 +440,14 @@ static bool send_all(struct restore *restore)
 {
     while (!restore->failed && (fill_slots(restore) || restore->free_slots < restore->slot_count)) {
         show_progress(restore);
-        (void)run_once(restore);
+        (void)process_events(restore);
     }
     return !restore->failed;
 }
 
 /* ---- driver ---- */
 
-static enum mcomp_status open_lanes(struct restore *restore, struct err *err)
+static enum mcomp_status open_transfers(struct restore *restore, struct err *err)
 {
     uint64_t k = mcomp_segment_size(restore->plan->grid);
     restore->slot_count = restore->free_slots = (uint32_t)min_u64((uint64_t)restore->nodes * SLOTS_PER_NODE, SLOTS_MAX);
@@ -457,30 +460,31 @@ static enum mcomp_status open_lanes(struct restore *restore, struct err *err)
         ok = restore->slots[i].buffer != NULL;
     }
     for (uint32_t i = 0; ok && i < restore->nodes; i++)
-        restore->lanes[i] = (struct lane){.restore = restore, .begin = i * k, .at = i * k, .end = is_selected(restore, i) ? (i + 1) * k : i * k};
+        restore->lanes[i] = (struct node_transfer){.restore = restore, .begin = i * k, .next_address = i * k, .end = is_selected(restore, i) ? (i + 1) * k :
+                                                   i * k};
     while (ok && restore->id == 0)
         ok = getrandom(&restore->id, sizeof restore->id, 0) == (ssize_t)sizeof restore->id;
     return ok ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory, or no random number, for the restore");
 }
 
-static void open_all(struct restore *restore)
+static void open_resources(struct restore *restore)
 {
     struct mcomp *grid = restore->plan->grid;
     struct mcomp_error error;
     struct err err;
-    enum mcomp_status status = open_lanes(restore, &err);
+    enum mcomp_status status = open_transfers(restore, &err);
     if (status == MCOMP_OK) {
         status = image_open(&restore->image, restore->plan->reader, mcomp_segment_size(grid), restore->nodes, &err);
         restore->result->file_bad = status != MCOMP_OK && status != MCOMP_RESOURCE_EXHAUSTED;
     }
     snprintf(restore->result->regions_problem, sizeof restore->result->regions_problem, "%s", restore->image.problem);
     if (status != MCOMP_OK)
-        fail_err(restore, &err);
+        fail_with_err(restore, &err);
     else if (mcomp_queue_open(grid, &restore->queue, &error) != MCOMP_OK)
         fail(restore, &error);
 }
 
-static void close_all(struct restore *restore)
+static void close_resources(struct restore *restore)
 {
     mcomp_queue_close(restore->queue); /* runs the callbacks of requests in flight */
     image_close(&restore->image);
@@ -493,17 +497,17 @@ static void close_all(struct restore *restore)
 static bool needs_restart(const struct restore *restore)
 {
     uint32_t node = 0;
-    while (node < restore->nodes && restore->lanes[node].phase != LANE_STALE)
+    while (node < restore->nodes && restore->lanes[node].phase != TRANSFER_STALE)
         node++;
     return node < restore->nodes;
 }
 
-static bool may_change(struct restore *restore)
+static bool confirm_change(struct restore *restore)
 {
     const struct restore_plan *plan = restore->plan;
     struct err err;
     if (plan->may_change && !plan->may_change(plan->arg, &err))
-        fail_err(restore, &err);
+        fail_with_err(restore, &err);
     return !restore->failed;
 }
 
@@ -515,7 +519,7 @@ static bool transfer_all(struct restore *restore)
     while (first + 1 < restore->nodes && !is_selected(restore, first))
         first++;
     if (!save_previous_ids(restore) || !call_nodes(restore, 0, first + 1, send_begin) || !call_nodes(restore, first + 1, restore->nodes, send_begin) ||
-        !may_change(restore))
+        !confirm_change(restore))
         return false;
     restore->result->effect = RESTORE_PARTIAL;
     do {
@@ -534,13 +538,13 @@ void restore_run(const struct restore_plan *plan, enum restore_mode mode, uint64
                               .timeout_ms = plan->timeout_ms};
     uint64_t begin_ns = clock_mono_ns();
     *result = (struct restore_result){.effect = mode == RESTORE_FINISH ? RESTORE_PARTIAL : RESTORE_UNTOUCHED};
-    open_all(&restore);
+    open_resources(&restore);
     if (!restore.failed && (mode == RESTORE_FINISH || transfer_all(&restore))) {
-        if (call_nodes(&restore, 0, restore.nodes, send_serve))
+        if (call_nodes(&restore, 0, restore.nodes, send_start_serving))
             result->effect = RESTORE_DONE;
         result->serving = restore.ok_replies;
     }
-    close_all(&restore);
+    close_resources(&restore);
     result->elapsed_ns = clock_mono_ns() - begin_ns;
 }
 
@@ -582,7 +586,7 @@ enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mo
         same = same && is_complete && node.restore_id != 0 && node.restore_id == *id && node.restore_file == identity;
         complete += node.restore_state == MCOMP_RESTORE_STATE_COMPLETE;
     }
-    /* Nodes are told to serve only after all are complete. So if each node is complete or serving, all of them completed. */
+    /* Nodes are told to serve only after all have the data. So if each node is either complete or serving, the transfer has finished on all of them. */
     *mode = same && complete > 0 ? RESTORE_FINISH : RESTORE_FULL;
     return MCOMP_OK;
 }

@@ -26,7 +26,8 @@ void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const c
     if (!log_limit_allow(&conns->log_limit, "conn"))
         return;
     char client[PEER_TEXT_BYTES], keys[PEER_TEXT_BYTES + 64];
-    snprintf(keys, sizeof keys, "client=%s code=%s", stream_is_open(&conn->stream) ? peer_text(conn->stream.channel.fd, client) : "?:?", status_name(code));
+    snprintf(keys, sizeof keys, "client=%s code=%s", stream_is_open(&conn->stream) ? format_peer_address(conn->stream.channel.fd, client) : "?:?",
+             status_name(code));
     log_line(LOG_WARN, "conn", op, keys, "%s", what);
 }
 
@@ -187,7 +188,7 @@ const struct listener_refusal *conns_serve(void *arg, struct channel *channel)
     conns->first = conn;
     conns->count++;
     if (who)
-        oplog_note(conns->snapd->config, &conn->stream.channel, "log-in", NULL, MCOMP_OK);
+        oplog_append_event(conns->snapd->config, &conn->stream.channel, "log-in", NULL, MCOMP_OK);
     return NULL;
 }
 
@@ -195,7 +196,7 @@ void conns_refuse(void *arg, struct channel *channel, enum mcomp_status code, co
 {
     const struct conns *conns = arg;
     struct outgoing *out = exchange_answer(0, code, why);
-    oplog_note(conns->snapd->config, channel, "refuse", NULL, code);
+    oplog_append_event(conns->snapd->config, channel, "refuse", NULL, code);
     if (out)
         (void)channel_send(channel, out->part, 1);
     free(out);

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "net/daemon/oplog_line.h"
 
-const char *peer_text(int fd, char text[PEER_TEXT_BYTES])
+const char *format_peer_address(int fd, char text[PEER_TEXT_BYTES])
 {
     struct sockaddr_storage address = {0};
     socklen_t bytes = sizeof address;
@@ -22,7 +22,7 @@ const char *peer_text(int fd, char text[PEER_TEXT_BYTES])
     return text;
 }
 
-void oplog_note(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status)
+void oplog_append_event(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status)
 {
     static atomic_bool failing; /* suppresses repeated error messages until a write succeeds */
     char client[PEER_TEXT_BYTES], who[IDENTITY_TEXT_BYTES] = "";
@@ -32,7 +32,7 @@ void oplog_note(const struct config *config, const struct channel *channel, cons
     if (channel_peer(channel))
         identity_text(channel_peer(channel), who);
     struct oplog_line line = {.utc_ns = clock_utc_ns(),
-                              .client = peer_text(channel->fd, client),
+                              .client = format_peer_address(channel->fd, client),
                               .op = op,
                               .length = file && status == MCOMP_OK ? config->nodes * config->segment_size : 0,
                               .status = status,

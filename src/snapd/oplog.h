@@ -10,10 +10,10 @@
 #define PEER_TEXT_BYTES 96u
 
 /** Formats the socket's peer address as "10.0.0.7:51234", or "?:?" if unknown. Returns `text`. */
-const char *peer_text(int fd, char text[PEER_TEXT_BYTES]);
+const char *format_peer_address(int fd, char text[PEER_TEXT_BYTES]);
 
 /** Appends an entry to the operation log, if one is configured. `file` names the snapshot, or is NULL. Write errors go to the process log. Thread-safe;
  *  blocks for one short write. */
-void oplog_note(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status);
+void oplog_append_event(const struct config *config, const struct channel *channel, const char *op, const char *file, enum mcomp_status status);
 
 #endif

@@ -178,7 +178,7 @@ static void hand_over(struct conn *conn, const struct task *model, Request **req
     if (task->op >= TASK_COPY) {
         task->request = *request;
         *request = NULL;
-        files_put(snapd->files, task);
+        files_submit_task(snapd->files, task);
     } else if (task->op >= TASK_TAKE_SNAPSHOT) {
         director_put(snapd->director, task);
     } else {
@@ -227,7 +227,7 @@ static void note_fetch(struct conn *conn, const char *name)
     if (strcmp(conn->fetched, name) == 0)
         return;
     snprintf(conn->fetched, sizeof conn->fetched, "%s", name);
-    oplog_note(conn->conns->snapd->config, &conn->stream.channel, "fetch-snapshot", name, MCOMP_OK);
+    oplog_append_event(conn->conns->snapd->config, &conn->stream.channel, "fetch-snapshot", name, MCOMP_OK);
 }
 
 /** Answer *request, or hand it on, which may take it: then it is NULL. */
@@ -244,7 +244,7 @@ static void run(struct conn *conn, Request **taken)
     struct err err;
     if (conn->rights && check_rights(conn->rights, request, &err) != MCOMP_OK) {
         conn_answer(conn, exchange_answer(request->id, MCOMP_PERMISSION_DENIED, err.text));
-        oplog_note(snapd->config, &conn->stream.channel, operation_name(request), NULL, MCOMP_PERMISSION_DENIED);
+        oplog_append_event(snapd->config, &conn->stream.channel, operation_name(request), NULL, MCOMP_PERMISSION_DENIED);
         return;
     }
     conn->of_node |= is_of_node(request);

@@ -126,7 +126,7 @@ static enum mcomp_status write_temp_file(struct temp_file *temp_file, const stru
     return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write %s", temp_file->path);
 }
 
-static enum mcomp_status publish(struct temp_file *temp_file, bool replace, struct err *err)
+static enum mcomp_status publish_temp_file(struct temp_file *temp_file, bool replace, struct err *err)
 {
     enum durable_result result = durable_file_publish(temp_file->temporary, temp_file->path, replace);
     temp_file->written = result == DURABLE_NOT_RENAMED;
@@ -153,9 +153,9 @@ enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct 
     if (code == MCOMP_OK)
         code = write_temp_file(&certificate, cert, CERT_MODE, owner, err);
     if (code == MCOMP_OK && key)
-        code = publish(&secret, replace, err);
+        code = publish_temp_file(&secret, replace, err);
     if (code == MCOMP_OK) {
-        code = publish(&certificate, replace, err);
+        code = publish_temp_file(&certificate, replace, err);
         if (code != MCOMP_OK && key && !replace)
             unlink(paths->key); /* We created the key, and it is useless without its certificate. */
     }
@@ -168,14 +168,14 @@ enum mcomp_status cert_files_write(const struct cert_paths *paths, const struct 
 
 /* ---- searching ---- */
 
-struct search {
+struct cert_search {
     const struct config *config;
     struct cert_file *found; /* Owned. */
     size_t count, capacity;
 };
 
 /** Adds the certificate at `path` to the results, unless it is a duplicate or unreadable. Returns false if out of memory. */
-static bool add_certificate(struct search *search, const char *path)
+static bool add_certificate(struct cert_search *search, const char *path)
 {
     for (size_t i = 0; i < search->count; i++) {
         if (strcmp(search->found[i].path, path) == 0)
@@ -189,9 +189,9 @@ static bool add_certificate(struct search *search, const char *path)
         search->found = bigger;
         search->capacity = more;
     }
-    struct cert_file *found = &search->found[search->count];
-    if ((size_t)snprintf(found->path, sizeof found->path, "%s", path) < sizeof found->path &&
-        certificate_inspect(path, search->config->security.ca, search->config->grid, &found->info, NULL) == MCOMP_OK)
+    struct cert_file *cert_file = &search->found[search->count];
+    if ((size_t)snprintf(cert_file->path, sizeof cert_file->path, "%s", path) < sizeof cert_file->path &&
+        certificate_inspect(path, search->config->security.ca, search->config->grid, &cert_file->info, NULL) == MCOMP_OK)
         search->count++;
     return true;
 }
@@ -212,7 +212,7 @@ static int compare_certificates(const void *a, const void *b)
 }
 
 /** Adds all *.crt files in the CA certificate's directory. Returns false if out of memory. */
-static bool add_ca_directory(struct search *search)
+static bool add_ca_directory(struct cert_search *search)
 {
     char pattern[2 * CONFIG_PATH_BYTES];
     const char *ca = search->config->security.ca;
@@ -233,9 +233,9 @@ static bool add_ca_directory(struct search *search)
     return ok;
 }
 
-enum mcomp_status cert_files_find(const struct config *config, struct cert_file **found, size_t *count, struct err *err)
+enum mcomp_status cert_files_find(const struct config *config, struct cert_file **cert_file, size_t *count, struct err *err)
 {
-    struct search search = {.config = config};
+    struct cert_search search = {.config = config};
     struct cert_paths paths;
     bool ok = add_certificate(&search, config->security.ca) && add_ca_directory(&search);
     for (uint32_t i = 0; i < config->nodes && ok; i++) {
@@ -250,7 +250,7 @@ enum mcomp_status cert_files_find(const struct config *config, struct cert_file 
     }
     if (search.count > 0)
         qsort(search.found, search.count, sizeof *search.found, compare_certificates);
-    *found = search.found;
+    *cert_file = search.found;
     *count = search.count;
     return MCOMP_OK;
 }

@@ -41,7 +41,7 @@ struct cert_file {
 };
 
 /** Lists the certificates in the CA's directory, those configured for nodes, and the current user's. The order is CA, nodes,
- *  administrators, users. Skips unreadable files. The caller frees *found. Errors: RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status cert_files_find(const struct config *config, struct cert_file **found, size_t *count, struct err *err);
+ *  administrators, users. Skips unreadable files. The caller frees *cert_file. Errors: RESOURCE_EXHAUSTED. */
+MUST_CHECK enum mcomp_status cert_files_find(const struct config *config, struct cert_file **cert_file, size_t *count, struct err *err);
 
 #endif

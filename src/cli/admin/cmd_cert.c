@@ -15,7 +15,7 @@
 
 #define NS_PER_S 1000000000u
 #define DATE_BYTES 10           /* Length of a date such as 2027-12-21. */
-#define RENEW_WITHIN_DAYS 60    /* Earlier than doctor and the log start to warn. */
+#define RENEW_WITHIN_DAYS 60    /* Renew this many days before expiry, which is before `mcomp doctor` and the log start to warn. */
 #define DAY_S INT64_C(86400)
 #define NO_OWNER UINT32_MAX
 
@@ -23,9 +23,9 @@ struct cert_context;
 
 struct cert_settings {
     enum mcomp_status (*action)(struct cert_context *context, struct err *err);
-    const char *role;  /* "user" or "admin". */
-    const char *who;   /* The command's operand. */
-    const char *names; /* Extra host names, for tools that verify them. */
+    const char *role;    /* "user" or "admin". */
+    const char *subject; /* The command's operand. */
+    const char *names;   /* Extra host names, for tools that verify them. */
     uint64_t days, owner; /* `owner` is NO_OWNER if not given. */
     bool replace, mine, all;
 };
@@ -63,21 +63,21 @@ static const char *format_date(int64_t seconds, char text[CLOCK_TEXT_BYTES])
 static void report_issued(struct cert_context *context, const struct cert_paths *paths, bool key)
 {
     struct certificate_info info;
-    char who[IDENTITY_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
+    char subject[IDENTITY_TEXT_BYTES], until[CLOCK_TEXT_BYTES];
     if (certificate_inspect(paths->cert, context->authority.cert, context->config.grid, &info, NULL) != MCOMP_OK)
         return;
-    snprintf(who, sizeof who, "%s", "authority");
+    snprintf(subject, sizeof subject, "%s", "authority");
     if (!info.authority)
-        identity_text(&info.identity, who);
+        identity_text(&info.identity, subject);
     format_date(info.identity.not_after_s, until);
     if (context->cli->json)
-        json_array_append_new(context->issued, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", who, "cert", output_json_text(paths->cert), "key",
+        json_array_append_new(context->issued, json_pack("{s:s, s:o, s:o, s:s, s:o}", "who", subject, "cert", output_json_text(paths->cert), "key",
                                                          key ? output_json_text(paths->key) : json_null(), "serial", info.identity.serial, "not_after",
                                                          output_json_number((uint64_t)info.identity.not_after_s)));
     else if (key)
-        printf("%s, until %s:\n  %s\n  %s\n", who, until, paths->cert, paths->key);
+        printf("%s, until %s:\n  %s\n  %s\n", subject, until, paths->cert, paths->key);
     else
-        printf("%s, until %s:\n  %s\n", who, until, paths->cert);
+        printf("%s, until %s:\n  %s\n", subject, until, paths->cert);
 }
 
 /** Prints a hint about the next step. Does nothing with --json. */
@@ -100,9 +100,9 @@ static void print_tls_hint(const struct cert_context *context)
 /* ---- issuing ---- */
 
 /** Formats an identity as "mcomp cert renew" accepts it, for example "user-ana". Returns `text`. */
-static const char *short_name(const struct identity *who, char text[IDENTITY_TEXT_BYTES])
+static const char *format_short_name(const struct identity *identity, char text[IDENTITY_TEXT_BYTES])
 {
-    identity_text(who, text);
+    identity_text(identity, text);
     char *space = strchr(text, ' ');
     if (space)
         *space = '-';
@@ -120,23 +120,24 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     return code;
 }
 
-static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *who, struct err *err)
+static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *identity, struct err *err)
 {
     struct pem_buffer cert = {0}, key = {0};
     struct cert_paths paths;
     char hosts[ISSUE_NAMES_BYTES];
-    bool node = who->role == IDENTITY_NODE;
+    bool node = identity->role == IDENTITY_NODE;
     const char *given = context->settings->names;
-    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[who->node].address.host : "", node && given ? "," : "", given ? given : "");
+    snprintf(hosts, sizeof hosts, "%s%s%s", node ? context->config.node[identity->node].address.host : "", node && given ? "," : "", given ? given : "");
     char *zone = strchr(hosts, '%'); /* An IPv6 zone ID is meaningless on other hosts. */
     if (zone)
         memmove(zone, zone + strcspn(zone, ","), strlen(zone + strcspn(zone, ",")) + 1);
-    const struct certificate_spec spec = {.identity = *who, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
+    const struct certificate_spec spec = {.identity = *identity, .hosts = *hosts ? hosts : NULL, .days = (uint32_t)context->settings->days};
     uint32_t owner = context->settings->owner != NO_OWNER ? (uint32_t)context->settings->owner : node ? cert_files_daemon_uid(&context->config) : NO_OWNER;
     if (context->settings->owner != NO_OWNER && owner != geteuid() && geteuid() != 0)
         return err_set(err, MCOMP_PERMISSION_DENIED, "--owner=%" PRIu32 ": only root may give files to another user: use sudo", owner);
     enum mcomp_status code =
-        context->settings->mine ? cert_files_default_paths(context->config.grid, &paths, err) : cert_files_identity_paths(&context->config, who, &paths, err);
+        context->settings->mine ? cert_files_default_paths(context->config.grid, &paths, err) : cert_files_identity_paths(&context->config, identity, &paths,
+                                                                                                                          err);
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
@@ -169,9 +170,9 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
 {
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
-    if (units_parse_integer(context->settings->who, &number, NULL) != MCOMP_OK || number >= context->config.nodes)
+    if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK || number >= context->config.nodes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no node of the grid: write a number from 0 to %" PRIu32 ", or nothing for all nodes",
-                       text_quote(context->settings->who, quoted), context->config.nodes - 1);
+                       text_quote(context->settings->subject, quoted), context->config.nodes - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
 }
@@ -179,21 +180,21 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
 static enum mcomp_status run_node(struct cert_context *context, struct err *err)
 {
     uint32_t first = 0, end = context->config.nodes, issued = 0;
-    struct identity who = {.role = IDENTITY_NODE};
+    struct identity identity = {.role = IDENTITY_NODE};
     char text[IDENTITY_TEXT_BYTES];
-    enum mcomp_status code = context->settings->who ? parse_node(context, &first, err) : MCOMP_OK;
+    enum mcomp_status code = context->settings->subject ? parse_node(context, &first, err) : MCOMP_OK;
     if (code != MCOMP_OK)
         return code;
-    if (context->settings->who)
+    if (context->settings->subject)
         end = first + 1;
-    memcpy(who.grid, context->config.grid, sizeof who.grid);
-    for (who.node = first; who.node < end; who.node++) {
-        code = issue_and_write(context, &who, err);
+    memcpy(identity.grid, context->config.grid, sizeof identity.grid);
+    for (identity.node = first; identity.node < end; identity.node++) {
+        code = issue_and_write(context, &identity, err);
         issued += code == MCOMP_OK;
-        if (code == MCOMP_ALREADY_EXISTS && !context->settings->who)
-            print_hint(context, "node %" PRIu32 ": %s\n", who.node, err->text); /* Continue with the other nodes. */
+        if (code == MCOMP_ALREADY_EXISTS && !context->settings->subject)
+            print_hint(context, "node %" PRIu32 ": %s\n", identity.node, err->text); /* Continue with the other nodes. */
         else if (code != MCOMP_OK)
-            return add_remedy(code, short_name(&who, text), err);
+            return add_remedy(code, format_short_name(&identity, text), err);
     }
     if (issued == 0)
         return MCOMP_OK;
@@ -203,16 +204,16 @@ static enum mcomp_status run_node(struct cert_context *context, struct err *err)
     return MCOMP_OK;
 }
 
-static void print_user_hints(const struct cert_context *context, const struct identity *who)
+static void print_user_hints(const struct cert_context *context, const struct identity *identity)
 {
-    const struct config_user *user = config_user_find(&context->config, who->name);
+    const struct config_user *user = config_user_find(&context->config, identity->name);
     if (!context->settings->mine)
         print_hint(context, "Give both files and %s to that person or program, as ~/.config/mcomp/%s.crt and .key, or named by MCOMP_CERT and MCOMP_KEY.\n",
                    context->authority.cert, context->config.grid);
-    if (who->role == IDENTITY_USER && !user)
-        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n", who->name,
-                   context->config.path);
-    else if (who->role == IDENTITY_USER && user->serial[0])
+    if (identity->role == IDENTITY_USER && !user)
+        print_hint(context, "The user may do nothing yet: add a line such as  user \"%s\" { read = \"all\" }  to %s, and send the servers SIGHUP.\n",
+                   identity->name, context->config.path);
+    else if (identity->role == IDENTITY_USER && user->serial[0])
         print_hint(context, "Line %" PRIu32 " of %s lets in only the certificate %s: put the new serial number there ('mcomp cert list').\n", user->line,
                    context->config.path, user->serial);
     print_tls_hint(context);
@@ -221,47 +222,47 @@ static void print_user_hints(const struct cert_context *context, const struct id
 static enum mcomp_status run_user(struct cert_context *context, struct err *err)
 {
     char uri[GRID_NAME_BYTES_MAX + TEXT_QUOTE_BYTES + 32], quoted[TEXT_QUOTE_BYTES], text[IDENTITY_TEXT_BYTES];
-    struct identity who;
-    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role, context->settings->who);
-    if ((size_t)n >= sizeof uri || identity_parse(&who, uri, (size_t)n, NULL) != MCOMP_OK)
+    struct identity identity;
+    int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role, context->settings->subject);
+    if ((size_t)n >= sizeof uri || identity_parse(&identity, uri, (size_t)n, NULL) != MCOMP_OK)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no name: write 1 to 64 letters, digits and . _ - without a dot in front, such as ana",
-                       text_quote(context->settings->who, quoted));
-    enum mcomp_status code = issue_and_write(context, &who, err);
+                       text_quote(context->settings->subject, quoted));
+    enum mcomp_status code = issue_and_write(context, &identity, err);
     if (code != MCOMP_OK)
-        return add_remedy(code, short_name(&who, text), err);
-    print_user_hints(context, &who);
+        return add_remedy(code, format_short_name(&identity, text), err);
+    print_user_hints(context, &identity);
     return MCOMP_OK;
 }
 
 /* ---- renewing ---- */
 
 /** Returns true if `name` identifies the certificate: "ca", "node-0", "user-ana", or its path. */
-static bool matches_name(const struct cert_file *found, const char *name)
+static bool matches_name(const struct cert_file *cert_file, const char *name)
 {
     char text[IDENTITY_TEXT_BYTES];
-    return strcmp(found->path, name) == 0 || strcmp(found->info.authority ? "ca" : short_name(&found->info.identity, text), name) == 0;
+    return strcmp(cert_file->path, name) == 0 || strcmp(cert_file->info.authority ? "ca" : format_short_name(&cert_file->info.identity, text), name) == 0;
 }
 
 /** Returns true if the certificate is due for renewal. The CA is due earlier, because it must outlive the certificates that it issues. */
-static bool is_due(const struct cert_file *found)
+static bool is_due_for_renewal(const struct cert_file *cert_file)
 {
-    int64_t left = found->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
-    return left < DAY_S * (found->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
+    int64_t left = cert_file->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
+    return left < DAY_S * (cert_file->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
-static enum mcomp_status renew_one(struct cert_context *context, const struct cert_file *found, struct err *err)
+static enum mcomp_status renew_certificate(struct cert_context *context, const struct cert_file *cert_file, struct err *err)
 {
     struct pem_buffer cert;
     struct cert_paths paths = {0};
-    uint32_t days = context->settings->days ? (uint32_t)context->settings->days : found->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
-    snprintf(paths.cert, sizeof paths.cert, "%s", found->path);
-    enum mcomp_status code = issue_renewal(context->issuer, found->path, days, &cert, err);
+    uint32_t days = context->settings->days ? (uint32_t)context->settings->days : cert_file->info.authority ? ISSUE_AUTHORITY_DAYS : ISSUE_DAYS;
+    snprintf(paths.cert, sizeof paths.cert, "%s", cert_file->path);
+    enum mcomp_status code = issue_renewal(context->issuer, cert_file->path, days, &cert, err);
     if (code == MCOMP_OK)
         code = cert_files_write(&paths, &cert, NULL, true, UINT32_MAX, err);
     pem_buffer_free(&cert);
     if (code == MCOMP_OK)
         report_issued(context, &paths, false);
-    if (code == MCOMP_OK && found->info.authority) { /* Reload the CA so that its new expiry date applies to the rest. */
+    if (code == MCOMP_OK && cert_file->info.authority) { /* Reload the CA, so that the remaining certificates are limited by its new expiry date. */
         issuer_close(context->issuer);
         context->issuer = NULL;
         code = issuer_open(&context->issuer, context->authority.cert, context->authority.key, err);
@@ -271,28 +272,28 @@ static enum mcomp_status renew_one(struct cert_context *context, const struct ce
 
 static enum mcomp_status run_renew(struct cert_context *context, struct err *err)
 {
-    struct cert_file *found;
+    struct cert_file *cert_file;
     size_t count, renewed = 0;
-    const char *who = context->settings->who;
+    const char *subject = context->settings->subject;
     char quoted[TEXT_QUOTE_BYTES];
-    enum mcomp_status code = cert_files_find(&context->config, &found, &count, err);
+    enum mcomp_status code = cert_files_find(&context->config, &cert_file, &count, err);
     if (code != MCOMP_OK)
         return code;
     for (size_t i = 0; i < count && code == MCOMP_OK; i++) {
-        if (who ? !matches_name(&found[i], who) : !context->settings->all && !is_due(&found[i]))
+        if (subject ? !matches_name(&cert_file[i], subject) : !context->settings->all && !is_due_for_renewal(&cert_file[i]))
             continue;
-        code = renew_one(context, &found[i], err);
+        code = renew_certificate(context, &cert_file[i], err);
         renewed += code == MCOMP_OK;
-        if (code == MCOMP_INVALID_ARGUMENT && !who) { /* The certificate is managed by another tool. */
+        if (code == MCOMP_INVALID_ARGUMENT && !subject) { /* The certificate is managed by another tool. */
             print_hint(context, "%s\n", err->text);
             code = MCOMP_OK;
         }
     }
-    free(found);
+    free(cert_file);
     if (code != MCOMP_OK)
         return code;
-    if (who && renewed == 0)
-        return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(who, quoted));
+    if (subject && renewed == 0)
+        return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(subject, quoted));
     if (renewed == 0)
         print_hint(context, "Nothing ends within %d days.\n", RENEW_WITHIN_DAYS);
     else
@@ -362,7 +363,7 @@ static const struct arg_spec node_options[] = {
 };
 
 static const struct arg_spec node_operands[] = {
-    {.name = "I", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, who), .help = "number of the node; default: all nodes"},
+    {.name = "I", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, subject), .help = "number of the node; default: all nodes"},
 };
 
 const struct command command_cert_node = {
@@ -389,7 +390,7 @@ static const struct arg_spec user_options[] = {
 };
 
 static const struct arg_spec user_operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct cert_settings, who), .help = "of the person or program"},
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct cert_settings, subject), .help = "of the person or program"},
 };
 
 const struct command command_cert_user = {
@@ -426,7 +427,7 @@ static const struct arg_spec renew_options[] = {
 };
 
 static const struct arg_spec renew_operands[] = {
-    {.name = "NAME", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, who),
+    {.name = "NAME", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, subject),
      .help = "ca, node-0, user-ana ..., or a certificate's path;\ndefault: all that end soon"},
 };
 

@@ -56,38 +56,38 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_SERIAL] = {"SERIAL", false, 1}, [COLUMN_FILE] = {"FILE", false, 0},
 };
 
-static bool fill_row(struct table *table, const struct cert_file *found)
+static bool fill_row(struct table *table, const struct cert_file *cert_file)
 {
     char text[IDENTITY_TEXT_BYTES > CLOCK_TEXT_BYTES ? IDENTITY_TEXT_BYTES : CLOCK_TEXT_BYTES];
     struct table_cell *row = table_row(table);
     if (!row)
         return false;
-    int64_t left = days_left(&found->info);
-    snprintf(row[COLUMN_WHO].text, TABLE_CELL_BYTES, "%s", format_subject(&found->info, text));
-    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s", format_time(found->info.identity.not_after_s, text));
+    int64_t left = days_left(&cert_file->info);
+    snprintf(row[COLUMN_WHO].text, TABLE_CELL_BYTES, "%s", format_subject(&cert_file->info, text));
+    snprintf(row[COLUMN_UNTIL].text, TABLE_CELL_BYTES, "%.10s", format_time(cert_file->info.identity.not_after_s, text));
     if (left < 0)
         snprintf(row[COLUMN_DAYS].text, TABLE_CELL_BYTES, "ended");
     else
         snprintf(row[COLUMN_DAYS].text, TABLE_CELL_BYTES, "%" PRId64, left);
     row[COLUMN_DAYS].colour = left < 0 ? COLOUR_RED : left < SOON_DAYS ? COLOUR_YELLOW : NULL;
-    snprintf(row[COLUMN_SERIAL].text, TABLE_CELL_BYTES, "%s", found->info.identity.serial);
-    snprintf(row[COLUMN_FILE].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, found->path);
-    row[COLUMN_FILE].colour = found->info.problem[0] ? COLOUR_RED : NULL;
+    snprintf(row[COLUMN_SERIAL].text, TABLE_CELL_BYTES, "%s", cert_file->info.identity.serial);
+    snprintf(row[COLUMN_FILE].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1, cert_file->path);
+    row[COLUMN_FILE].colour = cert_file->info.problem[0] ? COLOUR_RED : NULL;
     return true;
 }
 
 /** Prints the table, followed by the full text of any problems. */
-static enum cli_exit print_table(const struct cli *cli, const struct cert_file *found, size_t count)
+static enum cli_exit print_table(const struct cli *cli, const struct cert_file *cert_file, size_t count)
 {
     struct table table = {.columns = columns, .column_count = COLUMNS};
     bool filled = true;
     for (size_t i = 0; i < count && filled; i++)
-        filled = fill_row(&table, &found[i]);
+        filled = fill_row(&table, &cert_file[i]);
     if (!cli_print_table(cli, &table, filled))
         return CLI_FAILED;
     for (size_t i = 0; i < count; i++) {
-        if (found[i].info.problem[0])
-            printf("%s: %s\n", OUTPUT_ESCAPED(found[i].path), OUTPUT_ESCAPED(found[i].info.problem));
+        if (cert_file[i].info.problem[0])
+            printf("%s: %s\n", OUTPUT_ESCAPED(cert_file[i].path), OUTPUT_ESCAPED(cert_file[i].info.problem));
     }
     return CLI_DONE;
 }
@@ -95,25 +95,25 @@ static enum cli_exit print_table(const struct cli *cli, const struct cert_file *
 static enum cli_exit run_list(const struct cli *cli, const void *unused UNUSED)
 {
     struct config config;
-    struct cert_file *found = NULL;
+    struct cert_file *cert_file = NULL;
     size_t count = 0;
     struct err err;
     enum cli_exit exit = CLI_DONE;
     if (config_load(&config, cli->config_path, NULL, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (cert_files_find(&config, &found, &count, &err) != MCOMP_OK) {
+    if (cert_files_find(&config, &cert_file, &count, &err) != MCOMP_OK) {
         exit = cli_fail_err(cli, &err);
     } else if (cli->json) {
         json_t *array = json_array();
         for (size_t i = 0; i < count; i++)
-            json_array_append_new(array, certificate_json(found[i].path, &found[i].info));
+            json_array_append_new(array, certificate_json(cert_file[i].path, &cert_file[i].info));
         exit = cli_json_done(cli, output_json(array));
     } else if (count == 0) {
         printf("There is no certificate beside %s: 'mcomp cert init' makes the first.\n", config.security.ca);
     } else {
-        exit = print_table(cli, found, count);
+        exit = print_table(cli, cert_file, count);
     }
-    free(found);
+    free(cert_file);
     config_free(&config);
     return exit;
 }

@@ -16,7 +16,7 @@
 #define END_TIMEOUT_MS 30000u
 #define STEP_TIMEOUT_MS 2000u
 #define STEP_PAUSE_MS 100
-#define WAITS_BYTES 256u
+#define WAIT_REASON_BYTES 256u
 #define POLL_INTERVAL_MS 500
 
 struct copies_settings {
@@ -37,7 +37,7 @@ static const struct arg_spec operands[] = {
 /* ---- showing the state ---- */
 
 /** Replication state of one server process. */
-struct process {
+struct process_report {
     struct mcomp *grid; /* Borrowed handle for either the home or the second processes. */
     uint32_t node;
     uint32_t timeout_ms;
@@ -48,27 +48,27 @@ struct process {
 
 static void *query_process(void *arg)
 {
-    struct process *process = arg;
+    struct process_report *process = arg;
     process->status = mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
     return NULL;
 }
 
-static const char *role_name(const struct process *process)
+static const char *role_name(const struct process_report *process)
 {
-    return process->status != MCOMP_OK ? "unreachable" : copies_role(process->state.role);
+    return process->status != MCOMP_OK ? "unreachable" : copies_role_name(process->state.role);
 }
 
 /** Returns the bytes that process `i` has received while resyncing, as reported by its primary, or 0 if unknown or not resyncing.
  *  `processes` holds (home, second) pairs. */
-static uint64_t resynced_bytes(const struct process *processes, uint32_t i)
+static uint64_t resynced_bytes(const struct process_report *processes, uint32_t i)
 {
-    const struct process *process = &processes[i], *partner = &processes[i ^ 1u];
+    const struct process_report *process = &processes[i], *partner = &processes[i ^ 1u];
     bool filling = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_FILLING;
     return filling && partner->status == MCOMP_OK ? partner->state.filled : 0;
 }
 
 /** Returns a description of the process's problem, or "" if it is healthy. */
-static const char *problem_text(const struct process *process)
+static const char *problem_text(const struct process_report *process)
 {
     return process->status != MCOMP_OK ? process->error.text : process->state.text;
 }
@@ -76,10 +76,10 @@ static const char *problem_text(const struct process *process)
 enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMNS };
 static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"}};
 
-static bool fill_table(struct table *table, const struct process *processes, uint32_t count)
+static bool fill_table(struct table *table, const struct process_report *processes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        const struct process *process = &processes[i];
+        const struct process_report *process = &processes[i];
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
@@ -88,7 +88,7 @@ static bool fill_table(struct table *table, const struct process *processes, uin
         snprintf(row[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%s", i % 2 ? "second" : "home");
         if (resynced_bytes(processes, i) > 0)
             snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s, %" PRIu32 "%%", role_name(process),
-                     copies_percent(&processes[i ^ 1u].state, mcomp_segment_size(process->grid)));
+                     copies_resync_percent(&processes[i ^ 1u].state, mcomp_segment_size(process->grid)));
         else
             snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_name(process));
         row[COLUMN_ROLE].colour = healthy ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
@@ -97,11 +97,11 @@ static bool fill_table(struct table *table, const struct process *processes, uin
     return true;
 }
 
-static json_t *processes_json(const struct process *processes, uint32_t count)
+static json_t *processes_json(const struct process_report *processes, uint32_t count)
 {
     json_t *array = json_array();
     for (uint32_t i = 0; i < count; i++) {
-        const struct process *process = &processes[i];
+        const struct process_report *process = &processes[i];
         json_t *object = json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role", role_name(process),
                                    "address", mcomp_node_address(process->grid, process->node));
         if (resynced_bytes(processes, i) > 0)
@@ -115,7 +115,7 @@ static json_t *processes_json(const struct process *processes, uint32_t count)
     return array;
 }
 
-static enum cli_exit print_processes(const struct cli *cli, struct process *processes, uint32_t count)
+static enum cli_exit print_processes(const struct cli *cli, struct process_report *processes, uint32_t count)
 {
     enum cli_exit code = CLI_DONE;
     if (cli->json) {
@@ -137,20 +137,20 @@ static enum cli_exit print_processes(const struct cli *cli, struct process *proc
 }
 
 /** Returns true if every node has a primary and an in-sync backup. */
-static bool all_in_sync(const struct process *processes, uint32_t count)
+static bool all_in_sync(const struct process_report *processes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i += 2) {
-        const struct process *home = &processes[i], *second = &processes[i + 1];
+        const struct process_report *home = &processes[i], *second = &processes[i + 1];
         if (home->status != MCOMP_OK || second->status != MCOMP_OK)
             return false;
-        const struct process *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second, *backup = primary == home ? second : home;
+        const struct process_report *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second, *backup = primary == home ? second : home;
         if (primary->state.role != MCOMP_COPY_ROLE_PRIMARY || backup->state.role != MCOMP_COPY_ROLE_BACKUP)
             return false;
     }
     return true;
 }
 
-static enum cli_exit poll_and_show(const struct cli *cli, struct process *processes, uint32_t count, uint64_t wait_ns)
+static enum cli_exit poll_and_show(const struct cli *cli, struct process_report *processes, uint32_t count, uint64_t wait_ns)
 {
     uint64_t start_ns = clock_mono_ns();
     run_parallel(query_process, processes, sizeof *processes, count);
@@ -187,11 +187,11 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
             code = cli_fail(cli, &error, false);
     }
     uint32_t count = code == CLI_DONE ? 2 * mcomp_nodes(grid[0]) : 0;
-    struct process *processes = calloc(count + 1, sizeof *processes);
+    struct process_report *processes = calloc(count + 1, sizeof *processes);
     if (!processes)
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     for (uint32_t i = 0; i < count && processes; i++)
-        processes[i] = (struct process){.grid = grid[i % 2], .node = i / 2, .timeout_ms = cli_timeout_ms(cli)};
+        processes[i] = (struct process_report){.grid = grid[i % 2], .node = i / 2, .timeout_ms = cli_timeout_ms(cli)};
     if (code == CLI_DONE)
         code = poll_and_show(cli, processes, count, wait_ns);
     free(processes);
@@ -202,11 +202,11 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
 
 /* ---- turning replication off ---- */
 
-struct teardown {
+struct teardown_state {
     int done;
     bool fatal;                /* The error is permanent, so do not retry. */
     enum mcomp_status status;     /* Status of the last request. */
-    char waits[WAITS_BYTES], last_printed[WAITS_BYTES];
+    char wait_reason[WAIT_REASON_BYTES], last_printed[WAIT_REASON_BYTES];
     struct mcomp_error error;
 };
 
@@ -216,28 +216,28 @@ static bool is_fatal(enum mcomp_status status)
 }
 
 /** Sends one EndCopies request to each unfinished node. Returns the number of nodes still in progress. */
-static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, struct teardown *teardowns, uint32_t count)
+static uint32_t advance_teardown(const struct cli *cli, struct mcomp *grid, struct teardown_state *teardowns, uint32_t count)
 {
     uint32_t left = 0;
     for (uint32_t i = 0; i < count; i++) {
-        struct teardown *teardown = &teardowns[i];
+        struct teardown_state *teardown = &teardowns[i];
         if (teardown->done || teardown->fatal)
             continue;
-        teardown->status = mcomp_node_end_copies(grid, i, &teardown->done, teardown->waits, STEP_TIMEOUT_MS, &teardown->error);
+        teardown->status = mcomp_node_end_copies(grid, i, &teardown->done, teardown->wait_reason, STEP_TIMEOUT_MS, &teardown->error);
         teardown->fatal = is_fatal(teardown->status);
-        const char *now = teardown->status == MCOMP_OK ? teardown->waits : teardown->error.text;
+        const char *now = teardown->status == MCOMP_OK ? teardown->wait_reason : teardown->error.text;
         if (teardown->status == MCOMP_OK && teardown->done && !cli->json)
             printf("node %" PRIu32 " has one copy, at %s\n", i, mcomp_node_address(grid, i));
-        else if (cli->err_terminal && !teardown->fatal && strncmp(teardown->last_printed, now, WAITS_BYTES - 1) != 0)
+        else if (cli->err_terminal && !teardown->fatal && strncmp(teardown->last_printed, now, WAIT_REASON_BYTES - 1) != 0)
             fprintf(stderr, "node %" PRIu32 ": %s\n", i, now);
-        snprintf(teardown->last_printed, WAITS_BYTES, "%s", now);
+        snprintf(teardown->last_printed, WAIT_REASON_BYTES, "%s", now);
         left += !teardown->done && !teardown->fatal;
     }
     fflush(stdout);
     return left;
 }
 
-static json_t *teardowns_json(const struct teardown *teardowns, uint32_t count)
+static json_t *teardowns_json(const struct teardown_state *teardowns, uint32_t count)
 {
     json_t *array = json_array();
     for (uint32_t i = 0; i < count; i++) {
@@ -245,24 +245,24 @@ static json_t *teardowns_json(const struct teardown *teardowns, uint32_t count)
         if (teardowns[i].status != MCOMP_OK)
             json_object_set_new(object, "error", cli_error_json(&teardowns[i].error));
         else if (!teardowns[i].done)
-            json_object_set_new(object, "waits", output_json_text(teardowns[i].waits));
+            json_object_set_new(object, "waits", output_json_text(teardowns[i].wait_reason));
         json_array_append_new(array, object);
     }
     return array;
 }
 
-static enum cli_exit report_teardown(const struct cli *cli, const struct teardown *teardowns, uint32_t count)
+static enum cli_exit report_teardown(const struct cli *cli, const struct teardown_state *teardowns, uint32_t count)
 {
     enum cli_exit code = CLI_DONE;
     for (uint32_t i = 0; i < count; i++) {
-        const struct teardown *teardown = &teardowns[i];
+        const struct teardown_state *teardown = &teardowns[i];
         if (teardown->done)
             continue;
         code = CLI_FAILED;
         if (teardown->status == MCOMP_UNIMPLEMENTED)
             cli_message(cli, "node %" PRIu32 ": its server is of an earlier release, which does not know this command: start it with this one", i);
         else if (teardown->status == MCOMP_OK)
-            cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, teardown->waits);
+            cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, teardown->wait_reason);
         else
             cli_message(cli, "%s", teardown->error.text);
     }
@@ -281,7 +281,7 @@ static enum cli_exit disable_replication(const struct cli *cli)
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
     uint32_t count = mcomp_nodes(grid), timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
-    struct teardown *teardowns = calloc(count, sizeof *teardowns);
+    struct teardown_state *teardowns = calloc(count, sizeof *teardowns);
     uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
     while (teardowns && advance_teardown(cli, grid, teardowns, count) > 0 && clock_mono_ns() < end_ns)
         (void)poll(NULL, 0, STEP_PAUSE_MS);

@@ -53,8 +53,8 @@ struct grid_state {
     struct mcomp *grid;    /* Borrowed. */
     struct node_report *nodes;  /* Owned. */
     uint32_t count, serving, lost, unreachable;
-    uint32_t journals;     /* Lost nodes that can recover from their journal. */
-    uint32_t holder;       /* Node with the newest snapshot, or `count` if there is none. */
+    uint32_t journals;      /* Lost nodes that can recover from their journal. */
+    uint32_t snapshot_node; /* Node with the newest snapshot, or `count` if there is none. */
     uint64_t changed_pages; /* Pages changed on serving nodes since that snapshot. */
     bool is_upper_bound;      /* `changed_pages` is only an upper bound. */
 };
@@ -84,7 +84,7 @@ static void query_nodes(struct grid_state *state)
 {
     uint32_t timeout_ms = cli_timeout_ms(state->cli);
     state->serving = state->lost = state->unreachable = state->journals = 0;
-    state->holder = state->count;
+    state->snapshot_node = state->count;
     for (uint32_t i = 0; i < state->count; i++) {
         struct node_report *node = &state->nodes[i];
         bool responded = query_node(state, i, timeout_ms);
@@ -94,8 +94,8 @@ static void query_nodes(struct grid_state *state)
         state->unreachable += node->health == NODE_UNREACHABLE;
         state->journals += node->health == NODE_LOST && node->recovery.has_journal;
         if (responded && node->recovery.saved_round &&
-            (state->holder == state->count || node->recovery.saved_round > state->nodes[state->holder].recovery.saved_round))
-            state->holder = i;
+            (state->snapshot_node == state->count || node->recovery.saved_round > state->nodes[state->snapshot_node].recovery.saved_round))
+            state->snapshot_node = i;
     }
 }
 
@@ -113,9 +113,9 @@ static bool has_newer_restore(const struct grid_state *state, uint32_t node, uin
 static void count_changes(struct grid_state *state)
 {
     uint64_t k = mcomp_segment_size(state->grid);
-    uint32_t round = state->holder < state->count ? state->nodes[state->holder].recovery.saved_round : 0;
+    uint32_t round = state->snapshot_node < state->count ? state->nodes[state->snapshot_node].recovery.saved_round : 0;
     struct mcomp_error ignored;
-    for (uint32_t i = 0; state->holder < state->count && i < state->count; i++) {
+    for (uint32_t i = 0; state->snapshot_node < state->count && i < state->count; i++) {
         struct mcomp_map_cell cell = {0};
         if (state->nodes[i].health != NODE_SERVING)
             continue;
@@ -174,13 +174,13 @@ static void explain_state(const struct grid_state *state)
         printf("if a machine will not come back, replace it: its nodes can then be recovered, too (see 'Replace a machine' in docs/run/recovery.md)\n");
     if (state->serving)
         printf("%s %s\n", format_nodes(state, NODE_SERVING, list), state->serving > 1 ? "have their data and serve it" : "has its data and serves it");
-    if (state->holder == state->count) {
+    if (state->snapshot_node == state->count) {
         printf("no node has a usable snapshot\n");
         return;
     }
-    uint64_t cut_ns = state->nodes[state->holder].recovery.saved_cut_ns;
+    uint64_t cut_ns = state->nodes[state->snapshot_node].recovery.saved_cut_ns;
     printf("the newest snapshot is from %s, %s ago, on node %" PRIu32 "\n", clock_format_utc(cut_ns, when), units_format_duration(age_ns(cut_ns), age),
-           state->holder);
+           state->snapshot_node);
 }
 
 static void explain_journals(const struct grid_state *state)
@@ -202,7 +202,7 @@ static void explain_choices(const struct grid_state *state)
     printf("\n");
     if (state->journals)
         explain_journals(state);
-    if (state->holder < state->count) {
+    if (state->snapshot_node < state->count) {
         printf("  rewind    all nodes go back to the snapshot, so all data is from one moment.");
         if (state->serving)
             printf(" Newer writes are\n            lost on %s, too: %s%" PRIu64 " page%s, %s", format_nodes(state, NODE_SERVING, serving),
@@ -215,7 +215,7 @@ static void explain_choices(const struct grid_state *state)
     if (state->nodes[state->count - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
                "nodes, the data that they stood for stays as it is.\n", state->count - 1,
-               state->holder < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
+               state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
 
 static json_t *state_json(const struct grid_state *state)
@@ -239,9 +239,9 @@ static json_t *state_json(const struct grid_state *state)
         }
         json_array_append_new(nodes, object);
     }
-    json_t *snapshot = state->holder < state->count ? json_pack("{s:i, s:o, s:o}", "node", (int)state->holder, "cut_utc_ns",
-                                                                output_json_number(state->nodes[state->holder].recovery.saved_cut_ns), "changed_pages",
-                                                                output_json_number(state->changed_pages))
+    json_t *snapshot = state->snapshot_node < state->count ? json_pack("{s:i, s:o, s:o}", "node", (int)state->snapshot_node, "cut_utc_ns",
+                                                                       output_json_number(state->nodes[state->snapshot_node].recovery.saved_cut_ns),
+                                                                       "changed_pages", output_json_number(state->changed_pages))
                                                     : json_null();
     return json_pack("{s:o, s:o}", "nodes", nodes, "snapshot", snapshot);
 }
@@ -327,7 +327,7 @@ static enum cli_exit recover_from_journals(struct grid_state *state)
 static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
 {
     struct mcomp_error error;
-    uint32_t coordinator = state->holder;
+    uint32_t coordinator = state->snapshot_node;
     uint64_t file = 0;
     if (choice == MCOMP_RECOVER_JOURNAL)
         return recover_from_journals(state);

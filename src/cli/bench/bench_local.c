@@ -7,7 +7,7 @@
 #include "mcomp_look.h"
 
 #define DURATION_NS UINT64_C(250000000)
-#define BATCH 1024u /* Reads between clock checks. */
+#define BATCH 1024u /* Number of reads between clock checks. */
 
 /** Returns true if all nodes in the plan's range are local. Reads a byte from each, because locality is known only after connecting. */
 static bool all_are_local(struct mcomp *grid, const struct bench_plan *plan)

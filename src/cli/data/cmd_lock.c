@@ -26,7 +26,7 @@
 #define NAME_BYTES 96u
 
 struct lock_settings {
-    struct arg_place at;
+    struct arg_place location;
     bool shared;
     uint64_t wait_ns;
     uint64_t lease_ns;
@@ -47,7 +47,7 @@ static const struct arg_spec options[] = {
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "PLACE", .kind = ARG_PLACE, .words = "list", .offset = offsetof(struct lock_settings, at),
+    {.name = "PLACE", .kind = ARG_PLACE, .words = "list", .offset = offsetof(struct lock_settings, location),
      .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
 
@@ -74,7 +74,7 @@ static void acquired_cb(void *arg, const struct mcomp_completion *completion)
     struct lock_runner *runner = arg;
     runner->pending = false;
     runner->held = completion->status == MCOMP_OK;
-    runner->replaced = completion->status == MCOMP_NOT_FOUND && runner->settings->at.region;
+    runner->replaced = completion->status == MCOMP_NOT_FOUND && runner->settings->location.region;
     if (completion->status != MCOMP_OK && completion->status != MCOMP_CANCELLED && !runner->replaced)
         runner->failure = cli_fail(runner->cli, completion->error, false);
 }
@@ -93,7 +93,7 @@ static void lost_cb(void *arg, struct mcomp_lock *lock UNUSED)
 /** Kills the command and all its descendants, which must not run without the lock. */
 static void kill_command(struct lock_runner *runner)
 {
-    guard_kill_all();
+    guard_kill_descendants();
     if (runner->child)
         runner->status = SIGKILL;
     runner->child = 0;
@@ -109,7 +109,7 @@ static void handle_signal(struct lock_runner *runner)
             runner->child = 0;
     } else if (number && !runner->child) {
         runner->signal = number;
-    } else if (number && !by_terminal) { /* The terminal signals the command itself. */
+    } else if (number && !by_terminal) { /* Signals from the terminal already reach the command, so forward only the others. */
         (void)kill(runner->child, number);
     }
 }
@@ -168,7 +168,7 @@ static enum cli_exit run_locked(struct lock_runner *runner, char **line)
     while (runner->child)
         wait_for_event(runner);
     if (runner->lost || (code == CLI_DONE && WIFSIGNALED(runner->status)))
-        guard_kill_all(); /* Kill any children that the command left behind. */
+        guard_kill_descendants(); /* Kill any children that the command left behind. */
     if (code != CLI_DONE || runner->lost)
         return code != CLI_DONE ? code : CLI_FAILED;
     return (enum cli_exit)(WIFEXITED(runner->status) ? WEXITSTATUS(runner->status) : SIGNAL_CODE + WTERMSIG(runner->status));
@@ -206,7 +206,7 @@ static enum cli_exit acquire_by_name(struct lock_runner *runner, struct mcomp *g
     struct mcomp_error error;
     enum cli_exit code = acquire_lock(runner, address, until_ns);
     while (runner->replaced && code == CLI_DONE) {
-        if (mcomp_lock_find(grid, settings->at.region, &address, cli_timeout_ms(runner->cli), &error) != MCOMP_OK)
+        if (mcomp_lock_find(grid, settings->location.region, &address, cli_timeout_ms(runner->cli), &error) != MCOMP_OK)
             return cli_fail(runner->cli, &error, false);
         code = acquire_lock(runner, address, until_ns);
     }
@@ -216,8 +216,8 @@ static enum cli_exit acquire_by_name(struct lock_runner *runner, struct mcomp *g
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     struct lock_runner runner = {.cli = cli, .settings = opaque};
-    uint64_t address = runner.settings->at.address;
-    const char *name = runner.settings->at.region;
+    uint64_t address = runner.settings->location.address;
+    const char *name = runner.settings->location.region;
     struct mcomp_error error;
     int exit_code;
     if (!cli->line || !cli->line[0])
@@ -225,7 +225,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     (void)gethostname(runner.name, sizeof runner.name - 24);
     size_t end = strlen(runner.name);
     snprintf(runner.name + end, sizeof runner.name - end, " %ld", (long)getpid());
-    if (!guard_split(&runner.guard, &exit_code))
+    if (!guard_fork_worker(&runner.guard, &exit_code))
         return (enum cli_exit)exit_code;
     if (name && mcomp_lock_find(grid, name, &address, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);

@@ -9,14 +9,15 @@
 #include "cli/place.h"
 #include "mcomp_lock.h"
 
-#define HOLDERS_MAX 1000u /* The most that a node reports. */
+#define HOLDERS_MAX 1000u /* Maximum number of holders that a node reports. */
 
 struct list_settings {
-    struct arg_place at;
+    struct arg_place location;
 };
 
 static const struct arg_spec operands[] = {
-    {.name = "PLACE", .kind = ARG_PLACE, .offset = offsetof(struct list_settings, at), .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
+    {.name = "PLACE", .kind = ARG_PLACE, .offset = offsetof(struct list_settings, location),
+     .help = "name of the lock; or NAME+OFFSET of a region, or an\naddress"},
 };
 
 enum { COLUMN_NAME, COLUMN_HELD, COLUMN_USER, COLUMNS };
@@ -66,7 +67,7 @@ static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     static struct mcomp_lock_holder holders[HOLDERS_MAX];
-    struct arg_place at = ((const struct list_settings *)opaque)->at;
+    struct arg_place at = ((const struct list_settings *)opaque)->location;
     struct mcomp_lock_state state;
     struct mcomp_error error;
     uint64_t length = 8;

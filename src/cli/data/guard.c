@@ -18,7 +18,7 @@
 /* ---- signals ---- */
 
 /** Returns true for signals that are not forwarded: faults of this process, non-terminating signals, and those that cannot be caught. */
-static bool is_unforwarded(int number)
+static bool is_unforwarded_signal(int number)
 {
     static const int unforwarded[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGABRT, SIGSYS, SIGPIPE, SIGWINCH, SIGURG, SIGCONT, SIGKILL, SIGSTOP};
     for (size_t i = 0; i < sizeof unforwarded / sizeof *unforwarded; i++)
@@ -27,7 +27,7 @@ static bool is_unforwarded(int number)
     return false;
 }
 
-static bool is_stop(int number)
+static bool is_stop_signal(int number)
 {
     return number == SIGTSTP || number == SIGTTIN || number == SIGTTOU;
 }
@@ -38,7 +38,7 @@ static void collect_forwarded_signals(sigset_t *set)
     struct sigaction now;
     sigemptyset(set);
     for (int i = 1; i <= SIGRTMAX; i++)
-        if (!is_unforwarded(i) && !is_stop(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
+        if (!is_unforwarded_signal(i) && !is_stop_signal(i) && sigaction(i, NULL, &now) == 0 && now.sa_handler != SIG_IGN)
             sigaddset(set, i);
     sigaddset(set, SIGCHLD);
 }
@@ -47,7 +47,7 @@ static void collect_forwarded_signals(sigset_t *set)
 
 static void kill_and_report(int number)
 {
-    guard_kill_all();
+    guard_kill_descendants();
     fprintf(stderr, "mcomp: the process that held the lock got signal %d: the command was killed\n", number);
 }
 
@@ -75,7 +75,7 @@ static int supervise(pid_t worker, const sigset_t *signals)
     }
 }
 
-bool guard_split(struct guard *guard, int *code)
+bool guard_fork_worker(struct guard *guard, int *code)
 {
     int alive[2];
     sigset_t signals;
@@ -99,7 +99,7 @@ bool guard_split(struct guard *guard, int *code)
     }
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L);
     if (guard->supervisor_fd >= 0)
-        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* Keeps 'pkill mcomp' from matching the worker. */
+        (void)prctl(PR_SET_NAME, "lock-keeper", 0L, 0L, 0L); /* Rename the worker, so that 'pkill mcomp' does not match it. */
     guard->signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
     sigaddset(&signals, SIGTSTP);
     sigaddset(&signals, SIGTTIN);
@@ -168,7 +168,7 @@ static pid_t read_parent_pid(const char *pid)
 }
 
 /** Kills only direct children in each pass. As a subreaper, this process inherits their children, so the loop eventually reaches all descendants. */
-void guard_kill_all(void)
+void guard_kill_descendants(void)
 {
     pid_t self = getpid();
     do {

@@ -21,7 +21,7 @@ struct guard {
 /** Forks the worker. The process must be single-threaded. Returns true in the worker. Returns false in the supervisor once the worker has
  *  exited, with the exit code in *code. If the fork fails, the calling process becomes the worker and `supervisor_fd` is -1. `signal_fd` is
  *  likewise -1 if it cannot be created. */
-bool guard_split(struct guard *guard, int *code);
+bool guard_fork_worker(struct guard *guard, int *code);
 
 /** Returns the next signal sent to the supervisor, SIGCHLD, or 0 if none is pending. Sets *by_terminal if the terminal sent it to the whole
  *  process group. */
@@ -31,7 +31,7 @@ int guard_read_signal(const struct guard *guard, bool *by_terminal);
 int guard_spawn(char **line, pid_t *child);
 
 /** Kills all descendants of this process and waits for them to exit. */
-void guard_kill_all(void);
+void guard_kill_descendants(void);
 
 void guard_close(struct guard *guard);
 

@@ -69,8 +69,8 @@ static void add_parts(struct region_summary *summary, const struct mcomp_region_
         if (!region_part_number(&list[i], base_name) || strcmp(base_name, summary->info.name) != 0)
             continue;
         summary->info.bytes += list[i].bytes;
-        if (part->unread != MCOMP_OK)
-            summary->structure.unread = part->unread;
+        if (part->read_status != MCOMP_OK)
+            summary->structure.read_status = part->read_status;
         summary->structure.entries += part->entries;
         summary->structure.used_bytes += part->used_bytes;
         summary->structure.room_bytes += part->room_bytes;
@@ -111,7 +111,7 @@ static bool fill_row(struct table *table, const struct region_summary *summary)
     snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s", units_format_bytes(info->bytes, text));
     format_node_list(summary, row[COLUMN_NODES].text, TABLE_CELL_BYTES);
     snprintf(row[COLUMN_HOLDS].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
-             info->type[0] ? format_array(info, text) : structure_text(&summary->structure, held));
+             info->type[0] ? format_array(info, text) : structure_format_summary(&summary->structure, held));
     snprintf(row[COLUMN_CREATED].text, TABLE_CELL_BYTES, "%.31s", clock_format_utc(info->created_ns, text));
     return true;
 }
@@ -171,8 +171,8 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
     printf("nodes      %s%s\n", nodes, info->one_node ? ", and never beyond" : "");
     if (info->type[0])
         printf("array      %s\n", format_array(info, text));
-    if (structure->kind != STRUCTURE_NONE || structure->unread != MCOMP_OK)
-        printf("holds      %s\n", structure_text(structure, held));
+    if (structure->kind != STRUCTURE_NONE || structure->read_status != MCOMP_OK)
+        printf("holds      %s\n", structure_format_summary(structure, held));
     if (structure->parts > 1)
         printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts, strchr(info->name, '/') + 1);
     printf("alignment  %" PRIu64 "\n", info->alignment);

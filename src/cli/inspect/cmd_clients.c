@@ -21,7 +21,7 @@ struct clients_settings {
 };
 
 struct end_settings {
-    const char *who;
+    const char *client;
     const char *node;
 };
 
@@ -39,7 +39,7 @@ static const struct arg_spec options[] = {
 static const struct arg_spec end_options[] = {NODE_OPTION(end_settings)};
 
 static const struct arg_spec end_operands[] = {
-    {.name = "WHO", .kind = ARG_TEXT, .offset = offsetof(struct end_settings, who),
+    {.name = "WHO", .kind = ARG_TEXT, .offset = offsetof(struct end_settings, client),
      .help = "a user: ana, admin/bo; or an address: 192.0.2.7,\n192.0.2.7:51234, unix:4711"},
 };
 
@@ -216,22 +216,22 @@ static void *close_node_clients(void *arg)
     return NULL;
 }
 
-static bool is_address(const char *who)
+static bool is_address(const char *client_name)
 {
     struct in6_addr address;
-    return strchr(who, ':') || inet_pton(AF_INET, who, &address) == 1;
+    return strchr(client_name, ':') || inet_pton(AF_INET, client_name, &address) == 1;
 }
 
-/** Normalizes "ana", "user/ana" and "user ana" to "user ana". `user` must have space for `who` plus the prefix "user ". */
-static void normalize_user(const char *who, char *user, size_t size)
+/** Normalizes "ana", "user/ana" and "user ana" to "user ana". `user` must have space for `client` plus the prefix "user ". */
+static void normalize_user(const char *client_name, char *user, size_t size)
 {
-    snprintf(user, size, "%s%s", strpbrk(who, "/ ") ? "" : "user ", who);
+    snprintf(user, size, "%s%s", strpbrk(client_name, "/ ") ? "" : "user ", client_name);
     char *slash = strchr(user, '/');
     if (slash)
         *slash = ' ';
 }
 
-static enum cli_exit print_closed(const struct cli *cli, const struct clients_query *query, uint32_t count, const char *who)
+static enum cli_exit print_closed(const struct cli *cli, const struct clients_query *query, uint32_t count, const char *client_name)
 {
     uint64_t ended = 0;
     json_t *document = json_array();
@@ -247,7 +247,7 @@ static enum cli_exit print_closed(const struct cli *cli, const struct clients_qu
     json_decref(document);
     if (ended > 0)
         printf("%" PRIu64 " connection%s ended\n", ended, ended == 1 ? "" : "s");
-    return ended > 0 ? CLI_DONE : cli_quit(cli, CLI_FAILED, "%s has no connection: see 'mcomp clients'", who);
+    return ended > 0 ? CLI_DONE : cli_quit(cli, CLI_FAILED, "%s has no connection: see 'mcomp clients'", client_name);
 }
 
 static enum cli_exit run_end(const struct cli *cli, struct mcomp *grid, const void *opaque)
@@ -256,18 +256,18 @@ static enum cli_exit run_end(const struct cli *cli, struct mcomp *grid, const vo
     char user[sizeof((struct mcomp_client *)0)->user];
     struct clients_query prototype = {0}, *query;
     uint32_t count;
-    if (!settings->who[0] || strlen(settings->who) + sizeof "user " > sizeof user)
+    if (!settings->client[0] || strlen(settings->client) + sizeof "user " > sizeof user)
         return cli_quit(cli, CLI_USAGE, "WHO is neither a user nor an address: see 'mcomp clients'");
-    normalize_user(settings->who, user, sizeof user);
-    if (is_address(settings->who))
-        prototype.address = settings->who;
+    normalize_user(settings->client, user, sizeof user);
+    if (is_address(settings->client))
+        prototype.address = settings->client;
     else
         prototype.user = user;
     enum cli_exit code = query_nodes(cli, grid, settings->node, close_node_clients, prototype, &query, &count);
     if (code != CLI_DONE)
         return code;
     code = report_errors(cli, query, count);
-    enum cli_exit printed = code == CLI_DONE || cli->json ? print_closed(cli, query, count, settings->who) : CLI_DONE;
+    enum cli_exit printed = code == CLI_DONE || cli->json ? print_closed(cli, query, count, settings->client) : CLI_DONE;
     free_queries(query, count);
     return code == CLI_DONE ? printed : code;
 }

@@ -79,7 +79,7 @@ static void print_text(const struct cli *cli, const struct mcomp *grid, const st
             for (uint32_t at = row; at < row + columns && at < part->count; at++)
                 putchar(heat_letter(heat_of(heat, part->first + at, by)));
             putchar('\n');
-            if (heat_row_names(heat, part, row, columns, names, sizeof names))
+            if (heat_format_row_labels(heat, part, row, columns, names, sizeof names))
                 printf("%*s%s\n", (int)ADDRESS_COLUMNS, "", names);
         }
     }

@@ -150,7 +150,7 @@ static void fill_up(struct table_cell *row, const struct mcomp_node_status *stat
 static void fill_copies(struct table_cell *cell, const struct asked *asked)
 {
     char text[COPIES_TEXT_BYTES];
-    snprintf(cell->text, TABLE_CELL_BYTES, "%s", copies_text(&asked->copy, asked->status.segment_size, text));
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", copies_format_count(&asked->copy, asked->status.segment_size, text));
     cell->colour = asked->copy.copies > 1 ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 

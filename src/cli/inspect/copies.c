@@ -6,18 +6,18 @@
 
 #include "cli/output/output.h"
 
-uint32_t copies_percent(const struct mcomp_copy_state *primary, uint64_t segment_size)
+uint32_t copies_resync_percent(const struct mcomp_copy_state *primary, uint64_t segment_size)
 {
     uint64_t percent = segment_size ? (uint64_t)((double)primary->filled / (double)segment_size * 100) : 0;
-    return percent < 99 ? (uint32_t)percent : 99; /* At 100 % it would already be a backup. */
+    return percent < 99 ? (uint32_t)percent : 99; /* Cap at 99 %, since a complete copy would be reported as a backup. */
 }
 
-const char *copies_text(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES])
+const char *copies_format_count(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES])
 {
     if (state->role == MCOMP_COPY_ROLE_NONE)
         return "-";
     if (state->copies == 1 && state->filled > 0)
-        snprintf(text, COPIES_TEXT_BYTES, "1/2, %" PRIu32 "%% filled", copies_percent(state, segment_size));
+        snprintf(text, COPIES_TEXT_BYTES, "1/2, %" PRIu32 "%% filled", copies_resync_percent(state, segment_size));
     else
         snprintf(text, COPIES_TEXT_BYTES, "%" PRIu32 "/2", state->copies);
     return text;
@@ -33,7 +33,7 @@ const char *copies_address(const struct config *config, uint32_t node, const str
     return state->second ? config->node[node].second_address.text : config->node[node].address.text;
 }
 
-const char *copies_role(enum mcomp_copy_role role)
+const char *copies_role_name(enum mcomp_copy_role role)
 {
     static const char *const names[] = {[MCOMP_COPY_ROLE_NONE] = "none",
                                         [MCOMP_COPY_ROLE_WAITING] = "waiting",
@@ -48,7 +48,7 @@ void copies_add_json(json_t *object, const struct mcomp_copy_state *state)
     if (state->role == MCOMP_COPY_ROLE_NONE)
         return;
     json_object_set_new(object, "copies", json_integer(state->copies));
-    json_object_set_new(object, "copy_role", json_string(copies_role(state->role)));
+    json_object_set_new(object, "copy_role", json_string(copies_role_name(state->role)));
     json_object_set_new(object, "copy_process", json_string(copies_process_name(state)));
     json_object_set_new(object, "copy_filled", output_json_number(state->filled));
     json_object_set_new(object, "copy_text", output_json_text(state->text));

@@ -11,13 +11,13 @@
 #define COPIES_TEXT_BYTES 32u
 
 /** Formats the copy count as "2/2", "1/2", "1/2, 43% filled" during a resync, or "-" if the node is not replicated. */
-const char *copies_text(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES]);
+const char *copies_format_count(const struct mcomp_copy_state *state, uint64_t segment_size, char text[COPIES_TEXT_BYTES]);
 
 /** Returns the resync progress in percent, as reported by the primary. */
-uint32_t copies_percent(const struct mcomp_copy_state *primary, uint64_t segment_size);
+uint32_t copies_resync_percent(const struct mcomp_copy_state *primary, uint64_t segment_size);
 
 /** Returns the name of a role, such as "primary". */
-const char *copies_role(enum mcomp_copy_role role);
+const char *copies_role_name(enum mcomp_copy_role role);
 
 /** Returns "home" or "second", depending on which process reported the state. */
 const char *copies_process_name(const struct mcomp_copy_state *state);

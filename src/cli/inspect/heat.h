@@ -82,7 +82,7 @@ struct heat_span {
 bool heat_region_cells(const struct heat *heat, const struct heat_part *part, const struct mcomp_region_info *region, struct heat_span *span);
 
 /** A line to stand below cells [row, row+columns) of a part: a bar where a region begins, with its name, and where one ends. false: neither happens there. */
-bool heat_row_names(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t room);
+bool heat_format_row_labels(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t room);
 
 /** Write it as a picture: axes, borders of nodes and regions, names, a legend, the scale. Errors: those of the file. */
 MUST_CHECK enum mcomp_status heat_write_png(const struct heat *heat, enum heat_by by, const char *grid_name, const char *path, struct err *err);

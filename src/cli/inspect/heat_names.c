@@ -13,7 +13,7 @@ void heat_load_names(struct heat *heat, struct mcomp *grid, uint32_t timeout_ms)
     size_t count = 0;
     for (uint32_t i = 0; i < heat->part_count; i++) {
         if (heat->parts[i].node == mcomp_nodes(grid) - 1 && !heat->parts[i].known)
-            return; /* The region directory is on this unreachable node. */
+            return; /* The region directory is on an unreachable node, so there are no names. */
     }
     do { /* Retry if regions were added in the meantime. */
         heat->region_count = count;
@@ -66,7 +66,7 @@ static void fit_last_label(char *line, uint32_t columns)
     }
 }
 
-bool heat_row_names(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t size)
+bool heat_format_row_labels(const struct heat *heat, const struct heat_part *part, uint32_t row, uint32_t columns, char *line, size_t size)
 {
     uint32_t end = UINT32_MAX; /* Column just past the previous region. */
     memset(line, 0, size);

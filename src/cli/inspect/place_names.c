@@ -50,7 +50,7 @@ void place_names_close(struct place_names *names)
 
 /* ---- entries within a block ---- */
 
-struct search {
+struct address_search {
     const uint8_t *at; /* The byte to describe, within the block. */
     const struct dict *dict;
     bool found;
@@ -60,7 +60,7 @@ struct search {
 
 static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
 {
-    struct search *search = arg;
+    struct address_search *search = arg;
     char key[64];
     if (search->at < entry->key - DICT_ENTRY_HEADER_BYTES || search->at >= entry->value.data + entry->value.bytes)
         return;
@@ -73,7 +73,7 @@ static void match_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
     snprintf(search->text, search->size, ": %s %s", search->at >= entry->value.data ? "value of" : search->at >= entry->key ? "key" : "entry of", key);
 }
 
-static void match_event(struct search *search, const uint8_t *block)
+static void match_event(struct address_search *search, const uint8_t *block)
 {
     struct events_range run;
     struct event event;
@@ -100,7 +100,7 @@ static bool describe_structure_offset(struct place_names *names, const struct mc
         dict_parse_header(header, region->bytes, &dict, &err) != MCOMP_OK || offset < dict.first || (offset - dict.first) / DICT_BLOCK_BYTES >= dict.used)
         return false;
     uint64_t at = (offset - dict.first) % DICT_BLOCK_BYTES;
-    struct search search = {.at = names->block + at, .dict = &dict, .text = text, .size = size};
+    struct address_search search = {.at = names->block + at, .dict = &dict, .text = text, .size = size};
     if (byte_view_read(names->view, region->address + offset - at, names->block, sizeof names->block, &err) != MCOMP_OK)
         return false;
     if (dict.is_log)

@@ -3,7 +3,7 @@
 
 #include "base/parallel.h"
 
-struct query {
+struct query_job {
     struct node_query *target;
     const struct config *config;
     uint32_t node;
@@ -14,7 +14,7 @@ struct query {
 
 static void *query_node(void *arg)
 {
-    struct query *query = arg;
+    struct query_job *query = arg;
     struct node_query *target = query->target;
     if (target->response)
         return NULL;
@@ -32,12 +32,12 @@ static void *query_node(void *arg)
 void query_each_node(struct node_query *node, const struct config *config, const exchange_request *const *requests,
                    Mcomp__Snapshot__V1__Response__ResultCase result, uint64_t timeout_ns)
 {
-    struct query query[GRID_NODES_MAX];
+    struct query_job query[GRID_NODES_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < config->nodes; i++)
         if (requests[i])
-            query[count++] = (struct query){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
-                                            .timeout_ns = timeout_ns};
+            query[count++] = (struct query_job){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
+                                                .timeout_ns = timeout_ns};
     run_parallel(query_node, query, sizeof *query, count);
 }
 

@@ -70,7 +70,7 @@ static enum cli_exit run_read(const struct cli *cli, const void *opaque)
     enum byte_form form;
     if (!byte_output_choose(cli, settings->hex, settings->raw, &form))
         return CLI_USAGE;
-    const struct snapshot_part part = {.at = settings->at, .length = settings->length};
+    const struct snapshot_part part = {.location = settings->at, .length = settings->length};
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &part, &argument, &reader);
     if (code != CLI_DONE)
         return code;

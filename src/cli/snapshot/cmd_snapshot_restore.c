@@ -220,13 +220,13 @@ static enum cli_exit run_whole(const struct cli *cli, const struct restore_setti
 
 static enum cli_exit run_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
 {
-    const struct snapshot_part wanted = {.at = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true};
+    const struct snapshot_part wanted = {.location = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true};
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
     if (code != CLI_DONE)
         return code;
-    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.at, wanted.length, settings->yes};
+    const struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes};
     code = restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);

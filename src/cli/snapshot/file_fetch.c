@@ -50,7 +50,7 @@ struct fetcher {
 
 /* ---- requests ---- */
 
-static bool wants_all(const struct fetcher *fetcher)
+static bool fetches_whole_grid(const struct fetcher *fetcher)
 {
     return snapshot_ranges_contain(&fetcher->file->ranges, 0, UINT64_MAX);
 }
@@ -69,7 +69,7 @@ static exchange_request *prepare_pull(struct fetcher *fetcher, uint32_t node, bo
     pull->pull_file.header = header;
     pull->pull_file.address = header ? 0 : fetcher->address;
     pull->pull_file.relative = fetcher->is_relative;
-    pull->pull_file.n_range_start = pull->pull_file.n_range_end = wants_all(fetcher) ? 0 : pull->ranges.count;
+    pull->pull_file.n_range_start = pull->pull_file.n_range_end = fetches_whole_grid(fetcher) ? 0 : pull->ranges.count;
     pull->pull_file.range_start = pull->ranges.start;
     pull->pull_file.range_end = pull->ranges.end;
     pull->request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE, &pull->pull_file);
@@ -224,7 +224,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
     return MCOMP_OK;
 }
 
-#define NO_SNAPSHOT "this is not a snapshot of the grid" /* How snapshot processes up to version 0.2 reject a time. */
+#define NO_SNAPSHOT "this is not a snapshot of the grid" /* Error message with which snapshot processes up to version 0.2 reject a point in time. */
 
 /** Sets *err to the reason why a node cannot provide point-in-time data. */
 static enum mcomp_status set_time_error(const struct node_query *node, uint32_t number, struct err *err)
@@ -322,7 +322,7 @@ static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t
 }
 
 /** Fails if a node has an unreadable snapshot that is newer than `best`, which may be NULL. */
-static enum mcomp_status check_newest(const struct fetcher *fetcher, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
+static enum mcomp_status check_no_newer_unreadable(const struct fetcher *fetcher, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
 {
     for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
         const Mcomp__Snapshot__V1__RoundStatus *status = fetcher->node[i].response ? fetcher->node[i].response->round_status : NULL;
@@ -350,7 +350,7 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
         else if (status->newest && snapshot_is_name(status->newest_file, fetcher->config->grid) && (!best || status->newest->round > best->newest->round))
             best = status;
     }
-    enum mcomp_status status = check_newest(fetcher, best, err);
+    enum mcomp_status status = check_no_newer_unreadable(fetcher, best, err);
     if (status == MCOMP_OK && !best)
         status = unreachable ? err_set(err, unreachable->code, "no node that answers has a snapshot: %s", unreachable->text)
                         : err_set(err, MCOMP_NOT_FOUND, "no node has a snapshot: take one with 'mcomp snapshot now'");
@@ -376,7 +376,7 @@ static enum mcomp_status store_chunks(struct fetcher *fetcher, const PullResult 
 }
 
 /** Advances fetcher->address to the next requested address. Returns false if there is none before `end`. */
-static bool skip_unwanted(struct fetcher *fetcher, uint64_t end)
+static bool skip_unrequested_range(struct fetcher *fetcher, uint64_t end)
 {
     fetcher->address = snapshot_ranges_next(&fetcher->file->ranges, fetcher->address);
     return fetcher->address < end;
@@ -396,7 +396,7 @@ static enum mcomp_status pull_batch(struct fetcher *fetcher, uint32_t number, bo
         return status;
     }
     *complete = response->pull->complete;
-    /* A node caches one point in time. If another client has requested a different one since, the node rebuilds ours and the caller retries. */
+    /* Each node caches only one rebuilt point in time. If another client has replaced ours, the node rebuilds it and the caller retries. */
     if (!fetcher->is_time || !response->pull->made_percent)
         status = store_chunks(fetcher, response->pull, err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
@@ -409,7 +409,7 @@ static enum mcomp_status pull_segments(struct fetcher *fetcher, struct progress 
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
         fetcher->address = fetcher->config->segment_size * i;
-        for (bool complete = false; !complete && status == MCOMP_OK && skip_unwanted(fetcher, fetcher->config->segment_size * (i + 1));) {
+        for (bool complete = false; !complete && status == MCOMP_OK && skip_unrequested_range(fetcher, fetcher->config->segment_size * (i + 1));) {
             status = pull_batch(fetcher, i, &complete, err);
             progress_update(progress, snapshot_writer_pages(fetcher->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
         }
@@ -423,7 +423,7 @@ static enum mcomp_status pull_snapshot(struct fetcher *fetcher, struct progress 
     uint32_t at = 0, failures = 0, holders = count_responses(fetcher);
     bool complete = false;
     fetcher->address = 0;
-    while (!complete && skip_unwanted(fetcher, UINT64_MAX)) {
+    while (!complete && skip_unrequested_range(fetcher, UINT64_MAX)) {
         while (!fetcher->node[at].response)
             at = (at + 1) % fetcher->config->nodes;
         if (pull_batch(fetcher, at, &complete, err) == MCOMP_OK) {
@@ -464,7 +464,7 @@ static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
     progress_begin(&progress, "fetch", estimate_bytes(&fetcher->file->ranges, pages), fetcher->cli->err_terminal, clock_mono_ns());
     status = (fetcher->is_time ? pull_segments : pull_snapshot)(fetcher, &progress, err);
     progress_end(&progress);
-    if (status == MCOMP_OK && wants_all(fetcher) && snapshot_writer_pages(fetcher->writer) != pages)
+    if (status == MCOMP_OK && fetches_whole_grid(fetcher) && snapshot_writer_pages(fetcher->writer) != pages)
         status = err_set(err, MCOMP_DATA_LOSS, "%" PRIu64 " pages came, and the file has %" PRIu64, snapshot_writer_pages(fetcher->writer), pages);
     if (status == MCOMP_OK)
         status = snapshot_writer_commit(fetcher->writer, &header, &bytes, err);
@@ -485,7 +485,7 @@ static enum mcomp_status fetch_ranges(struct fetcher *fetcher, const struct snap
         status = write_file(fetcher, err);
         if (status == MCOMP_OK && part)
             status = snapshot_reader_open(&excerpt, temporary.file, err);
-        bool is_complete = status == MCOMP_OK && !(part && snapshot_part_extend(part, excerpt, &file->ranges));
+        bool is_complete = status == MCOMP_OK && !(part && snapshot_part_extend_ranges(part, excerpt, &file->ranges));
         if (is_complete && (file->fd = open(temporary.file, O_RDONLY | O_CLOEXEC)) < 0)
             status = err_sys(err, errno, "%s", temporary.file);
         snapshot_reader_close(excerpt);
@@ -504,7 +504,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
     enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
     snapshot_name_time(fetcher->name, requested_ns);
     if (part)
-        snapshot_part_start(part, config_grid_bytes(fetcher->config), &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, config_grid_bytes(fetcher->config), &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0) {
         status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
@@ -531,7 +531,7 @@ static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *nam
         status = find_file(fetcher, err);
     memcpy(fetcher->file->name, fetcher->name, sizeof fetcher->name);
     if (status == MCOMP_OK && part)
-        snapshot_part_start(part, first_header(fetcher)->segment_size * first_header(fetcher)->nodes, &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, first_header(fetcher)->segment_size * first_header(fetcher)->nodes, &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0)
         status = fetch_ranges(fetcher, part, err);
     return status;

@@ -114,7 +114,7 @@ static uint64_t consume_unit(const char **at)
         {"w week weeks", 7 * NS_PER_S * DAY_S},
     };
     skip_blanks(at);
-    if (**at == 'M' && strspn(*at, LETTERS) == 1) /* Ambiguous, because other tools use M for months. */
+    if (**at == 'M' && strspn(*at, LETTERS) == 1) /* Reject a lone "M": it is ambiguous, because other tools use it for months. */
         return 0;
     for (size_t i = 0; i < sizeof units / sizeof *units; i++)
         if (consume_word(at, units[i].names))

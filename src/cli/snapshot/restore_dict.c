@@ -20,14 +20,14 @@
 #define DICT_BYTES_MIN (UINT64_C(1) << 20) /* Smallest size that mcomp_dict_open() accepts. */
 
 /** Fingerprint of a dictionary entry, used to compare the snapshot with the live dictionary. */
-struct item {
+struct fingerprint {
     uint64_t key;   /* Hash of the key. */
     uint64_t value; /* Hash of the value. For a rate limiter, milliseconds until its full quota is available again. */
     bool is_limit;
 };
 
-struct items {
-    struct item *item; /* Owned. Sorted by key once the list is complete. */
+struct fingerprint_list {
+    struct fingerprint *item; /* Owned. Sorted by key once the list is complete. */
     size_t count, capacity;
     bool out_of_memory; /* An allocation failed. */
 };
@@ -43,31 +43,31 @@ struct dict_restore {
     const struct cli *cli;
     const struct restore_part *part;
     const char *name;
-    struct old_region *old_regions; /* Owned. */
+    struct old_region *old_regions;          /* Owned. */
     uint32_t old_count;
-    const struct old_region *at;    /* The region being read. */
-    struct live_region live;        /* First region of the live dictionary with this name. */
-    bool was_dropped;               /* Dropped since the snapshot. A client may have created another with the same name. */
-    struct mcomp_dict *dict;        /* The live dictionary with this name, or NULL. */
-    struct mcomp_dict *staging;     /* The replacement that is about to take over the name, or NULL. */
+    const struct old_region *current_region; /* The region being read. */
+    struct live_region live;                 /* First region of the live dictionary with this name. */
+    bool was_dropped;                        /* Dropped since the snapshot. A client may have created another with the same name. */
+    struct mcomp_dict *dict;                 /* The live dictionary with this name, or NULL. */
+    struct mcomp_dict *staging;              /* The replacement that is about to take over the name, or NULL. */
     struct entry_sender *sender;
-    struct items old, present;        /* Snapshot and live entries. `old` excludes rate limiters. */
-    uint64_t stores, removes;         /* Number of updates needed. */
-    uint64_t old_limits, live_limits; /* Number of rate limiter entries. */
-    uint64_t discarded;               /* Newer entries that were dropped along with their dictionary. */
-    struct mcomp_error limit_error;   /* First error from restoring a rate limiter. Its status is 0 if there was none. */
-    uint64_t number;                  /* Sequence number of the last update sent. */
-    struct arena arena;               /* Holds the current entry's value if it is a long value. */
-    struct err err;                   /* Set if a value in the snapshot cannot be read. */
+    struct fingerprint_list old_entries, live_entries; /* Snapshot and live entries. `old_entries` excludes rate limiters. */
+    uint64_t stores, removes;                          /* Number of updates needed. */
+    uint64_t old_limits, live_limits;                  /* Number of rate limiter entries. */
+    uint64_t discarded;                                /* Newer entries that were dropped along with their dictionary. */
+    struct mcomp_error limit_error;                    /* First error from restoring a rate limiter. Its status is 0 if there was none. */
+    uint64_t number;                                   /* Sequence number of the last update sent. */
+    struct arena arena;                                /* Holds the current entry's value if it is a long value. */
+    struct err err;                                    /* Set if a value in the snapshot cannot be read. */
 };
 
 /* ---- fingerprint lists ---- */
 
-static void add_item(struct items *items, struct item item)
+static void add_fingerprint(struct fingerprint_list *items, struct fingerprint item)
 {
     if (items->count == items->capacity) {
         size_t capacity = items->capacity ? 2 * items->capacity : 1024;
-        struct item *larger = realloc(items->item, capacity * sizeof *larger);
+        struct fingerprint *larger = realloc(items->item, capacity * sizeof *larger);
         items->out_of_memory |= !larger;
         if (!larger)
             return;
@@ -79,19 +79,19 @@ static void add_item(struct items *items, struct item item)
 
 static int compare_keys(const void *left, const void *right)
 {
-    const struct item *a = left, *b = right;
+    const struct fingerprint *a = left, *b = right;
     return a->key < b->key ? -1 : a->key > b->key;
 }
 
-static void sort_items(struct items *items)
+static void sort_fingerprints(struct fingerprint_list *items)
 {
     if (items->count > 1)
         qsort(items->item, items->count, sizeof *items->item, compare_keys);
 }
 
-static const struct item *find_item(const struct items *items, uint64_t key)
+static const struct fingerprint *find_fingerprint(const struct fingerprint_list *items, uint64_t key)
 {
-    const struct item probe = {.key = key};
+    const struct fingerprint probe = {.key = key};
     return items->count ? bsearch(&probe, items->item, items->count, sizeof probe, compare_keys) : NULL;
 }
 
@@ -115,10 +115,10 @@ static void consume_quota(struct dict_restore *restore, struct mcomp_dict *dict,
         restore->limit_error = error;
 }
 
-/** Drains a token bucket so that it refills in entry->left_ms, unless its live state (`present`, may be NULL) takes longer already. */
-static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, const struct item *present)
+/** Drains a token bucket so that it refills in entry->left_ms, unless its live state (`live_entries`, may be NULL) takes longer already. */
+static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict, const struct mcomp_dict_entry *entry, const struct fingerprint *live)
 {
-    uint64_t used_ms = present && present->is_limit ? present->value : 0;
+    uint64_t used_ms = live && live->is_limit ? live->value : 0;
     if (entry->left_ms <= used_ms)
         return;
     uint64_t share_ms = entry->left_ms - used_ms, shares = entry->left_ms / share_ms + 1; /* The period must cover both shares. */
@@ -128,22 +128,23 @@ static void restore_bucket(struct dict_restore *restore, struct mcomp_dict *dict
 
 /** Adds the calls recorded in a sliding window (core/structures/limiter.h) to the key's live state. They are timestamped now, so they may
  *  expire late but never early. */
-static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
+static void restore_window(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct fingerprint *live)
 {
     const uint8_t *end = state->data + state->bytes;
     uint64_t calls = 0, period_ms = (le64_get(state->data) - le64_get(end - DICT_WINDOW_RECORD_BYTES)) / 1000u;
     for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end; record += DICT_WINDOW_RECORD_BYTES)
         calls += le32_get(record + sizeof(uint64_t));
-    const struct mcomp_limit limit = {.count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = present ? period_ms : entry->left_ms};
+    const struct mcomp_limit limit = {.count = (uint32_t)calls, .most = UINT32_MAX, .period_ms = live ? period_ms : entry->left_ms};
     consume_quota(restore, restore->dict, entry, true, limit);
 }
 
-static void restore_limit(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state, const struct item *present)
+static void restore_rate_limiter(struct dict_restore *restore, const struct mcomp_dict_entry *entry, const struct dict_value *state,
+                                 const struct fingerprint *live)
 {
     if (state->bytes >= DICT_NUMBER_BYTES + DICT_WINDOW_RECORD_BYTES)
-        restore_window(restore, entry, state, present);
+        restore_window(restore, entry, state, live);
     else
-        restore_bucket(restore, restore->dict, entry, present);
+        restore_bucket(restore, restore->dict, entry, live);
 }
 
 /* ---- the dictionary in the snapshot ---- */
@@ -158,10 +159,10 @@ static uint64_t region_now_ms(const struct old_region *region)
 /** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err and returns false. */
 static bool convert_entry(struct dict_restore *restore, const struct dict_entry *old, uint64_t now_ms, struct mcomp_dict_entry *entry)
 {
-    const struct past past = {.read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
+    const struct snapshot_view view = {.read = snapshot_view_read, .source = restore->part->reader, .arena = &restore->arena, .err = &restore->err};
     struct dict_value value;
     arena_reset(&restore->arena);
-    if (restore->err.code != MCOMP_OK || !snapshot_view_value(&past, restore->at->info.address, &restore->at->dict, old, &value))
+    if (restore->err.code != MCOMP_OK || !snapshot_view_value(&view, restore->current_region->info.address, &restore->current_region->dict, old, &value))
         return false;
     *entry = (struct mcomp_dict_entry){.key = old->key, .key_bytes = old->key_bytes, .left_ms = old->expiry_ms > now_ms ? old->expiry_ms - now_ms : 0};
     entry->value.type = (enum mcomp_value_type)value.type; /* Both enums use the same values. */
@@ -179,14 +180,14 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
 /** Calls `visit` for each unexpired entry in the region restore->at. */
 static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_entry_visitor *visit)
 {
-    const struct dict *dict = &restore->at->dict;
+    const struct dict *dict = &restore->current_region->dict;
     enum cli_exit code = CLI_DONE;
     struct err err;
     for (uint32_t i = 0; i < dict->used && code == CLI_DONE; i++) {
-        uint64_t address = restore->at->info.address + dict_block_offset(dict, i);
+        uint64_t address = restore->current_region->info.address + dict_block_offset(dict, i);
         if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
-        else if (dict_for_each(dict, block, region_now_ms(restore->at), visit, restore) != DICT_DONE)
+        else if (dict_for_each(dict, block, region_now_ms(restore->current_region), visit, restore) != DICT_DONE)
             code = cli_quit(cli, CLI_FAILED, "dictionary %s is damaged in the snapshot, at 0x%" PRIx64 ": take an earlier time", restore->name, address);
         else if (restore->err.code != MCOMP_OK)
             code = cli_fail_err(cli, &restore->err);
@@ -200,16 +201,16 @@ static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restor
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     enum cli_exit code = block ? CLI_DONE : cli_quit(cli, CLI_FAILED, "out of memory");
     for (uint32_t i = 0; i < restore->old_count && code == CLI_DONE; i++) {
-        restore->at = &restore->old_regions[i];
+        restore->current_region = &restore->old_regions[i];
         code = visit_region(cli, restore, block, visit);
     }
     free(block);
     return code;
 }
 
-static bool needs_store(const struct dict_restore *restore, const struct item *present, const struct mcomp_dict_entry *entry, const struct dict_entry *old)
+static bool needs_store(const struct dict_restore *restore, const struct fingerprint *live, const struct mcomp_dict_entry *entry, const struct dict_entry *old)
 {
-    return !present || (!present->is_limit && present->value != value_hash(restore, &entry->value, old->expiry_ms != 0));
+    return !live || (!live->is_limit && live->value != value_hash(restore, &entry->value, old->expiry_ms != 0));
 }
 
 static void index_old_entry(void *arg, uint64_t hash, const struct dict_entry *old)
@@ -218,28 +219,28 @@ static void index_old_entry(void *arg, uint64_t hash, const struct dict_entry *o
     struct mcomp_dict_entry entry;
     if (!convert_entry(restore, old, 0, &entry))
         return;
-    const struct item *present = find_item(&restore->present, hash);
+    const struct fingerprint *live = find_fingerprint(&restore->live_entries, hash);
     if (old->value.type == DICT_LIMIT) {
         restore->old_limits++;
         return;
     }
-    add_item(&restore->old, (struct item){.key = hash});
-    restore->stores += needs_store(restore, present, &entry, old);
+    add_fingerprint(&restore->old_entries, (struct fingerprint){.key = hash});
+    restore->stores += needs_store(restore, live, &entry, old);
 }
 
 static void send_old_entry(void *arg, uint64_t hash, const struct dict_entry *old)
 {
     struct dict_restore *restore = arg;
     struct mcomp_dict_entry entry;
-    if (!convert_entry(restore, old, region_now_ms(restore->at), &entry))
+    if (!convert_entry(restore, old, region_now_ms(restore->current_region), &entry))
         return;
-    const struct item *present = find_item(&restore->present, hash);
+    const struct fingerprint *live = find_fingerprint(&restore->live_entries, hash);
     if (old->expiry_ms != 0 && entry.left_ms == 0) /* The entry has expired since it was listed. */
         return;
     if (old->value.type == DICT_LIMIT && restore->was_dropped)
-        restore_limit(restore, &entry, &old->value, present);
-    else if (old->value.type != DICT_LIMIT && needs_store(restore, present, &entry, old))
-        restore->old.out_of_memory |= !entry_sender_put(restore->sender, &entry, ++restore->number);
+        restore_rate_limiter(restore, &entry, &old->value, live);
+    else if (old->value.type != DICT_LIMIT && needs_store(restore, live, &entry, old))
+        restore->old_entries.out_of_memory |= !entry_sender_put(restore->sender, &entry, ++restore->number);
 }
 
 /* ---- the live dictionary ---- */
@@ -249,28 +250,29 @@ static int index_live_entry(void *arg, const struct mcomp_dict_entry *entry)
     struct dict_restore *restore = arg;
     bool is_limit = entry->value.type == MCOMP_VALUE_LIMIT;
     uint64_t value = is_limit ? entry->left_ms : value_hash(restore, &entry->value, entry->left_ms != 0);
-    add_item(&restore->present, (struct item){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
+    add_fingerprint(&restore->live_entries, (struct fingerprint){dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes), value, is_limit});
     restore->live_limits += is_limit;
-    return restore->present.out_of_memory;
+    return restore->live_entries.out_of_memory;
 }
 
 static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_restore *restore = arg;
     const struct mcomp_dict_entry removal = {.key = entry->key, .key_bytes = entry->key_bytes};
-    if (entry->value.type != MCOMP_VALUE_LIMIT && !find_item(&restore->old, dict_hash(&restore->old_regions->dict, entry->key, entry->key_bytes)))
-        restore->old.out_of_memory |= !entry_sender_put(restore->sender, &removal, ++restore->number);
-    return restore->old.out_of_memory;
+    if (entry->value.type != MCOMP_VALUE_LIMIT && !find_fingerprint(&restore->old_entries, dict_hash(&restore->old_regions->dict, entry->key,
+                                                                                                     entry->key_bytes)))
+        restore->old_entries.out_of_memory |= !entry_sender_put(restore->sender, &removal, ++restore->number);
+    return restore->old_entries.out_of_memory;
 }
 
-static enum cli_exit scan_live(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
+static enum cli_exit scan_live_dict(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
 {
     struct mcomp_error error;
     return mcomp_dict_scan(restore->dict, false, visitor, restore, cli_timeout_ms(cli), &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
 /** Opens the live dictionary with this name, if there is one. */
-static enum cli_exit open_live(const struct cli *cli, struct dict_restore *restore)
+static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *restore)
 {
     struct mcomp_error error;
     mcomp_dict_close(restore->dict);
@@ -286,7 +288,7 @@ static enum cli_exit open_live(const struct cli *cli, struct dict_restore *resto
 /* ---- recreating a dropped dictionary ---- */
 
 /** Returns the kind, size and node count of the dictionary in the snapshot. */
-static struct mcomp_dict_options old_options(const struct dict_restore *restore)
+static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore *restore)
 {
     uint32_t nodes = mcomp_nodes(restore->part->grid);
     struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .nodes = restore->old_count < nodes ? restore->old_count : nodes};
@@ -300,7 +302,7 @@ static struct mcomp_dict_options old_options(const struct dict_restore *restore)
  *  limiters is kept, because their state cannot be copied exactly. */
 static bool needs_new_dict(const struct dict_restore *restore)
 {
-    const struct mcomp_dict_options old = old_options(restore);
+    const struct mcomp_dict_options old = snapshot_dict_options(restore);
     const struct live_region *live = &restore->live;
     if (!restore->dict || !restore->was_dropped)
         return !restore->dict;
@@ -308,7 +310,7 @@ static bool needs_new_dict(const struct dict_restore *restore)
     return live->dict.cache != old.cache || (is_smaller && !live->dict.has_windows);
 }
 
-static int copy_limit(void *arg, const struct mcomp_dict_entry *entry)
+static int copy_rate_limiter(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_restore *restore = arg;
     if (entry->value.type == MCOMP_VALUE_LIMIT)
@@ -324,7 +326,7 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     struct mcomp_error error;
     int has_retired;
     restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.id);
-    enum cli_exit code = restore->dict ? scan_live(cli, restore, copy_limit) : CLI_DONE;
+    enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, copy_rate_limiter) : CLI_DONE;
     if (code == CLI_DONE && region_replace(grid, restore->old_regions->info.name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code != CLI_DONE) {
@@ -336,25 +338,26 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
         return cli_fail(cli, &error, false);
     }
     size_t limits = 0;
-    for (size_t i = 0; i < restore->present.count; i++)
-        if (restore->present.item[i].is_limit)
-            restore->present.item[limits++] = restore->present.item[i];
-    restore->present.count = limits;
+    for (size_t i = 0; i < restore->live_entries.count; i++)
+        if (restore->live_entries.item[i].is_limit)
+            restore->live_entries.item[limits++] = restore->live_entries.item[i];
+    restore->live_entries.count = limits;
     restore->discarded = restore->removes;
-    return open_live(cli, restore);
+    return open_live_dict(cli, restore);
 }
 
 /** Creates an empty dictionary like the dropped one. It is renamed last, because running clients create a default dictionary whenever the
  *  name is unused. */
 static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *restore)
 {
-    const struct mcomp_dict_options options = old_options(restore);
+    const struct mcomp_dict_options options = snapshot_dict_options(restore);
     char staging[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error, ignored;
     restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.id);
     if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging, cli_timeout_ms(cli), &error) == MCOMP_OK)
         return switch_to_staging(cli, restore, staging);
-    (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored); /* Some of its parts may exist. */
+    /* Clean up: some parts of the staging dictionary may have been created. */
+    (void)!mcomp_region_drop(restore->part->grid, staging, cli_timeout_ms(cli), &ignored);
     if (error.status != MCOMP_RESOURCE_EXHAUSTED || !restore->dict)
         return cli_fail(cli, &error, false);
     if (restore->live.dict.cache != options.cache) {
@@ -371,14 +374,14 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
 /** Compares the snapshot with the live dictionary, and counts the updates needed. */
 static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *restore)
 {
-    enum cli_exit code = restore->dict ? scan_live(cli, restore, index_live_entry) : CLI_DONE;
-    sort_items(&restore->present);
+    enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, index_live_entry) : CLI_DONE;
+    sort_fingerprints(&restore->live_entries);
     if (code == CLI_DONE)
         code = visit_old_entries(cli, restore, index_old_entry);
-    sort_items(&restore->old);
-    for (size_t i = 0; i < restore->present.count; i++)
-        restore->removes += !restore->present.item[i].is_limit && !find_item(&restore->old, restore->present.item[i].key);
-    if (code == CLI_DONE && (restore->old.out_of_memory || restore->present.out_of_memory))
+    sort_fingerprints(&restore->old_entries);
+    for (size_t i = 0; i < restore->live_entries.count; i++)
+        restore->removes += !restore->live_entries.item[i].is_limit && !find_fingerprint(&restore->old_entries, restore->live_entries.item[i].key);
+    if (code == CLI_DONE && (restore->old_entries.out_of_memory || restore->live_entries.out_of_memory))
         code = cli_quit(cli, CLI_FAILED, "out of memory");
     return code;
 }
@@ -389,7 +392,7 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
     struct mcomp_error error;
     if (entry_sender_open(&restore->sender, cli, restore->part->grid, restore->dict, MCOMP_PUT_ALWAYS, &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    enum cli_exit code = scan_live(cli, restore, remove_if_new);
+    enum cli_exit code = scan_live_dict(cli, restore, remove_if_new);
     entry_sender_finish(restore->sender);
     if (code == CLI_DONE)
         code = visit_old_entries(cli, restore, send_old_entry);
@@ -402,7 +405,7 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
                  cause->status == MCOMP_RESOURCE_EXHAUSTED ? "drop a region to make space, and " : "");
         return cli_fail(cli, &error, false);
     }
-    return code == CLI_DONE && restore->old.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
+    return code == CLI_DONE && restore->old_entries.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
 }
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)
@@ -410,7 +413,7 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
     const struct entry_sender_stats *sent = entry_sender_result(restore->sender);
     uint64_t cut_utc_ns = snapshot_reader_header(restore->part->reader)->cut_utc_ns;
     char when[SNAPSHOT_TIME_BYTES];
-    uint64_t entries = restore->old.count + restore->old_limits, removed = sent->removed + restore->discarded;
+    uint64_t entries = restore->old_entries.count + restore->old_limits, removed = sent->removed + restore->discarded;
     if (restore->was_dropped && restore->old_limits)
         cli_message(cli, "%" PRIu64 " entries of limiters were restored", restore->old_limits);
     else if (restore->live_limits)
@@ -428,7 +431,7 @@ static enum cli_exit report(const struct cli *cli, const struct dict_restore *re
 static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
 {
     char when[SNAPSHOT_TIME_BYTES];
-    enum cli_exit code = open_live(cli, restore);
+    enum cli_exit code = open_live_dict(cli, restore);
     restore->was_dropped = !restore->dict || restore->live.dict.id != restore->old_regions->dict.id;
     if (code == CLI_DONE)
         code = plan_updates(cli, restore);
@@ -482,7 +485,7 @@ enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *par
 {
     struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1};
     struct err err;
-    if (strchr(part->at.region, '+') || part->length != ARG_ALL)
+    if (strchr(part->location.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE, "a dictionary goes back as a whole: leave out the offset and the length");
     arena_init(&restore.arena);
     enum cli_exit code = find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
@@ -491,7 +494,7 @@ enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *par
     mcomp_dict_close(restore.dict);
     mcomp_dict_close(restore.staging);
     free(restore.old_regions);
-    free(restore.old.item);
-    free(restore.present.item);
+    free(restore.old_entries.item);
+    free(restore.live_entries.item);
     return code;
 }

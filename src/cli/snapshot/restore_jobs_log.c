@@ -25,7 +25,7 @@
 #include "mcomp_txn.h"
 
 /* Offsets into an unused area of the successor's first page. */
-#define SAVED_HEADER_AT 2048u                        /* The successor's header, once it is retired. */
+#define SAVED_HEADER_AT 2048u                        /* Where the successor's header is saved when it is retired. */
 #define MOVED_AT (SAVED_HEADER_AT + DICT_HEADER_BYTES) /* 64-bit number of the last job or entry moved. */
 
 #define CATCH_UP_ROUNDS 8u
@@ -49,7 +49,7 @@ struct successor {
     uint64_t moved; /* Copy of the value at MOVED_AT. */
     struct arena arena;
     struct err err;
-    struct past past;
+    struct snapshot_view past;
     Mcomp__V1__Part part;
 };
 
@@ -201,14 +201,15 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
     uint8_t page[MOVED_AT + sizeof(uint64_t)];
     struct successor successor = {.restore = restore, .info = info, .part = MCOMP__V1__PART__INIT};
     enum cli_exit code = check_status(restore, mcomp_read(restore->part->grid, info->address, page, sizeof page, timeout_ms(restore), &restore->error));
-    if (code != CLI_DONE || memcmp(page + header_at, zeros, sizeof zeros) == 0) /* No client has used it yet. */
+    /* No client has initialized the successor yet, so there is nothing to move. */
+    if (code != CLI_DONE || memcmp(page + header_at, zeros, sizeof zeros) == 0)
         return code;
     memcpy(successor.header, page + header_at, sizeof successor.header);
     memcpy(&successor.moved, page + MOVED_AT, sizeof successor.moved);
     successor.part.address = info->address;
     successor.part.length = info->bytes;
-    successor.past = (struct past){.read = read_successor, .source = &successor, .arena = &successor.arena, .now_us = clock_utc_ns() / 1000u,
-                                   .err = &successor.err};
+    successor.past = (struct snapshot_view){.read = read_successor, .source = &successor, .arena = &successor.arena, .now_us = clock_utc_ns() / 1000u,
+                                            .err = &successor.err};
     arena_init(&successor.arena);
     code = (restore->is_log ? move_entries : move_jobs)(&successor, target + strlen(restore->prefix));
     arena_close(&successor.arena);
@@ -217,7 +218,7 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
 
 /** Moves a log's entries to the staging region while clients are still appending to the successor. This leaves few to move after the
  *  switch, when newer entries can overtake them. */
-static enum cli_exit catch_up(struct restore *restore, const struct mcomp_region_info *info)
+static enum cli_exit copy_successor_entries(struct restore *restore, const struct mcomp_region_info *info)
 {
     enum cli_exit code = CLI_DONE;
     uint64_t before = UINT64_MAX;
@@ -256,14 +257,15 @@ static enum mcomp_status hide_header(struct restore *restore, uint64_t address, 
     return result.outcome == MCOMP_TXN_COMPARE_FAILED ? MCOMP_OK : status;
 }
 
-static enum cli_exit absorb_successor(struct restore *restore)
+static enum cli_exit merge_successor(struct restore *restore)
 {
     struct mcomp *grid = restore->part->grid;
     struct live_region retired;
     enum cli_exit code = restore_find_live(restore->cli, grid, restore->retired, &retired);
     if (code != CLI_DONE || !retired.exists)
         return code;
-    code = check_status(restore, region_drain(grid, &retired.info, timeout_ms(restore), &restore->error)); /* A client may be about to initialize it. */
+    /* Wait for requests in flight, since a client may be about to initialize the successor. */
+    code = check_status(restore, region_drain(grid, &retired.info, timeout_ms(restore), &restore->error));
     for (bool done = false; code == CLI_DONE && !done;)
         code = check_status(restore, hide_header(restore, retired.info.address, &done));
     if (code == CLI_DONE)
@@ -348,7 +350,7 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
         code = check_status(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_ms(restore),
                                                  &restore->error));
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
-        code = catch_up(restore, &live.info);
+        code = copy_successor_entries(restore, &live.info);
     if (code == CLI_DONE)
         code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired, &has_retired, timeout_ms(restore),
                                                     &restore->error));
@@ -411,6 +413,6 @@ enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part 
             code = install_region(&restore, header);
     }
     if (code == CLI_DONE)
-        code = absorb_successor(&restore);
+        code = merge_successor(&restore);
     return code == CLI_DONE ? report(&restore) : code;
 }

@@ -65,7 +65,7 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
 {
     bool dropped = false;
     enum cli_exit code = info ? check_live_region(cli, part, info, &dropped) : CLI_DONE;
-    *to = part->at;
+    *to = part->location;
     if (code != CLI_DONE || (dropped && !confirmed))
         return code;
     if (dropped)
@@ -78,7 +78,7 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
 /** Restores raw bytes. `info` is the region in the snapshot, or NULL for an address range. */
 static enum cli_exit restore_bytes(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *info)
 {
-    struct arg_place from = part->at, to;
+    struct arg_place from = part->location, to;
     uint64_t length = part->length;
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], what[MCOMP_REGION_NAME_BYTES + 32] = "of the grid";
     enum cli_exit code = place_resolve_in_snapshot(cli, part->reader, &from, &length);
@@ -118,7 +118,7 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     uint8_t bytes[DICT_HEADER_BYTES] = {0};
     struct dict header;
     struct err err;
-    if (strchr(part->at.region, '+') || part->length != ARG_ALL)
+    if (strchr(part->location.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE, "a queue or a log goes back as a whole: leave out the offset and the length");
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes, bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
@@ -133,9 +133,9 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region_info info;
     struct err err;
-    if (!part->at.region)
+    if (!part->location.region)
         return restore_bytes(cli, part, NULL);
-    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->location.region, "+"), part->location.region);
     if (place_find_snapshot_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (region_part_number(&info, base_name))

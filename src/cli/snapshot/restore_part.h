@@ -11,7 +11,7 @@ struct restore_part {
     struct snapshot_reader *reader; /* Borrowed. */
     const char *name;               /* Display name of the snapshot. */
     const char *argument;           /* The snapshot argument as given: a path, "newest" or @TIME. */
-    struct arg_place at;
+    struct arg_place location;
     uint64_t length;                /* ARG_ALL means up to the end of the region or grid. */
     bool yes;                       /* Skip the confirmation prompt. */
 };

@@ -15,17 +15,17 @@ struct lookup {
 };
 
 /** Adds the range of `length` bytes at `offset` within [base, base + size). Does nothing if it does not fit. */
-static void add_within(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset, uint64_t length)
+static void add_range_if_inside(struct snapshot_ranges *ranges, uint64_t base, uint64_t size, uint64_t offset, uint64_t length)
 {
     if (offset < size && (length == ARG_ALL || length <= size - offset))
         snapshot_ranges_add(ranges, base + offset, base + (length == ARG_ALL ? size : offset + length));
 }
 
-void snapshot_part_start(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges)
+void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges)
 {
     ranges->count = 0;
-    if (!part->at.region)
-        add_within(ranges, 0, grid_bytes, part->at.address, part->length);
+    if (!part->location.region)
+        add_range_if_inside(ranges, 0, grid_bytes, part->location.address, part->length);
     if (ranges->count == 0)
         snapshot_ranges_add(ranges, grid_bytes > DIRECTORY_BYTES ? grid_bytes - DIRECTORY_BYTES : 0, grid_bytes);
 }
@@ -42,26 +42,26 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
 static void add_regions(const struct snapshot_part *part, const struct region_directory *directory, struct snapshot_ranges *needed)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
-    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->at.region, "+"), part->at.region);
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(part->location.region, "+"), part->location.region);
     for (size_t i = 0; i < directory->count; i++) {
         const struct mcomp_region_info *info = &directory->entries[i].info;
         if (directory->entries[i].state != REGION_IN_USE)
             continue;
         if (strcmp(info->name, name) == 0)
-            add_within(needed, info->address, info->bytes, part->at.address, part->length);
+            add_range_if_inside(needed, info->address, info->bytes, part->location.address, part->length);
         else if (part->whole_structure && region_part_number(info, base_name) && strcmp(base_name, name) == 0)
-            add_within(needed, info->address, info->bytes, 0, ARG_ALL);
+            add_range_if_inside(needed, info->address, info->bytes, 0, ARG_ALL);
     }
 }
 
-bool snapshot_part_extend(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges)
+bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges)
 {
     struct lookup lookup = {.excerpt = excerpt, .fetched = ranges};
     const struct region_source source = {.grid_bytes = snapshot_reader_grid_bytes(excerpt), .segment_bytes = snapshot_reader_header(excerpt)->segment_size,
                                          .atomic_bytes = UINT64_MAX, .read = read_directory, .self = &lookup};
     struct region_directory directory;
     struct err ignored;
-    if (part->at.region && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
+    if (part->location.region && region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
         add_regions(part, &directory, &lookup.needed);
         region_directory_free(&directory);
     }

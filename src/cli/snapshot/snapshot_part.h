@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Works out which addresses of a snapshot a command needs, so that only those are fetched from the nodes. */
+/** Determines which addresses of a snapshot a command needs, so that only those are fetched from the nodes. */
 #ifndef CLI_SNAPSHOT_SNAPSHOT_PART_H
 #define CLI_SNAPSHOT_SNAPSHOT_PART_H
 
@@ -8,16 +8,16 @@
 
 /** An address range or part of a region, as given on the command line. */
 struct snapshot_part {
-    struct arg_place at;
+    struct arg_place location;
     uint64_t length;      /* ARG_ALL means up to the end of the region or grid. */
     bool whole_structure; /* For a multi-node dictionary, include the regions of all its parts. */
 };
 
 /** Sets *ranges to the addresses to fetch first: the part itself, or the region directory if the part names a region. The result is never empty. */
-void snapshot_part_start(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges);
+void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges);
 
 /** Looks up the part in `excerpt`, which contains the addresses in *ranges. If more addresses are needed, adds them to *ranges and returns
  *  true. Returns false if the part does not exist, which place_resolve_in_snapshot() reports later. */
-bool snapshot_part_extend(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges);
+bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges);
 
 #endif

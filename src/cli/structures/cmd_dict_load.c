@@ -98,10 +98,10 @@ static enum cli_exit report(const struct loader *loader, const struct entry_read
                     reader->suspect_apostrophes, reader->suspect_apostrophes == 1 ? "" : "s");
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "stored", output_json_number(sent->stored), "kept",
-                                                        output_json_number(sent->kept))));
+                                                        output_json_number(sent->skipped))));
     printf("%" PRIu64 " %s stored", sent->stored, sent->stored == 1 ? "entry" : "entries");
     if (loader->settings->if_absent)
-        printf(", %" PRIu64 " were there already", sent->kept);
+        printf(", %" PRIu64 " were there already", sent->skipped);
     putchar('\n');
     return CLI_DONE;
 }
@@ -127,9 +127,9 @@ static enum cli_exit load_file(const struct cli *cli, struct mcomp *grid, const 
     struct err err;
     if (!reader)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    const struct entry_options form = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
-                                       .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
-    enum mcomp_status status = entry_reader_open(reader, fd, &form, &err);
+    const struct entry_options file_options = {.format = entry_format_of(settings->format, settings->file), .by_name = settings->format == ENTRY_BY_NAME,
+                                               .header = settings->header, .verbatim = settings->verbatim, .type = settings->type};
+    enum mcomp_status status = entry_reader_open(reader, fd, &file_options, &err);
     enum cli_exit code = status == MCOMP_OK ? load_entries(&loader, grid, reader, length)
                                             : cli_quit(cli, CLI_FAILED, "line %" PRIu64 ": %s; nothing was stored", reader->line ? reader->line : 1, err.text);
     entry_sender_close(loader.sender);

@@ -33,7 +33,7 @@ static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 
 struct saver {
     struct out out;
-    struct entry_options form;
+    struct entry_options options;
     uint64_t saved, limits; /* `limits` counts rate limiter entries, which are skipped. */
     struct err problem;     /* Error from writing an entry. Its code is MCOMP_OK if there was none. */
 };
@@ -46,7 +46,7 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
         return 0;
     }
     saver->saved++;
-    return entry_write(&saver->out, &saver->form, entry, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
+    return entry_write(&saver->out, &saver->options, entry, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
 }
 
 /** Writes all entries to the open file and commits it. Discards the file on error. */
@@ -55,7 +55,7 @@ static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, 
     struct mcomp_error error;
     struct err err;
     out_open(&saver->out, file->fd);
-    saver->form.terminal = isatty(file->fd);
+    saver->options.terminal = isatty(file->fd);
     enum mcomp_status status = mcomp_dict_scan(dict, 0, save_entry, saver, cli_timeout_ms(cli), &error);
     enum cli_exit code = status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
     if (code == CLI_DONE && saver->problem.code != MCOMP_OK)
@@ -95,7 +95,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     struct saver *saver = calloc(1, sizeof *saver);
     if (!saver)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    saver->form = (struct entry_options){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
+    saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file), .verbatim = settings->verbatim};
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0666, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);

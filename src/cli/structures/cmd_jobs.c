@@ -156,7 +156,7 @@ const struct command command_jobs_take = {
 
 /* ---- list ---- */
 
-struct listing {
+struct list_context {
     const struct cli *cli;
     enum cli_exit code;
 };
@@ -165,7 +165,7 @@ static int print_job(void *arg, const struct mcomp_job *job)
 {
     static const char *const states[] = {
         [MCOMP_JOB_WAITING] = "waiting", [MCOMP_JOB_DELAYED] = "delayed", [MCOMP_JOB_TAKEN] = "taken", [MCOMP_JOB_FAILED] = "failed"};
-    struct listing *listing = arg;
+    struct list_context *listing = arg;
     size_t bytes;
     char *text = value_text(&job->value, &bytes);
     bool printed = text;
@@ -186,7 +186,7 @@ static int print_job(void *arg, const struct mcomp_job *job)
 
 static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    struct listing listing = {.cli = cli};
+    struct list_context listing = {.cli = cli};
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_error error;
     listing.code = open_queue(cli, grid, ((const struct settings *)opaque)->name, false, &jobs);
@@ -211,7 +211,7 @@ const struct command command_jobs_list = {
 
 /* ---- retry ---- */
 
-struct retry {
+struct retry_context {
     const struct cli *cli;
     struct mcomp_jobs *jobs;
     uint64_t number, count; /* A `number` of 0 selects all failed jobs. */
@@ -220,7 +220,7 @@ struct retry {
 
 static int retry_job(void *arg, const struct mcomp_job *job)
 {
-    struct retry *retry = arg;
+    struct retry_context *retry = arg;
     struct mcomp_error error;
     if (retry->number && retry->number != job->number)
         return 0;
@@ -234,7 +234,7 @@ static int retry_job(void *arg, const struct mcomp_job *job)
 static enum cli_exit run_retry(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     const struct settings *settings = opaque;
-    struct retry retry = {.cli = cli, .number = settings->number};
+    struct retry_context retry = {.cli = cli, .number = settings->number};
     struct mcomp_error error;
     retry.code = open_queue(cli, grid, settings->name, false, &retry.jobs);
     if (retry.code == CLI_DONE && mcomp_jobs_scan(retry.jobs, 1, retry_job, &retry, cli_timeout_ms(cli), &error) != MCOMP_OK)

@@ -129,7 +129,7 @@ static int print_entry(void *arg, const struct mcomp_log_entry *entry)
 {
     struct printer *printer = arg;
     if (printer->cli->json || printer->is_list)
-        printer->code = (printer->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED; /* main() reports the error. */
+        printer->code = (printer->cli->json ? print_json : print_columns)(entry) ? CLI_DONE : CLI_FAILED; /* main() reports the write error. */
     else
         printer->code = value_print(printer->cli, &entry->value);
     if (printer->code == CLI_DONE)

@@ -12,7 +12,7 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
     struct mcomp_dict_options options = {.must_exist = !create};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &error);
-    if (status == MCOMP_FAILED_PRECONDITION) { /* It may be a cache, which uses the same commands. */
+    if (status == MCOMP_FAILED_PRECONDITION) { /* The name may refer to a cache, which uses the same commands. */
         options = (struct mcomp_dict_options){.must_exist = 1, .cache = 1};
         struct mcomp_error other;
         status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &other);

@@ -8,7 +8,7 @@
 #include "cli/output/out.h"
 #include "mcomp_dict.h"
 
-enum entry_format { ENTRY_JSON, ENTRY_CSV, ENTRY_CSV_SEMICOLON, ENTRY_TSV, ENTRY_BY_NAME }; /* Same order as ENTRY_FORMATS. */
+enum entry_format { ENTRY_JSON, ENTRY_CSV, ENTRY_CSV_SEMICOLON, ENTRY_TSV, ENTRY_BY_NAME }; /* The first four are in the same order as in ENTRY_FORMATS. */
 #define ENTRY_FORMATS "json|csv|csv-semicolon|tsv"
 
 /** Returns `format`, or the format implied by the file extension if `format` is ENTRY_BY_NAME. */
@@ -56,7 +56,7 @@ struct entry_reader {
 
 /** Initializes the reader. The caller must call entry_reader_close() even on failure.
  *  Errors: INVALID_ARGUMENT if the file is not UTF-8 or its header does not have two columns; those of read(2). */
-MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *form, struct err *err);
+MUST_CHECK enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options, struct err *err);
 void entry_reader_close(struct entry_reader *reader);
 
 /** Reads the next entry, which is valid until the next call. Sets *more to false at the end of the file.
@@ -66,6 +66,6 @@ MUST_CHECK enum mcomp_status entry_read(struct entry_reader *reader, struct mcom
 
 /** Writes an entry so that entry_read() reproduces it. Tables do not preserve types and expiry times.
  *  Errors: INVALID_ARGUMENT if the format is a table and the key or value is not UTF-8; RESOURCE_EXHAUSTED. */
-MUST_CHECK enum mcomp_status entry_write(struct out *out, const struct entry_options *form, const struct mcomp_dict_entry *entry, struct err *err);
+MUST_CHECK enum mcomp_status entry_write(struct out *out, const struct entry_options *options, const struct mcomp_dict_entry *entry, struct err *err);
 
 #endif

@@ -87,10 +87,10 @@ static enum mcomp_status check_read_error(const struct entry_reader *reader, str
 
 /* ---- tables ---- */
 
-#define FIELDS_MAX 3u /* One more than a valid row has. */
+#define FIELDS_MAX 3u /* One more field than a valid row has. */
 
 /** The fields of one table row. */
-struct fields {
+struct row_fields {
     size_t begin[FIELDS_MAX + 1]; /* Offsets into reader->text. Each field is NUL-terminated. */
     size_t count;                 /* Number of fields. May exceed FIELDS_MAX. */
     bool other_separator;         /* An unquoted field contains a semicolon or tab. */
@@ -127,7 +127,7 @@ static void remove_apostrophe(struct entry_reader *reader, size_t begin, bool qu
 }
 
 /** Reads one field. Sets *end to its terminator: the separator, '\n' for any line ending, or END_OF_FILE. */
-static enum mcomp_status read_field(struct entry_reader *reader, struct fields *fields, int *end, struct err *err)
+static enum mcomp_status read_field(struct entry_reader *reader, struct row_fields *fields, int *end, struct err *err)
 {
     enum mcomp_status status = append_text(reader, "", 0, err);
     size_t begin = reader->bytes;
@@ -151,7 +151,7 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct fields *
 }
 
 /** Drops blank rows and trailing empty columns, which spreadsheets export as bare separators. */
-static void drop_empty_fields(struct entry_reader *reader, struct fields *fields)
+static void drop_empty_fields(struct entry_reader *reader, struct row_fields *fields)
 {
     if (reader->bytes == fields->count || (fields->count == 1 && strspn(reader->text, " \t") == reader->bytes - 1))
         fields->count = 0;
@@ -160,11 +160,11 @@ static void drop_empty_fields(struct entry_reader *reader, struct fields *fields
 }
 
 /** Reads the fields of the next non-empty row. fields->count is 0 at the end of the file. */
-static enum mcomp_status read_fields(struct entry_reader *reader, struct fields *fields, struct err *err)
+static enum mcomp_status read_fields(struct entry_reader *reader, struct row_fields *fields, struct err *err)
 {
     int end;
     do {
-        *fields = (struct fields){0};
+        *fields = (struct row_fields){0};
         reader->bytes = 0;
         reader->line = reader->lines + 1;
         do {
@@ -185,7 +185,7 @@ static enum mcomp_status read_fields(struct entry_reader *reader, struct fields 
 }
 
 /** Reads the next row and checks that it has two columns. fields->count is 0 at the end of the file. */
-static enum mcomp_status read_columns(struct entry_reader *reader, struct fields *fields, struct err *err)
+static enum mcomp_status read_columns(struct entry_reader *reader, struct row_fields *fields, struct err *err)
 {
     enum mcomp_status status = read_fields(reader, fields, err);
     if (status != MCOMP_OK)
@@ -214,7 +214,7 @@ static void parse_separator_line(struct entry_reader *reader)
         return;
     reader->separator = (uint8_t)text[bytes];
     reader->separator_guessed = false;
-    reader->at += bytes + 1; /* This leaves an empty line, which is skipped later. */
+    reader->at += bytes + 1; /* Skipping the declaration leaves an empty line, which is ignored later. */
 }
 
 /** Chooses the separator of a .csv file if its first line has semicolons or tabs outside of quotes, but no comma. Spreadsheets save such files where
@@ -239,7 +239,7 @@ static void detect_separator(struct entry_reader *reader)
 
 static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)
 {
-    struct fields fields;
+    struct row_fields fields;
     char quoted[TEXT_QUOTE_BYTES];
     enum mcomp_status status = read_columns(reader, &fields, err);
     *more = status == MCOMP_OK && fields.count > 0;
@@ -301,22 +301,22 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
 #define BLANKS " \t\r\n"
 
 /** Summary of the first JSON object in a file, as far as it is buffered. */
-struct first_object {
+struct json_object_summary {
     const char *after; /* Points past the closing brace, or NULL if the object is incomplete. */
     unsigned names;
     bool begins_as_entry, has_other_name, has_key, has_value, has_lines;
 };
 
-static bool is_named(const char *name, const char *expected)
+static bool has_name(const char *name, const char *expected)
 {
     return strncmp(name, expected, strlen(expected)) == 0 && name[strlen(expected)] == '"';
 }
 
 /** Records a member name in the summary. `name` points past the opening quote. */
-static void record_name(struct first_object *object, const char *name)
+static void record_name(struct json_object_summary *object, const char *name)
 {
-    bool is_key = is_named(name, "key") || is_named(name, "key_base64"), is_value = is_named(name, "value") || is_named(name, "base64");
-    bool of_entry = is_key || is_value || is_named(name, "type") || is_named(name, "left_ms") || is_named(name, "left_ms_str");
+    bool is_key = has_name(name, "key") || has_name(name, "key_base64"), is_value = has_name(name, "value") || has_name(name, "base64");
+    bool of_entry = is_key || is_value || has_name(name, "type") || has_name(name, "left_ms") || has_name(name, "left_ms_str");
     object->begins_as_entry |= object->names++ == 0 && of_entry;
     object->has_other_name |= !of_entry;
     object->has_key |= is_key;
@@ -324,9 +324,9 @@ static void record_name(struct first_object *object, const char *name)
 }
 
 /** Summarizes the object whose opening brace is at `at`. */
-static struct first_object scan_first_object(const char *at)
+static struct json_object_summary scan_first_object(const char *at)
 {
-    struct first_object object = {0};
+    struct json_object_summary object = {0};
     unsigned depth = 0;
     for (bool in_string = false, name_follows = false; *at && !object.after; at++) {
         if (in_string) {
@@ -348,15 +348,15 @@ static struct first_object scan_first_object(const char *at)
 
 /** Returns true if the file is a single object that maps keys to values, or false if it has one entry per line. Sets *known to false if
  *  more input could change the result. */
-static bool is_one_object(const struct entry_reader *reader, bool *known)
+static bool is_single_json_object(const struct entry_reader *reader, bool *known)
 {
     const char *text = (const char *)reader->buffer + reader->at, *begin = text + strspn(text, BLANKS);
     *known = *begin && *begin != '{';
     if (*begin != '{')
         return false;
-    const struct first_object object = scan_first_object(begin);
+    const struct json_object_summary object = scan_first_object(begin);
     const char *next = object.after ? object.after + strspn(object.after, BLANKS) : "";
-    bool may_have_key = object.has_key || (!object.after && !object.has_other_name); /* The key may follow a long value. */
+    bool may_have_key = object.has_key || (!object.after && !object.has_other_name); /* In a truncated buffer, "key" may still follow a long value. */
     bool is_entry = object.begins_as_entry && (object.has_lines ? object.has_key && object.has_value : may_have_key);
     *known = (is_entry && object.after) || *next;
     return !is_entry && *next != '{'; /* A second object implies JSON lines with wrong member names. */
@@ -481,29 +481,29 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
 
 /* ---- entry points ---- */
 
-enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *form, struct err *err)
+enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const struct entry_options *options, struct err *err)
 {
-    struct fields names;
-    *reader = (struct entry_reader){.fd = fd, .format = form->format, .type = form->type, .verbatim = form->verbatim};
+    struct row_fields names;
+    *reader = (struct entry_reader){.fd = fd, .format = options->format, .type = options->type, .verbatim = options->verbatim};
     while (reader->end < 3 && fill_buffer(reader)) {
     }
     if (reader->end >= 2 && (memcmp(reader->buffer, "\xff\xfe", 2) == 0 || memcmp(reader->buffer, "\xfe\xff", 2) == 0))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
     if (reader->end >= 3 && memcmp(reader->buffer, "\xef\xbb\xbf", 3) == 0)
         reader->at = 3;
-    if (form->format == ENTRY_JSON) {
-        bool known, one_object = is_one_object(reader, &known);
+    if (options->format == ENTRY_JSON) {
+        bool known, one_object = is_single_json_object(reader, &known);
         while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill_buffer(reader))
-            one_object = is_one_object(reader, &known);
+            one_object = is_single_json_object(reader, &known);
         reader->object = one_object ? OBJECT_START : OBJECT_NONE;
         return check_read_error(reader, err);
     }
-    reader->separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
-    reader->separator_guessed = form->by_name && form->format == ENTRY_CSV;
+    reader->separator = options->format == ENTRY_TSV ? '\t' : options->format == ENTRY_CSV ? ',' : ';';
+    reader->separator_guessed = options->by_name && options->format == ENTRY_CSV;
     parse_separator_line(reader);
     if (reader->separator_guessed)
         detect_separator(reader);
-    return form->header ? read_columns(reader, &names, err) : check_read_error(reader, err);
+    return options->header ? read_columns(reader, &names, err) : check_read_error(reader, err);
 }
 
 enum mcomp_status entry_read(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more, struct err *err)

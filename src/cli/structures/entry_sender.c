@@ -6,7 +6,7 @@
 
 #include "client/structures/open.h"
 
-enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_AGAIN }; /* SLOT_AGAIN: resend after the dictionary has been reopened or grown. */
+enum slot_state { SLOT_FREE, SLOT_SENT, SLOT_RESEND }; /* SLOT_RESEND: resend after the dictionary has been reopened or grown. */
 
 struct slot {
     struct entry_sender *sender;
@@ -23,16 +23,16 @@ struct entry_sender {
     enum mcomp_put_condition condition;
     struct mcomp_dict *dict;   /* Borrowed. */
     struct mcomp_queue *queue; /* Owned. */
-    struct entry_sender_stats sent;
+    struct entry_sender_stats stats;
     struct slot slots[ENTRY_SENDER_SLOTS];
 };
 
 static void record_failure(struct entry_sender *sender, uint64_t number, const struct mcomp_error *error)
 {
-    if (sender->sent.failed && sender->sent.failed < number)
+    if (sender->stats.failed && sender->stats.failed < number)
         return;
-    sender->sent.failed = number;
-    sender->sent.error = *error;
+    sender->stats.failed = number;
+    sender->stats.error = *error;
 }
 
 static void on_response(void *arg, const struct mcomp_completion *completion)
@@ -40,11 +40,11 @@ static void on_response(void *arg, const struct mcomp_completion *completion)
     struct slot *slot = arg;
     struct entry_sender *sender = slot->sender;
     bool removes = slot->entry.value.type == MCOMP_VALUE_NONE;
-    slot->state = completion->status == MCOMP_ABORTED ? SLOT_AGAIN : SLOT_FREE;
+    slot->state = completion->status == MCOMP_ABORTED ? SLOT_RESEND : SLOT_FREE;
     if (completion->status == MCOMP_OK)
-        ++*(removes ? &sender->sent.removed : &sender->sent.stored);
+        ++*(removes ? &sender->stats.removed : &sender->stats.stored);
     else if (completion->status == MCOMP_ALREADY_EXISTS)
-        sender->sent.kept++;
+        sender->stats.skipped++;
     else if (completion->status != MCOMP_ABORTED && !(removes && completion->status == MCOMP_NOT_FOUND))
         record_failure(sender, slot->number, completion->error);
 }
@@ -74,7 +74,7 @@ static void resend_aborted(struct entry_sender *sender)
         (void)mcomp_queue_run(sender->queue, -1);
     bool refreshed = mcomp_dict_refresh(sender->dict, sender->timeout_ms, &error) == MCOMP_OK;
     for (struct slot *slot = sender->slots; slot < sender->slots + ENTRY_SENDER_SLOTS; slot++) {
-        if (slot->state != SLOT_AGAIN)
+        if (slot->state != SLOT_RESEND)
             continue;
         if (refreshed) {
             send_slot(slot);
@@ -91,7 +91,7 @@ static void wait_for_responses(struct entry_sender *sender)
     bool again = false;
     (void)mcomp_queue_run(sender->queue, -1);
     for (uint32_t i = 0; i < ENTRY_SENDER_SLOTS && !again; i++)
-        again = sender->slots[i].state == SLOT_AGAIN;
+        again = sender->slots[i].state == SLOT_RESEND;
     if (again)
         resend_aborted(sender);
 }
@@ -153,7 +153,7 @@ void entry_sender_finish(struct entry_sender *sender)
 
 const struct entry_sender_stats *entry_sender_result(const struct entry_sender *sender)
 {
-    return &sender->sent;
+    return &sender->stats;
 }
 
 enum mcomp_status entry_sender_open(struct entry_sender **out, const struct cli *cli, struct mcomp *grid, struct mcomp_dict *dict,

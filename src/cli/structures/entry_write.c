@@ -14,7 +14,7 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
-#define PLAIN_DEPTH_MAX 1000u /* The JSON parser's limit is 2048, and the entry adds one level. */
+#define PLAIN_DEPTH_MAX 1000u /* Maximum nesting of an embedded value. The JSON parser's limit is 2048, and the entry adds one level. */
 
 static int write_out(const char *data, size_t bytes, void *out)
 {
@@ -56,13 +56,13 @@ static void put_text(struct out *out, const char *prefix, const char *name, cons
 }
 
 /** Returns true if arrays and objects are nested more than `depth` levels deep. */
-static bool is_deeper(json_t *json, unsigned depth)
+static bool exceeds_depth(json_t *json, unsigned depth)
 {
     bool deeper = depth == 0 && (json_is_array(json) || json_is_object(json));
     for (size_t i = 0; i < json_array_size(json) && !deeper; i++)
-        deeper = is_deeper(json_array_get(json, i), depth - 1);
+        deeper = exceeds_depth(json_array_get(json, i), depth - 1);
     for (void *member = json_object_iter(json); member && !deeper; member = json_object_iter_next(json, member))
-        deeper = is_deeper(json_object_iter_value(member), depth - 1);
+        deeper = exceeds_depth(json_object_iter_value(member), depth - 1);
     return deeper;
 }
 
@@ -73,7 +73,7 @@ static bool is_plain_json(const struct mcomp_value *value, bool *valid)
     size_t offset;
     *valid = value->bytes > 0 && !json_check(value->data, value->bytes, &offset);
     json_t *json = *valid ? entry_json_load(value->data, value->bytes, true, &error) : NULL;
-    bool plain = json && !json_is_string(json) && !json_is_number(json) && !is_deeper(json, PLAIN_DEPTH_MAX);
+    bool plain = json && !json_is_string(json) && !json_is_number(json) && !exceeds_depth(json, PLAIN_DEPTH_MAX);
     json_decref(json);
     return plain;
 }
@@ -118,7 +118,7 @@ static void put_value(struct out *out, bool terminal, const struct mcomp_value *
         break;
     case MCOMP_VALUE_REAL:
         out_text(out, isfinite(value->real) ? ", \"value\": " : ", \"type\": \"real\", \"value\": \"");
-        out_text(out, value_real_text(value->real, number));
+        out_text(out, value_format_real(value->real, number));
         out_text(out, isfinite(value->real) ? strpbrk(number, ".e") ? "" : ".0" : "\"");
         break;
     case MCOMP_VALUE_JSON:
@@ -171,20 +171,22 @@ bool entry_needs_apostrophe(const char *text, size_t bytes)
 
 static bool needs_quotes(char separator, const char *data, size_t bytes)
 {
-    const char special[] = {'"', '\r', '\n', ';', '\t', separator == '\t' ? '\t' : ','}; /* Other separators would confuse separator detection. */
-    bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf"); /* These are special at the start of a file. */
+    /* Quote all possible separators, so that they do not confuse separator detection. */
+    const char special[] = {'"', '\r', '\n', ';', '\t', separator == '\t' ? '\t' : ','};
+    /* These prefixes have a special meaning at the start of a file. */
+    bool quoted = starts_with(data, bytes, "sep=") || starts_with(data, bytes, "\xef\xbb\xbf");
     for (size_t i = 0; i < sizeof special && !quoted; i++)
         quoted = memchr(data, special[i], bytes);
     return quoted;
 }
 
-static void put_field(struct out *out, const struct entry_options *form, char separator, const char *data, size_t bytes)
+static void put_field(struct out *out, const struct entry_options *options, char separator, const char *data, size_t bytes)
 {
-    bool apostrophe = !form->verbatim && entry_needs_apostrophe(data, bytes), quoted = apostrophe || needs_quotes(separator, data, bytes);
+    bool apostrophe = !options->verbatim && entry_needs_apostrophe(data, bytes), quoted = apostrophe || needs_quotes(separator, data, bytes);
     out_text(out, apostrophe ? "\"'" : quoted ? "\"" : "");
     for (const char *end = data + bytes; data < end;) {
         const char *quote = memchr(data, '"', (size_t)(end - data)), *to = quote ? quote + 1 : end;
-        if (form->terminal)
+        if (options->terminal)
             (void)output_escape(data, (size_t)(to - data), OUTPUT_LINES, write_out, out);
         else
             out_put(out, data, (size_t)(to - data));
@@ -194,13 +196,13 @@ static void put_field(struct out *out, const struct entry_options *form, char se
     out_text(out, quoted ? "\"" : "");
 }
 
-enum mcomp_status entry_write(struct out *out, const struct entry_options *form, const struct mcomp_dict_entry *entry, struct err *err)
+enum mcomp_status entry_write(struct out *out, const struct entry_options *options, const struct mcomp_dict_entry *entry, struct err *err)
 {
-    const char separator = form->format == ENTRY_TSV ? '\t' : form->format == ENTRY_CSV ? ',' : ';';
+    const char separator = options->format == ENTRY_TSV ? '\t' : options->format == ENTRY_CSV ? ',' : ';';
     char key[TEXT_QUOTE_BYTES];
     size_t bytes;
-    if (form->format == ENTRY_JSON) {
-        write_json(out, form->terminal, entry);
+    if (options->format == ENTRY_JSON) {
+        write_json(out, options->terminal, entry);
         return MCOMP_OK;
     }
     char *value = value_text(&entry->value, &bytes);
@@ -208,9 +210,9 @@ enum mcomp_status entry_write(struct out *out, const struct entry_options *form,
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     bool is_text = text_utf8_prefix(entry->key, entry->key_bytes) == entry->key_bytes && text_utf8_prefix(value, bytes) == bytes;
     if (is_text) {
-        put_field(out, form, separator, entry->key, entry->key_bytes);
+        put_field(out, options, separator, entry->key, entry->key_bytes);
         out_put(out, &separator, 1);
-        put_field(out, form, separator, value, bytes);
+        put_field(out, options, separator, value, bytes);
         out_text(out, "\n");
     }
     free(value);

@@ -55,7 +55,7 @@ static enum mcomp_status count_blocks(struct mcomp *grid, uint64_t address, cons
     return status;
 }
 
-/** Replaces the counts of a dictionary with those of its node, which leaves out expired entries. Only the node knows the dictionary's time. */
+/** Replaces a dictionary's counts with those from its node, which exclude expired entries. Only the node can read the dictionary's clock. */
 static enum mcomp_status count_unexpired(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
                                          struct mcomp_error *error)
 {
@@ -115,7 +115,7 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
         info->kind = structure_kind_from_name(region);
         record_damage(info, region->address);
     }
-    info->is_other = status == MCOMP_FAILED_PRECONDITION;
+    info->holds_other_data = status == MCOMP_FAILED_PRECONDITION;
     if (status != MCOMP_OK) /* The region is uninitialized, holds other data, or is being grown. */
         return MCOMP_OK;
     info->kind = dict.is_log ? STRUCTURE_LOG : dict.attempts ? STRUCTURE_QUEUE : dict.cache ? STRUCTURE_CACHE : STRUCTURE_DICTIONARY;
@@ -143,25 +143,25 @@ struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_r
         bool *is_down = &node_is_down[regions[i].address / mcomp_segment_size(grid)];
         struct mcomp_error error;
         if (*is_down) {
-            all[i].unread = structure_kind_from_name(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
+            all[i].read_status = structure_kind_from_name(&regions[i]) == STRUCTURE_NONE ? MCOMP_OK : MCOMP_UNAVAILABLE;
             continue;
         }
         uint32_t probe_ms = timeout_ms < PROBE_TIMEOUT_MS ? timeout_ms : PROBE_TIMEOUT_MS;
         enum mcomp_status status = inspect_region(grid, &regions[i], &all[i], probe_ms, timeout_ms, &error);
         *is_down = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (status != MCOMP_OK)
-            all[i] = (struct structure){.unread = status};
+            all[i] = (struct structure){.read_status = status};
     }
     free(node_is_down);
     return all;
 }
 
-unsigned structure_percent(const struct structure *structure)
+unsigned structure_used_percent(const struct structure *structure)
 {
     return structure->room_bytes ? (unsigned)(100.0 * (double)structure->used_bytes / (double)structure->room_bytes) : 0;
 }
 
-const char *structure_text(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES])
+const char *structure_format_summary(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES])
 {
     static const char *const forms[][2] = {[STRUCTURE_NONE] = {"", ""}, [STRUCTURE_DICTIONARY] = {"entry", "entries"},
                                            [STRUCTURE_CACHE] = {"cached entry", "cached entries"}, [STRUCTURE_QUEUE] = {"job", "jobs"},
@@ -169,11 +169,12 @@ const char *structure_text(const struct structure *structure, char text[STRUCTUR
     text[0] = 0;
     if (structure->is_damaged)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "damaged at 0x%" PRIx64, structure->damaged_at);
-    else if (structure->unread != MCOMP_OK)
-        (void)snprintf(text, STRUCTURE_TEXT_BYTES, "unknown: %s", structure->unread == MCOMP_PERMISSION_DENIED ? "no right to read" : "cannot be read now");
+    else if (structure->read_status != MCOMP_OK)
+        (void)snprintf(text, STRUCTURE_TEXT_BYTES, "unknown: %s", structure->read_status == MCOMP_PERMISSION_DENIED ? "no right to read" :
+                       "cannot be read now");
     else if (structure->kind != STRUCTURE_NONE)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "%" PRIu64 " %s, %u %% full", structure->entries, forms[structure->kind][structure->entries != 1],
-                       structure_percent(structure));
+                       structure_used_percent(structure));
     return text;
 }
 

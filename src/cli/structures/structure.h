@@ -20,15 +20,15 @@ enum structure_kind {
 
 struct structure {
     enum structure_kind kind;
-    uint64_t entries;    /* Number of entries or jobs. */
-    uint64_t used_bytes; /* Space used by the entries. */
+    uint64_t entries;      /* Number of entries or jobs. */
+    uint64_t used_bytes;   /* Space used by the entries. */
     uint64_t room_bytes;
-    uint32_t parts;      /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region only. */
-    uint64_t dropped;    /* Entries that a cache or log evicted to free space. */
-    bool is_damaged;     /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
-    uint64_t damaged_at; /* Grid address of the first corruption found. */
-    bool is_other;       /* The region is named like a structure but holds other data. `kind` is NONE. */
-    enum mcomp_status unread; /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
+    uint32_t parts;        /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region only. */
+    uint64_t dropped;      /* Entries that a cache or log evicted to free space. */
+    bool is_damaged;       /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
+    uint64_t damaged_at;   /* Grid address of the first corruption found. */
+    bool holds_other_data; /* The region is named like a structure but holds other data. `kind` is NONE. */
+    enum mcomp_status read_status; /* Read error from structure_inspect_all(), or MCOMP_OK. After an error, `kind` is NONE. */
 };
 
 /** Returns the kind of structure that the region's name implies. Caches count as STRUCTURE_DICTIONARY. */
@@ -44,11 +44,11 @@ MUST_CHECK enum mcomp_status structure_inspect(struct mcomp *grid, const struct 
 struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms);
 
 /** Returns the percentage of the structure's capacity that is in use. */
-unsigned structure_percent(const struct structure *structure);
+unsigned structure_used_percent(const struct structure *structure);
 
 /** Formats a summary such as "3 entries, 12 % full", the reason why none is available, or "" if the region holds no structure. Returns `text`. */
 #define STRUCTURE_TEXT_BYTES 96u
-const char *structure_text(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES]);
+const char *structure_format_summary(const struct structure *structure, char text[STRUCTURE_TEXT_BYTES]);
 
 /** Returns the structure's counters as a JSON object, or JSON null for STRUCTURE_NONE. */
 json_t *structure_json(const struct structure *structure);

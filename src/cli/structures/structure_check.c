@@ -40,7 +40,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
                                         const struct structure *structure, struct mcomp_error *error)
 {
     const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
-    unsigned percent = structure_percent(structure);
+    unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
     if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT)
         return MCOMP_OK;
@@ -85,7 +85,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     struct structure structure;
     enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
-    if (status == MCOMP_OK && structure.is_other)
+    if (status == MCOMP_OK && structure.holds_other_data)
         report(checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
                "%s holds something else than its name says. If a program keeps its own data there, there is "
                "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,

@@ -11,7 +11,7 @@
 #include "base/json_check.h"
 #include "cli/output/output.h"
 
-const char *value_real_text(double real, char text[VALUE_REAL_BYTES])
+const char *value_format_real(double real, char text[VALUE_REAL_BYTES])
 {
     for (int digits = 15; digits <= 17; digits++) {
         snprintf(text, VALUE_REAL_BYTES, "%.*g", digits, real);
@@ -30,7 +30,7 @@ char *value_text(const struct mcomp_value *value, size_t *bytes)
         length = asprintf(&text, "%" PRId64, value->integer);
         break;
     case MCOMP_VALUE_REAL:
-        length = asprintf(&text, "%s", value_real_text(value->real, real));
+        length = asprintf(&text, "%s", value_format_real(value->real, real));
         break;
     case MCOMP_VALUE_LIMIT:
         length = asprintf(&text, "limited until %" PRId64 " ms since 1970", value->integer / 1000);

@@ -11,13 +11,13 @@ enum value_choice { VALUE_TEXT, VALUE_INTEGER, VALUE_REAL, VALUE_JSON }; /* Same
 
 /** Formats a double with the fewest digits that round-trip. Returns `text`. */
 #define VALUE_REAL_BYTES 32u
-const char *value_real_text(double real, char text[VALUE_REAL_BYTES]);
+const char *value_format_real(double real, char text[VALUE_REAL_BYTES]);
 
 /** Formats the value as a string that the caller frees. Returns NULL if out of memory. */
 char *value_text(const struct mcomp_value *value, size_t *bytes);
 const char *value_type_name(const struct mcomp_value *value);
 
-/** Prints the value and a line feed. A terminal gets control characters as escapes; a pipe gets the bytes as they are. */
+/** Prints the value and a newline. Escapes control characters for a terminal, but not for a pipe. */
 enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value);
 
 /** Prints the data, escaping characters that would disturb a terminal or tab-separated columns. */

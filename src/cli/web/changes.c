@@ -62,7 +62,7 @@ static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions
 {
     struct mcomp_region_info *info;
     size_t count;
-    enum mcomp_status code = regions_get(grid, &info, &count, err);
+    enum mcomp_status code = regions_list_all(grid, &info, &count, err);
     if (code != MCOMP_OK)
         return code;
     regions->region = calloc(count + 1, sizeof *regions->region);
@@ -77,7 +77,7 @@ static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions
     return regions->region ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
-static enum mcomp_status compare_moments(const struct moment *from, const struct moment *to, struct changes *changes, struct err *err)
+static enum mcomp_status compare_past_states(const struct past_state *from, const struct past_state *to, struct changes *changes, struct err *err)
 {
     struct snapshot_reader *left = NULL, *right = NULL;
     enum mcomp_status code = list_regions(from->grid, &changes->before, err);
@@ -103,24 +103,24 @@ static void destroy_changes(void *object)
     free(changes);
 }
 
-/** Cache callback: compares two moments. `key` is "FROM/TO". */
+/** Cache callback: compares two past states of the grid. `key` is "FROM/TO". */
 static enum mcomp_status create_changes(void *arg, const char *key, void **object, struct err *err)
 {
-    struct moments *moments = arg;
-    struct moment *from, *to;
-    char name[MOMENT_NAME_BYTES];
+    struct past_state_cache *moments = arg;
+    struct past_state *from, *to;
+    char name[PAST_STATE_NAME_BYTES];
     struct changes *changes = calloc(1, sizeof *changes);
     if (!changes)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     snprintf(name, sizeof name, "%.*s", (int)strcspn(key, "/"), key);
-    enum mcomp_status code = moments_acquire(moments, name, &from, err);
+    enum mcomp_status code = past_state_acquire(moments, name, &from, err);
     if (code == MCOMP_OK) {
-        code = moments_acquire(moments, strchr(key, '/') + 1, &to, err);
+        code = past_state_acquire(moments, strchr(key, '/') + 1, &to, err);
         if (code == MCOMP_OK) {
-            code = compare_moments(from, to, changes, err);
-            moments_release(moments, to);
+            code = compare_past_states(from, to, changes, err);
+            past_state_release(moments, to);
         }
-        moments_release(moments, from);
+        past_state_release(moments, from);
     }
     if (code == MCOMP_OK)
         *object = changes;
@@ -129,23 +129,23 @@ static enum mcomp_status create_changes(void *arg, const char *key, void **objec
     return code;
 }
 
-void comparisons_open(struct comparisons *comparisons, struct moments *moments)
+void comparison_cache_open(struct comparison_cache *comparisons, struct past_state_cache *moments)
 {
     comparisons->moments = moments;
     object_cache_open(&comparisons->cache, &(struct object_callbacks){.create = create_changes, .destroy = destroy_changes, .arg = moments});
 }
 
-void comparisons_close(struct comparisons *comparisons)
+void comparison_cache_close(struct comparison_cache *comparisons)
 {
     object_cache_close(&comparisons->cache);
 }
 
-enum mcomp_status comparisons_acquire(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
+enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to, const struct changes **changes, struct err *err)
 {
     char key[OBJECT_KEY_BYTES];
     void *object = NULL;
     *changes = NULL;
-    if (moment_check_name(from, err) != MCOMP_OK || moment_check_name(to, err) != MCOMP_OK)
+    if (past_state_check_name(from, err) != MCOMP_OK || past_state_check_name(to, err) != MCOMP_OK)
         return MCOMP_INVALID_ARGUMENT;
     snprintf(key, sizeof key, "%s/%s", from, to);
     enum mcomp_status code = object_cache_acquire(&comparisons->cache, key, &object, err);
@@ -153,7 +153,7 @@ enum mcomp_status comparisons_acquire(struct comparisons *comparisons, const cha
     return code;
 }
 
-void comparisons_release(struct comparisons *comparisons, const struct changes *changes)
+void comparison_release(struct comparison_cache *comparisons, const struct changes *changes)
 {
     object_cache_release(&comparisons->cache, changes);
 }
@@ -223,13 +223,13 @@ static struct region_ref *sort_by_name(const struct changed_regions *regions)
 }
 
 /** Returns the element of `sorted` with the same name as `region`, or NULL. */
-static const struct changed_region *find_name(const struct region_ref *sorted, size_t count, const struct changed_region *region)
+static const struct changed_region *find_region_by_name(const struct region_ref *sorted, size_t count, const struct changed_region *region)
 {
     const struct region_ref key = {region}, *found = sorted ? bsearch(&key, sorted, count, sizeof *sorted, compare_names) : NULL;
     return found ? found->region : NULL;
 }
 
-static json_t *region_to_json(const struct changed_region *region, const char *state, const struct changed_region *usual)
+static json_t *region_to_json(const struct changed_region *region, const char *state, const struct changed_region *baseline)
 {
     char address[24], length[24];
     snprintf(address, sizeof address, "%" PRIu64, region->from);
@@ -237,26 +237,27 @@ static json_t *region_to_json(const struct changed_region *region, const char *s
     uint64_t pages = (region->to - 1) / CHANGES_PAGE_BYTES - region->from / CHANGES_PAGE_BYTES + 1;
     return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:I}", "name", region->name, "address_str", address, "length_str", length, "state", state, "bytes",
                      (json_int_t)region->bytes, "pages", (json_int_t)region->pages, "all_pages", (json_int_t)pages, "usual_pages",
-                     usual ? (json_int_t)usual->pages : (json_int_t)-1);
+                     baseline ? (json_int_t)baseline->pages : (json_int_t)-1);
 }
 
-json_t *changes_json(const struct changes *changes, const struct changes *usual)
+json_t *changes_json(const struct changes *changes, const struct changes *baseline)
 {
-    struct region_ref *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = usual ? sort_by_name(&usual->after) : NULL;
+    struct region_ref *before = sort_by_name(&changes->before), *after = sort_by_name(&changes->after), *earlier = baseline ? sort_by_name(&baseline->after) :
+        NULL;
     json_t *list = json_array();
     uint64_t named = 0;
     for (size_t i = 0; i < changes->after.count; i++) {
         const struct changed_region *region = &changes->after.region[i];
-        const char *state = find_name(before, changes->before.count, region) ? "there" : "new";
+        const char *state = find_region_by_name(before, changes->before.count, region) ? "there" : "new";
         named += region->bytes;
         if (region->bytes || state[0] == 'n')
-            json_array_append_new(list, region_to_json(region, state, earlier ? find_name(earlier, usual->after.count, region) : NULL));
+            json_array_append_new(list, region_to_json(region, state, earlier ? find_region_by_name(earlier, baseline->after.count, region) : NULL));
     }
     for (size_t i = 0; i < changes->before.count; i++)
-        if (!find_name(after, changes->after.count, &changes->before.region[i]))
+        if (!find_region_by_name(after, changes->after.count, &changes->before.region[i]))
             json_array_append_new(list, region_to_json(&changes->before.region[i], "gone", NULL));
     free(before);
     free(after);
     free(earlier);
-    return json_pack("{s:o, s:I, s:b}", "regions", list, "unnamed_bytes", (json_int_t)(changes->bytes - named), "has_usual", usual != NULL);
+    return json_pack("{s:o, s:I, s:b}", "regions", list, "unnamed_bytes", (json_int_t)(changes->bytes - named), "has_usual", baseline != NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Differences between two moments (see moments.h), counted by region and, for the map, by page. */
+/** Differences between two past states of the grid (see moments.h), counted by region and, for the map, by page. */
 #ifndef CLI_WEB_CHANGES_H
 #define CLI_WEB_CHANGES_H
 
@@ -27,10 +27,10 @@ struct changed_region {
     uint64_t next_page;    /* the page after the last one counted */
 };
 
-/** The regions at one moment, sorted by address. */
+/** The regions of one past state, sorted by address. */
 struct changed_regions {
     struct changed_region *region; /* owned */
-    size_t count, at;              /* at: index of the first region that the next range can overlap */
+    size_t count, at;              /* `at` is the index of the first region that the next range can overlap */
 };
 
 struct changes {
@@ -42,19 +42,19 @@ struct changes {
 };
 
 /** Cache of comparisons. Owned by struct web; thread-safe. */
-struct comparisons {
-    struct moments *moments; /* borrowed */
+struct comparison_cache {
+    struct past_state_cache *moments; /* borrowed */
     struct object_cache cache;
 };
 
-void comparisons_open(struct comparisons *comparisons, struct moments *moments);
-void comparisons_close(struct comparisons *comparisons);
+void comparison_cache_open(struct comparison_cache *comparisons, struct past_state_cache *moments);
+void comparison_cache_close(struct comparison_cache *comparisons);
 
-/** Returns the differences between the moments `from` and `to`. Reads both snapshot files unless the result is cached. On success, the caller must call
- *  comparisons_release(). Errors: those of moments_acquire() and of reading the files. */
-MUST_CHECK enum mcomp_status comparisons_acquire(struct comparisons *comparisons, const char *from, const char *to, const struct changes **changes,
-                                                 struct err *err);
-void comparisons_release(struct comparisons *comparisons, const struct changes *changes);
+/** Returns the differences between the past states `from` and `to`. Reads both snapshot files unless the result is cached. On success, the caller must call
+ *  comparison_release(). Errors: those of past_state_acquire() and of reading the files. */
+MUST_CHECK enum mcomp_status comparison_acquire(struct comparison_cache *comparisons, const char *from, const char *to, const struct changes **changes,
+                                                struct err *err);
+void comparison_release(struct comparison_cache *comparisons, const struct changes *changes);
 
 /** Returns the number of changed pages in [from, to), which must be page-aligned. `*hint` speeds up the search: start with 0, and reuse it only for
  *  ascending addresses. */
@@ -63,8 +63,8 @@ uint64_t changes_count_pages(const struct changes *changes, uint64_t from, uint6
 /** Returns the address of the first changed page at or after `from`, or UINT64_MAX. `hint` is as for changes_count_pages(). */
 uint64_t changes_next_page(const struct changes *changes, uint64_t from, size_t *hint);
 
-/** Returns {"regions": [...], "unnamed_bytes": N, "has_usual": B}, or NULL if out of memory. `usual` has the changes of the preceding interval as a
+/** Returns {"regions": [...], "unnamed_bytes": N, "has_usual": B}, or NULL if out of memory. `baseline` has the changes of the preceding interval as a
  *  baseline, and may be NULL. The caller owns the reference. */
-json_t *changes_json(const struct changes *changes, const struct changes *usual);
+json_t *changes_json(const struct changes *changes, const struct changes *baseline);
 
 #endif

@@ -66,23 +66,23 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     const struct config *config = arg;
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
-    struct node_query *asked = calloc(config->nodes, sizeof *asked);
+    struct node_query *queries = calloc(config->nodes, sizeof *queries);
     enum mcomp_status code = MCOMP_OK;
-    if (!asked)
+    if (!queries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
+    query_all_nodes(queries, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
     uint64_t latest_ns = 0;
     bool all_have_one = true;
     for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
-        uint64_t node_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
-        if (!asked[i].response)
-            code = err_set(err, asked[i].err.code, "%s", asked[i].err.text);
+        uint64_t node_ns = queries[i].response ? queries[i].response->list->past_since_ns : 0;
+        if (!queries[i].response)
+            code = err_set(err, queries[i].err.code, "%s", queries[i].err.text);
         all_have_one &= node_ns != 0;
         latest_ns = node_ns > latest_ns ? node_ns : latest_ns;
     }
     *start_ns = all_have_one ? latest_ns : 0;
-    node_query_close(asked, config->nodes);
-    free(asked);
+    node_query_close(queries, config->nodes);
+    free(queries);
     return code;
 }
 
@@ -112,8 +112,8 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
     if (n < 0 || snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
     program[n] = '\0';
-    options->where[0] = cli->connect ? "--connect" : "--config";
-    options->where[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
+    options->grid_args[0] = cli->connect ? "--connect" : "--config";
+    options->grid_args[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
     options->grid = grid;
     options->grid_name = config.grid;
     options->program = program;

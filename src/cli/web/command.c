@@ -16,7 +16,7 @@
 #define READ_BYTES 65536u
 
 /** Spawns the child with `out` and `err` as its output, /dev/null as its input, and default signal handling. Returns 0 or an errno value. */
-static int spawn(pid_t *pid, const struct command_line *words, int out, int err)
+static int spawn(pid_t *pid, const struct command_line *command_line, int out, int err)
 {
     posix_spawn_file_actions_t files;
     posix_spawnattr_t attributes;
@@ -37,14 +37,14 @@ static int spawn(pid_t *pid, const struct command_line *words, int out, int err)
         rc = posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
         rc = rc ? rc : posix_spawn_file_actions_adddup2(&files, out, STDOUT_FILENO);
         rc = rc ? rc : posix_spawn_file_actions_adddup2(&files, err, STDERR_FILENO);
-        rc = rc ? rc : posix_spawn(pid, words->word[0], &files, &attributes, (char *const *)(uintptr_t)words->word, environ);
+        rc = rc ? rc : posix_spawn(pid, command_line->word[0], &files, &attributes, (char *const *)(uintptr_t)command_line->word, environ);
         posix_spawnattr_destroy(&attributes);
     }
     posix_spawn_file_actions_destroy(&files);
     return rc;
 }
 
-enum mcomp_status command_start(struct command *command, const struct command_line *words, struct err *err)
+enum mcomp_status command_start(struct command *command, const struct command_line *command_line, struct err *err)
 {
     int out[2], problem[2];
     if (pipe2(out, O_CLOEXEC) != 0)
@@ -55,7 +55,7 @@ enum mcomp_status command_start(struct command *command, const struct command_li
         close(out[1]);
         return code;
     }
-    int rc = spawn(&command->pid, words, out[1], problem[1]);
+    int rc = spawn(&command->pid, command_line, out[1], problem[1]);
     close(out[1]);
     close(problem[1]);
     command->out = out[0];
@@ -64,7 +64,7 @@ enum mcomp_status command_start(struct command *command, const struct command_li
         return MCOMP_OK;
     close(out[0]);
     close(problem[0]);
-    return err_sys(err, rc, "cannot start %s", words->word[0]);
+    return err_sys(err, rc, "cannot start %s", command_line->word[0]);
 }
 
 int command_wait(struct command *command, bool terminate)
@@ -133,11 +133,11 @@ static enum mcomp_status collect_output(const struct command *command, size_t ma
     return MCOMP_OK;
 }
 
-enum mcomp_status command_run(const struct command_line *words, size_t max_bytes, uint32_t timeout_ms, struct command_output *output, struct err *err)
+enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms, struct command_output *output, struct err *err)
 {
     struct command command;
     *output = (struct command_output){0};
-    enum mcomp_status code = command_start(&command, words, err);
+    enum mcomp_status code = command_start(&command, command_line, err);
     if (code != MCOMP_OK)
         return code;
     code = collect_output(&command, max_bytes, clock_mono_ns() + (uint64_t)timeout_ms * 1000000, output, err);

@@ -18,11 +18,11 @@ struct command_line {
     unsigned count;
 };
 
-static inline void command_add(struct command_line *words, const char *word)
+static inline void command_add(struct command_line *command_line, const char *word)
 {
-    MC_ASSERT(words->count < COMMAND_WORDS_MAX);
-    words->word[words->count++] = word;
-    words->word[words->count] = NULL;
+    MC_ASSERT(command_line->count < COMMAND_WORDS_MAX);
+    command_line->word[command_line->count++] = word;
+    command_line->word[command_line->count] = NULL;
 }
 
 struct command_output {
@@ -40,13 +40,13 @@ struct command {
 };
 
 /** Starts a child process. On success, the caller must call command_wait(). Errors: system errors. */
-MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_line *words, struct err *err);
+MUST_CHECK enum mcomp_status command_start(struct command *command, const struct command_line *command_line, struct err *err);
 
 /** Closes the pipes and waits for the child, first sending SIGTERM if `terminate` is set. Returns its exit code, or -1 if a signal killed it. */
 int command_wait(struct command *command, bool terminate);
 
 /** Runs a command and collects its output. Terminates it after `max_bytes` of output or after `timeout_ms`. Errors: system errors, DEADLINE_EXCEEDED. */
-MUST_CHECK enum mcomp_status command_run(const struct command_line *words, size_t max_bytes, uint32_t timeout_ms, struct command_output *output,
+MUST_CHECK enum mcomp_status command_run(const struct command_line *command_line, size_t max_bytes, uint32_t timeout_ms, struct command_output *output,
                                          struct err *err);
 
 #endif

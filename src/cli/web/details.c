@@ -45,8 +45,8 @@ static void add_ranges(json_t *list, uint64_t address, const uint8_t *before, co
     }
 }
 
-static enum mcomp_status read_both_moments(const struct moment_pair *moments, uint64_t address, uint64_t bytes, uint8_t *before, uint8_t *after,
-                                           struct err *err)
+static enum mcomp_status read_both_states(const struct past_state_pair *moments, uint64_t address, uint64_t bytes, uint8_t *before, uint8_t *after,
+                                          struct err *err)
 {
     struct mcomp_error error;
     if (mcomp_read(moments->from->grid, address, before, bytes, TIMEOUT_MS, &error) != MCOMP_OK ||
@@ -55,7 +55,7 @@ static enum mcomp_status read_both_moments(const struct moment_pair *moments, ui
     return MCOMP_OK;
 }
 
-enum mcomp_status details_diff_bytes(const struct moment_pair *moments, uint64_t address, uint64_t length, json_t **json, struct err *err)
+enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint64_t address, uint64_t length, json_t **json, struct err *err)
 {
     uint8_t before[CHANGES_PAGE_BYTES], after[CHANGES_PAGE_BYTES];
     uint64_t end = address + length, all = mcomp_size(moments->from->grid), other = mcomp_size(moments->to->grid);
@@ -68,7 +68,7 @@ enum mcomp_status details_diff_bytes(const struct moment_pair *moments, uint64_t
     uint64_t page = changes_next_page(moments->changes, address, &hint);
     while (code == MCOMP_OK && page < end && json_array_size(list) < DETAILS_MAX) {
         uint64_t first = page > address ? page : address, last = page + CHANGES_PAGE_BYTES < end ? page + CHANGES_PAGE_BYTES : end;
-        code = read_both_moments(moments, first, last - first, before, after, err);
+        code = read_both_states(moments, first, last - first, before, after, err);
         if (code == MCOMP_OK)
             add_ranges(list, first, before, after, last - first);
         page = changes_next_page(moments->changes, page + CHANGES_PAGE_BYTES, &hint);
@@ -80,14 +80,14 @@ enum mcomp_status details_diff_bytes(const struct moment_pair *moments, uint64_t
 
 /* ---- entries ---- */
 
-/** The hashes of a dictionary entry at the earlier moment. */
+/** Hashes of a dictionary entry's key and value in the earlier state. */
 struct entry_hash {
     uint64_t key, value;
-    bool still_exists; /* the key also exists at the later moment */
+    bool still_exists; /* the key also exists in the later state */
 };
 
 struct dict_diff {
-    struct entry_hash *item;           /* owned; entries of the earlier moment, sorted by key hash */
+    struct entry_hash *item;           /* owned; entries of the earlier state, sorted by key hash */
     size_t count, capacity;
     bool out_of_memory;                /* an allocation failed */
     struct mcomp_dict *before;
@@ -140,7 +140,7 @@ static int record_old_entry(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
-static struct entry_hash *find_item(const struct dict_diff *diff, const struct mcomp_dict_entry *entry)
+static struct entry_hash *find_entry_hash(const struct dict_diff *diff, const struct mcomp_dict_entry *entry)
 {
     const struct entry_hash key = {.key = hash_key(entry)};
     return diff->count ? bsearch(&key, diff->item, diff->count, sizeof key, compare_keys) : NULL;
@@ -153,14 +153,14 @@ static json_t *value_json(const struct mcomp_value *value)
 
 static void add_entry(json_t *list, const struct mcomp_dict_entry *entry, json_t *before, json_t *after)
 {
-    json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "id", values_hex(entry->key, entry->key_bytes), "key",
-                                          values_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES), "before", before, "after", after));
+    json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
+                                          values_to_json_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES), "before", before, "after", after));
 }
 
 static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_diff *diff = arg;
-    struct entry_hash *item = find_item(diff, entry);
+    struct entry_hash *item = find_entry_hash(diff, entry);
     if (item)
         item->still_exists = true;
     if (!item) {
@@ -180,7 +180,7 @@ static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
 static int find_deleted_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_diff *diff = arg;
-    const struct entry_hash *item = find_item(diff, entry);
+    const struct entry_hash *item = find_entry_hash(diff, entry);
     if (item && !item->still_exists && diff->deletions++ < DETAILS_MAX)
         add_entry(diff->deleted, entry, value_json(&entry->value), json_null());
     return 0;
@@ -198,7 +198,7 @@ static enum mcomp_status diff_dicts(struct dict_diff *diff, struct mcomp_dict *a
     return code;
 }
 
-enum mcomp_status details_diff_keys(const struct moment_pair *moments, const char *name, json_t **json, struct err *err)
+enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const char *name, json_t **json, struct err *err)
 {
     struct dict_diff diff = {.changed = json_array(), .added = json_array(), .deleted = json_array()};
     struct mcomp_dict *after = NULL;

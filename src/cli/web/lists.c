@@ -16,24 +16,24 @@
 #define FAILURE "{\"error\"" /* start of an error document in --json output */
 
 static const struct list_endpoint lists[] = {
-    {.path = "/api/regions", .word = {"region", "list"}, .keep = " name address_str length_str type shape structure part_of ", .fresh_ms = 3000},
-    {.path = "/api/doctor", .word = {"doctor"}, .fresh_ms = 10000},
-    {.path = "/api/clients", .word = {"clients"}, .fresh_ms = 2000},
-    {.path = "/api/status", .word = {"status"}, .keep = " node state copies journal uptime_ms ", .fresh_ms = 2000},
-    {.path = "/api/snapshots", .word = {"snapshot", "list"}, .fresh_ms = 5000},
-    {.path = "/api/dict", .word = {"dict", "list"}, .operand = {"name"}, .has_lines = true, .fresh_ms = 2000},
-    {.path = "/api/entry", .word = {"dict", "get"}, .operand = {"name", "key"}, .fresh_ms = 1000},
-    {.path = "/api/jobs", .word = {"jobs", "list"}, .operand = {"name"}, .has_lines = true, .fresh_ms = 1000},
-    {.path = "/api/log", .word = {"log", "list"}, .operand = {"name", "after"}, .option = "--after", .has_lines = true, .fresh_ms = 1000},
-    {.path = "/api/log-status", .word = {"log", "status"}, .operand = {"name"}, .fresh_ms = 1000},
-    {.path = "/api/lock", .word = {"lock", "list"}, .operand = {"name"}, .fresh_ms = 1000},
-    {.path = "/api/retry", .word = {"jobs", "retry"}, .operand = {"name", "number"}, .changes = true},
-    {.path = "/api/snapshot", .word = {"snapshot", "now"}, .changes = true},
-    {.path = "/api/restore", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at"}, .changes = true},
-    {.path = "/api/restore-region", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at", "name"}, .changes = true},
+    {.path = "/api/regions", .word = {"region", "list"}, .kept_members = " name address_str length_str type shape structure part_of ", .cache_ms = 3000},
+    {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
+    {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
+    {.path = "/api/status", .word = {"status"}, .kept_members = " node state copies journal uptime_ms ", .cache_ms = 2000},
+    {.path = "/api/snapshots", .word = {"snapshot", "list"}, .cache_ms = 5000},
+    {.path = "/api/dict", .word = {"dict", "list"}, .operand = {"name"}, .has_lines = true, .cache_ms = 2000},
+    {.path = "/api/entry", .word = {"dict", "get"}, .operand = {"name", "key"}, .cache_ms = 1000},
+    {.path = "/api/jobs", .word = {"jobs", "list"}, .operand = {"name"}, .has_lines = true, .cache_ms = 1000},
+    {.path = "/api/log", .word = {"log", "list"}, .operand = {"name", "after"}, .option = "--after", .has_lines = true, .cache_ms = 1000},
+    {.path = "/api/log-status", .word = {"log", "status"}, .operand = {"name"}, .cache_ms = 1000},
+    {.path = "/api/lock", .word = {"lock", "list"}, .operand = {"name"}, .cache_ms = 1000},
+    {.path = "/api/retry", .word = {"jobs", "retry"}, .operand = {"name", "number"}, .modifies_grid = true},
+    {.path = "/api/snapshot", .word = {"snapshot", "now"}, .modifies_grid = true},
+    {.path = "/api/restore", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at"}, .modifies_grid = true},
+    {.path = "/api/restore-region", .word = {"snapshot", "restore"}, .flag = "--yes", .operand = {"at", "name"}, .modifies_grid = true},
 };
 
-const struct list_endpoint *list_find(const char *path)
+const struct list_endpoint *list_endpoint_find(const char *path)
 {
     for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
         if (strcmp(lists[i].path, path) == 0)
@@ -52,7 +52,7 @@ static void filter_members(const struct list_endpoint *list, struct command_outp
     json_array_foreach(items, i, item) {
         json_object_foreach_safe(item, next, name, member) {
             snprintf(pattern, sizeof pattern, " %s ", name);
-            if (!strstr(list->keep, pattern))
+            if (!strstr(list->kept_members, pattern))
                 json_object_del(item, name);
         }
     }
@@ -68,7 +68,7 @@ static void filter_members(const struct list_endpoint *list, struct command_outp
 /** An endpoint and the command line that was built for it. */
 struct invocation {
     const struct list_endpoint *list;
-    struct command_line words;
+    struct command_line command_line;
 };
 
 /** response_cache_get() callback: runs the command, and converts its output to a response. */
@@ -78,15 +78,15 @@ static struct web_response run_list_command(void *arg)
     struct command_output output;
     struct err err;
     const struct list_endpoint *list = invocation->list;
-    uint32_t timeout_ms = list->changes ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
-    if (command_run(&invocation->words, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output, &err) != MCOMP_OK)
+    uint32_t timeout_ms = list->modifies_grid ? CHANGE_TIMEOUT_MS : TIMEOUT_MS;
+    if (command_run(&invocation->command_line, list->has_lines ? LINES_BYTES_MAX : BYTES_MAX, timeout_ms, &output, &err) != MCOMP_OK)
         return response_from_error(504, err.text);
     bool is_empty = !output.text || output.bytes == 0; /* `mcomp doctor` can exit with 1 and still print valid findings */
     if (is_empty && output.exit_code != 0) {
         free(output.text);
         return response_from_error(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
     }
-    if (list->keep)
+    if (list->kept_members)
         filter_members(list, &output);
     bool has_failed = output.exit_code != 0 && strncmp(output.text, FAILURE, sizeof FAILURE - 1) == 0;
     struct web_response response = {.code = has_failed ? 502 : 200, .text = output.text, .bytes = output.bytes, .is_truncated = output.is_truncated};
@@ -99,35 +99,35 @@ static struct web_response run_list_command(void *arg)
 static bool build_cache_key(const struct invocation *invocation, char key[RESPONSE_KEY_BYTES])
 {
     size_t used = 0;
-    for (unsigned i = 1; i < invocation->words.count && used < RESPONSE_KEY_BYTES; i++)
-        used += (size_t)snprintf(key + used, RESPONSE_KEY_BYTES - used, "%zu %s ", strlen(invocation->words.word[i]), invocation->words.word[i]);
+    for (unsigned i = 1; i < invocation->command_line.count && used < RESPONSE_KEY_BYTES; i++)
+        used += (size_t)snprintf(key + used, RESPONSE_KEY_BYTES - used, "%zu %s ", strlen(invocation->command_line.word[i]), invocation->command_line.word[i]);
     return used < RESPONSE_KEY_BYTES;
 }
 
-struct web_response list_get(const struct list_context *source, const struct list_endpoint *list, const char *const value[2])
+struct web_response list_endpoint_run(const struct list_context *context, const struct list_endpoint *list, const char *const value[2])
 {
     struct invocation invocation = {.list = list};
     char key[RESPONSE_KEY_BYTES];
-    command_add(&invocation.words, source->program);
-    command_add(&invocation.words, "--json");
-    command_add(&invocation.words, source->where[0]);
-    command_add(&invocation.words, source->where[1]);
+    command_add(&invocation.command_line, context->program);
+    command_add(&invocation.command_line, "--json");
+    command_add(&invocation.command_line, context->grid_args[0]);
+    command_add(&invocation.command_line, context->grid_args[1]);
     for (unsigned i = 0; i < 2 && list->word[i]; i++)
-        command_add(&invocation.words, list->word[i]);
+        command_add(&invocation.command_line, list->word[i]);
     if (list->flag)
-        command_add(&invocation.words, list->flag);
+        command_add(&invocation.command_line, list->flag);
     if (list->option) {
-        command_add(&invocation.words, list->option);
-        command_add(&invocation.words, value[1]);
+        command_add(&invocation.command_line, list->option);
+        command_add(&invocation.command_line, value[1]);
     }
-    command_add(&invocation.words, "--"); /* names and keys may start with a dash */
+    command_add(&invocation.command_line, "--"); /* names and keys may start with a dash */
     for (unsigned i = 0; i < (list->option ? 1 : 2) && list->operand[i]; i++)
-        command_add(&invocation.words, value[i]);
-    if (list->changes || !build_cache_key(&invocation, key)) {
+        command_add(&invocation.command_line, value[i]);
+    if (list->modifies_grid || !build_cache_key(&invocation, key)) {
         struct web_response response = run_list_command(&invocation);
-        if (list->changes)
-            response_cache_invalidate(source->responses);
+        if (list->modifies_grid)
+            response_cache_invalidate(context->responses);
         return response;
     }
-    return response_cache_get(source->responses, key, list->fresh_ms, run_list_command, &invocation);
+    return response_cache_get(context->responses, key, list->cache_ms, run_list_command, &invocation);
 }

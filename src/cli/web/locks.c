@@ -19,7 +19,7 @@ static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < count; i++) {
-        text_make_utf8(holders[i].name, strlen(holders[i].name)); /* clients choose this name freely */
+        text_make_utf8(holders[i].name, strlen(holders[i].name)); /* sanitize the name, since clients choose it freely */
         json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "name", holders[i].name, "user", holders[i].user, "held_ms",
                                               (json_int_t)holders[i].held_ms));
     }
@@ -49,7 +49,7 @@ static struct web_response list_locks(void *arg)
     size_t count;
     uint64_t unreachable_node = UINT64_MAX; /* regions are sorted by address, so those of a node are adjacent */
     char warning[ERR_TEXT_BYTES] = "";
-    if (regions_get(grid, &region, &count, &err) != MCOMP_OK)
+    if (regions_list_all(grid, &region, &count, &err) != MCOMP_OK)
         return response_from_error(502, err.text);
     json_t *json = json_array();
     for (size_t i = 0; i < count; i++) {
@@ -70,7 +70,7 @@ static struct web_response list_locks(void *arg)
     return response;
 }
 
-struct web_response locks_get(struct response_cache *responses, struct mcomp *grid)
+struct web_response locks_get_response(struct response_cache *responses, struct mcomp *grid)
 {
     return response_cache_get(responses, "locks", FRESH_MS, list_locks, grid);
 }

@@ -39,7 +39,7 @@ static bool parse_range(const char **text, uint64_t *first, uint64_t *count, boo
 
 /* ---- the map ---- */
 
-static bool parse_runs(const struct tiles *tiles, const char *text, uint64_t cell_bytes, struct tile_run run[RUNS_MAX], struct tile_query *query,
+static bool parse_runs(const struct tile_cache *tiles, const char *text, uint64_t cell_bytes, struct tile_run run[RUNS_MAX], struct tile_query *query,
                        unsigned *count)
 {
     uint64_t tile_bytes = cell_bytes * TILE_CELLS, all = (tiles->segment_bytes + tile_bytes - 1) / tile_bytes, node, next = 0;
@@ -61,11 +61,11 @@ static bool parse_runs(const struct tiles *tiles, const char *text, uint64_t cel
     return true;
 }
 
-static bool parse_colouring(const char *text, enum tile_colouring *by)
+static bool parse_colouring(const char *text, enum tile_colouring *colouring)
 {
     static const char *const names[] = {"time", "writes", "changed"};
     for (unsigned i = 0; i < sizeof names / sizeof *names; i++) {
-        *by = (enum tile_colouring)i;
+        *colouring = (enum tile_colouring)i;
         if (strcmp(text, names[i]) == 0)
             return true;
     }
@@ -79,7 +79,7 @@ static bool parse_bounded(const char *text, uint64_t min, uint64_t max, uint64_t
 }
 
 /** Shades each cell by the fraction of its pages that differ. */
-static void shade_changes(const struct tiles *tiles, const struct changes *changes, const struct tile_query *query, uint8_t *shades)
+static void shade_changes(const struct tile_cache *tiles, const struct changes *changes, const struct tile_query *query, uint8_t *shades)
 {
     size_t hint = 0;
     for (unsigned i = 0; i < query->runs; i++) {
@@ -92,7 +92,7 @@ static void shade_changes(const struct tiles *tiles, const struct changes *chang
     }
 }
 
-enum mcomp_status memory_get_map(struct tiles *tiles, const struct map_params *params, struct web_response *response, struct err *err)
+enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params, struct web_response *response, struct err *err)
 {
     const char *cell = params->cell, *runs = params->tiles, *by = params->changes ? "changed" : params->by, *since = params->since;
     struct tile_run run[RUNS_MAX];
@@ -102,7 +102,7 @@ enum mcomp_status memory_get_map(struct tiles *tiles, const struct map_params *p
     if (!cell || !parse_bounded(cell, TILES_PAGE_BYTES, UINT64_C(1) << 48, &query.cell_bytes) ||
         (query.cell_bytes & (query.cell_bytes - 1)) != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "cell: use a power of 2 from 4096 on");
-    if (!by || !parse_colouring(by, &query.by))
+    if (!by || !parse_colouring(by, &query.colouring))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "by: use time, writes or changed");
     if (since && !parse_bounded(since, 0, UINT32_MAX, &round))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "since: use the number of a snapshot");
@@ -118,7 +118,7 @@ enum mcomp_status memory_get_map(struct tiles *tiles, const struct map_params *p
     if (params->changes)
         shade_changes(tiles, params->changes, &query, (uint8_t *)response->text);
     else
-        tiles_get(tiles, &query, (uint8_t *)response->text);
+        tile_cache_get_shades(tiles, &query, (uint8_t *)response->text);
     return MCOMP_OK;
 }
 

@@ -8,7 +8,7 @@
 #include "cli/web/responses.h"
 #include "cli/web/tiles.h"
 
-#define MEMORY_PAGES_MAX 256u /* per request */
+#define MEMORY_PAGES_MAX 256u /* maximum pages per request */
 
 /** Query parameters of /api/map. Each is NULL if absent. */
 struct map_params {
@@ -21,7 +21,7 @@ struct map_params {
 };
 
 /** Returns one shade byte per cell of the requested tiles. The caller frees the response's text. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status memory_get_map(struct tiles *tiles, const struct map_params *params, struct web_response *response, struct err *err);
+MUST_CHECK enum mcomp_status memory_get_map(struct tile_cache *tiles, const struct map_params *params, struct web_response *response, struct err *err);
 
 /** Reads the 4096-byte pages whose numbers are listed in `pages` as "FIRST-LAST,FIRST". For each page, the response has a status byte (1 if it could be
  *  read), followed by its contents. */

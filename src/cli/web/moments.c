@@ -41,7 +41,7 @@ static enum mcomp_status read_ready_line(const struct command *command, char lin
     return err_set(err, MCOMP_UNAVAILABLE, "%s", line[0] ? line : "mcomp serve has ended without a word");
 }
 
-static enum mcomp_status wait_until_ready(struct moment *moment, struct err *err)
+static enum mcomp_status wait_until_ready(struct past_state *moment, struct err *err)
 {
     char line[LINE_BYTES];
     enum mcomp_status code = read_ready_line(&moment->command, line, err);
@@ -59,27 +59,27 @@ static enum mcomp_status wait_until_ready(struct moment *moment, struct err *err
     return code;
 }
 
-static void destroy_moment(void *object)
+static void destroy_past_state(void *object)
 {
-    struct moment *moment = object;
+    struct past_state *moment = object;
     mcomp_close(moment->grid);
     (void)command_wait(&moment->command, true);
     (void)unlink(moment->config);
     free(moment);
 }
 
-static enum mcomp_status start_server(const struct moments *moments, struct moment *moment, const char *name, unsigned number, struct err *err)
+static enum mcomp_status start_server(const struct past_state_cache *moments, struct past_state *moment, const char *name, unsigned number, struct err *err)
 {
-    struct command_line words = {0};
+    struct command_line command_line = {0};
     struct mcomp_error error;
     char listen[96];
     snprintf(moment->config, sizeof moment->config, "%s/%u.cfg", moments->directory, number);
     snprintf(listen, sizeof listen, "%s:%u", moments->directory, 1 + number % (UINT16_MAX / GRID_NODES_MAX) * GRID_NODES_MAX);
-    const char *const all[] = {moments->program, "--json", moments->where[0], moments->where[1], "serve", "--listen", listen,
+    const char *const all[] = {moments->program, "--json", moments->grid_args[0], moments->grid_args[1], "serve", "--listen", listen,
                                "--write-config", moment->config, "--", name};
     for (size_t i = 0; i < sizeof all / sizeof *all; i++)
-        command_add(&words, all[i]);
-    enum mcomp_status code = command_start(&moment->command, &words, err);
+        command_add(&command_line, all[i]);
+    enum mcomp_status code = command_start(&moment->command, &command_line, err);
     if (code != MCOMP_OK)
         return code;
     code = wait_until_ready(moment, err);
@@ -90,11 +90,11 @@ static enum mcomp_status start_server(const struct moments *moments, struct mome
     return code;
 }
 
-/** Cache callback: starts `mcomp serve` for the named moment. */
-static enum mcomp_status create_moment(void *arg, const char *name, void **object, struct err *err)
+/** Cache callback: starts `mcomp serve` for the named past state. */
+static enum mcomp_status create_past_state(void *arg, const char *name, void **object, struct err *err)
 {
-    struct moments *moments = arg;
-    struct moment *moment = calloc(1, sizeof *moment);
+    struct past_state_cache *moments = arg;
+    struct past_state *moment = calloc(1, sizeof *moment);
     if (!moment)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = start_server(moments, moment, name, atomic_fetch_add(&moments->count, 1), err);
@@ -105,42 +105,42 @@ static enum mcomp_status create_moment(void *arg, const char *name, void **objec
     return code;
 }
 
-enum mcomp_status moments_open(struct moments *moments, const char *program, const char *const *where, struct err *err)
+enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const char *program, const char *const *grid_args, struct err *err)
 {
-    *moments = (struct moments){.program = program, .where = where};
+    *moments = (struct past_state_cache){.program = program, .grid_args = grid_args};
     const char *directory = getenv("TMPDIR");
     int n = snprintf(moments->directory, sizeof moments->directory, "%s/mcomp-web-XXXXXX",
                      directory && directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
     if (n < 0 || !mkdtemp(moments->directory)) /* created with mode 0700 */
         return err_sys(err, errno, "cannot make a folder in %s", directory ? directory : "/tmp");
-    object_cache_open(&moments->cache, &(struct object_callbacks){.create = create_moment, .destroy = destroy_moment, .arg = moments});
+    object_cache_open(&moments->cache, &(struct object_callbacks){.create = create_past_state, .destroy = destroy_past_state, .arg = moments});
     return MCOMP_OK;
 }
 
-void moments_close(struct moments *moments)
+void past_state_cache_close(struct past_state_cache *moments)
 {
     object_cache_close(&moments->cache);
     (void)rmdir(moments->directory);
 }
 
-enum mcomp_status moment_check_name(const char *name, struct err *err)
+enum mcomp_status past_state_check_name(const char *name, struct err *err)
 {
-    if (strlen(name) < MOMENT_NAME_BYTES && !strchr(name, '/') && name[0] != '\0')
+    if (strlen(name) < PAST_STATE_NAME_BYTES && !strchr(name, '/') && name[0] != '\0')
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "at: use the name of a snapshot that the nodes have");
 }
 
-enum mcomp_status moments_acquire(struct moments *moments, const char *name, struct moment **moment, struct err *err)
+enum mcomp_status past_state_acquire(struct past_state_cache *moments, const char *name, struct past_state **moment, struct err *err)
 {
     void *object = NULL;
-    enum mcomp_status code = moment_check_name(name, err);
+    enum mcomp_status code = past_state_check_name(name, err);
     if (code == MCOMP_OK)
         code = object_cache_acquire(&moments->cache, name, &object, err);
     *moment = object;
     return code;
 }
 
-void moments_release(struct moments *moments, const struct moment *moment)
+void past_state_release(struct past_state_cache *moments, const struct past_state *moment)
 {
     object_cache_release(&moments->cache, moment);
 }

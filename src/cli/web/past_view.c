@@ -13,11 +13,11 @@
 
 /* ---- comparisons ---- */
 
-typedef enum mcomp_status diff_function(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err);
+typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err);
 
-static bool parse_parameter(const struct past_query *query, const char *name, uint64_t *number)
+static bool parse_parameter(const struct comparison_query *query, const char *name, uint64_t *number)
 {
-    const char *text = query->argument(query->arg, name);
+    const char *text = query->get_parameter(query->arg, name);
     char *end;
     if (!text || text[0] < '0' || text[0] > '9')
         return false;
@@ -25,7 +25,7 @@ static bool parse_parameter(const struct past_query *query, const char *name, ui
     return *end == '\0';
 }
 
-static enum mcomp_status diff_bytes(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err)
+static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err)
 {
     uint64_t address, length;
     if (!parse_parameter(query, "address", &address) || !parse_parameter(query, "length", &length))
@@ -33,9 +33,9 @@ static enum mcomp_status diff_bytes(const struct moment_pair *moments, const str
     return details_diff_bytes(moments, address, length, json, err);
 }
 
-static enum mcomp_status diff_keys(const struct moment_pair *moments, const struct past_query *query, json_t **json, struct err *err)
+static enum mcomp_status diff_keys(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err)
 {
-    const char *name = query->argument(query->arg, "name");
+    const char *name = query->get_parameter(query->arg, "name");
     return name ? details_diff_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is no text");
 }
 
@@ -52,50 +52,50 @@ static size_t find_endpoint(const char *path)
     return i;
 }
 
-bool past_has_endpoint(const char *path)
+bool is_comparison_endpoint(const char *path)
 {
     return find_endpoint(path) < sizeof endpoints / sizeof *endpoints;
 }
 
-static enum mcomp_status run_diff(struct comparisons *comparisons, diff_function *diff, const char *from, const char *to,
-                                  const struct changes *changes, const struct past_query *query, json_t **json, struct err *err)
+static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_function *diff, const char *from, const char *to,
+                                  const struct changes *changes, const struct comparison_query *query, json_t **json, struct err *err)
 {
-    struct moment *before, *after;
-    enum mcomp_status code = moments_acquire(comparisons->moments, from, &before, err);
+    struct past_state *before, *after;
+    enum mcomp_status code = past_state_acquire(comparisons->moments, from, &before, err);
     if (code != MCOMP_OK)
         return code;
-    code = moments_acquire(comparisons->moments, to, &after, err);
+    code = past_state_acquire(comparisons->moments, to, &after, err);
     if (code == MCOMP_OK) {
-        code = diff(&(struct moment_pair){before, after, changes}, query, json, err);
-        moments_release(comparisons->moments, after);
+        code = diff(&(struct past_state_pair){before, after, changes}, query, json, err);
+        past_state_release(comparisons->moments, after);
     }
-    moments_release(comparisons->moments, before);
+    past_state_release(comparisons->moments, before);
     return code;
 }
 
-/** Lists the changed regions. Includes the changes from `usual` to `from` as a baseline, if that moment is still available. */
-static json_t *list_changed_regions(struct comparisons *comparisons, const char *from, const struct changes *changes, const struct past_query *query)
+/** Lists the changed regions. As a baseline, includes the changes from the parameter `usual` to `from`, if that state is still available. */
+static json_t *list_changed_regions(struct comparison_cache *comparisons, const char *from, const struct changes *changes, const struct comparison_query *query)
 {
-    const char *usual = query->argument(query->arg, "usual");
+    const char *usual = query->get_parameter(query->arg, "usual");
     const struct changes *earlier = NULL;
     struct err err;
-    if (usual && comparisons_acquire(comparisons, usual, from, &earlier, &err) != MCOMP_OK)
+    if (usual && comparison_acquire(comparisons, usual, from, &earlier, &err) != MCOMP_OK)
         earlier = NULL;
     json_t *json = changes_json(changes, earlier);
     if (earlier)
-        comparisons_release(comparisons, earlier);
+        comparison_release(comparisons, earlier);
     return json;
 }
 
-enum mcomp_status past_handle_request(struct comparisons *comparisons, const char *path, const struct past_query *query,
-                                      struct web_response *response, struct err *err)
+enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path, const struct comparison_query *query,
+                                            struct web_response *response, struct err *err)
 {
-    const char *from = query->argument(query->arg, "from"), *to = query->argument(query->arg, "to");
+    const char *from = query->get_parameter(query->arg, "from"), *to = query->get_parameter(query->arg, "to");
     const struct changes *changes;
     json_t *json = NULL;
     if (!from || !to)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "from, to: use the names of two moments");
-    enum mcomp_status code = comparisons_acquire(comparisons, from, to, &changes, err);
+    enum mcomp_status code = comparison_acquire(comparisons, from, to, &changes, err);
     if (code != MCOMP_OK)
         return code;
     diff_function *diff = endpoints[find_endpoint(path)].diff;
@@ -103,7 +103,7 @@ enum mcomp_status past_handle_request(struct comparisons *comparisons, const cha
         code = run_diff(comparisons, diff, from, to, changes, query, &json, err);
     else
         json = list_changed_regions(comparisons, from, changes, query);
-    comparisons_release(comparisons, changes);
+    comparison_release(comparisons, changes);
     *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
     response->bytes = response->text ? strlen(response->text) : 0;
     json_decref(json);
@@ -112,31 +112,31 @@ enum mcomp_status past_handle_request(struct comparisons *comparisons, const cha
 
 /* ---- download tickets ---- */
 
-void tickets_issue(struct tickets *tickets, const char *name, char text[TICKET_BYTES])
+void download_ticket_issue(struct download_ticket_table *tickets, const char *name, char text[TICKET_BYTES])
 {
     uint8_t random[TICKET_BYTES / 2];
     MC_ASSERT(getrandom(random, sizeof random, 0) == (ssize_t)sizeof random);
     for (size_t i = 0; i < sizeof random; i++)
         snprintf(text + 2 * i, 3, "%02x", random[i]);
     pthread_mutex_lock(&tickets->lock);
-    struct ticket *ticket = &tickets->ticket[tickets->next++ % (sizeof tickets->ticket / sizeof *tickets->ticket)];
-    *ticket = (struct ticket){.until_ns = clock_mono_ns() + TICKET_NS};
-    memcpy(ticket->text, text, sizeof ticket->text);
+    struct download_ticket *ticket = &tickets->ticket[tickets->next++ % (sizeof tickets->ticket / sizeof *tickets->ticket)];
+    *ticket = (struct download_ticket){.expires_ns = clock_mono_ns() + TICKET_NS};
+    memcpy(ticket->secret, text, sizeof ticket->secret);
     snprintf(ticket->name, sizeof ticket->name, "%s", name);
     pthread_mutex_unlock(&tickets->lock);
 }
 
-bool tickets_redeem(struct tickets *tickets, const char *text, char name[MOMENT_NAME_BYTES])
+bool download_ticket_redeem(struct download_ticket_table *tickets, const char *text, char name[PAST_STATE_NAME_BYTES])
 {
     bool found = false;
     pthread_mutex_lock(&tickets->lock);
     for (size_t i = 0; i < sizeof tickets->ticket / sizeof *tickets->ticket && text[0]; i++) {
-        struct ticket *ticket = &tickets->ticket[i];
-        if (strcmp(ticket->text, text) != 0)
+        struct download_ticket *ticket = &tickets->ticket[i];
+        if (strcmp(ticket->secret, text) != 0)
             continue;
-        found = clock_mono_ns() < ticket->until_ns;
+        found = clock_mono_ns() < ticket->expires_ns;
         memcpy(name, ticket->name, sizeof ticket->name);
-        *ticket = (struct ticket){0};
+        *ticket = (struct download_ticket){0};
     }
     pthread_mutex_unlock(&tickets->lock);
     return found;

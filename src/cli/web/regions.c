@@ -11,7 +11,7 @@
 #define TIMEOUT_MS 20000u
 #define MAP_REQUEST_BYTES_MAX (UINT64_C(1) << 30) /* memory covered by one request; bounds the delay for other clients */
 
-enum mcomp_status regions_get(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err)
+enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count, struct err *err)
 {
     struct mcomp_error error;
     size_t total = 0;
@@ -54,7 +54,7 @@ static enum mcomp_status list_written(struct mcomp *grid, uint32_t since_round, 
 {
     struct mcomp_region_info *region;
     size_t count;
-    enum mcomp_status code = regions_get(grid, &region, &count, err);
+    enum mcomp_status code = regions_list_all(grid, &region, &count, err);
     for (size_t i = 0; code == MCOMP_OK && i < count; i++) {
         uint64_t from = region[i].address / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES, pages = 0;
         uint64_t end = (region[i].address + region[i].bytes + MCOMP_PAGE_BYTES - 1) / MCOMP_PAGE_BYTES * MCOMP_PAGE_BYTES;

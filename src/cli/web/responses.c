@@ -82,10 +82,10 @@ static struct response_cache_entry *find_entry(struct response_cache *responses,
     return *oldest;
 }
 
-static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns, uint32_t fresh_ms)
+static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns, uint32_t cache_ms)
 {
     uint64_t backoff_ns = entry->duration_ns * COST_FACTOR < LIFETIME_MAX_NS ? entry->duration_ns * COST_FACTOR : LIFETIME_MAX_NS;
-    uint64_t fresh_ns = (uint64_t)fresh_ms * 1000000;
+    uint64_t fresh_ns = (uint64_t)cache_ms * 1000000;
     bool is_complete = entry->response.code == 200 && !entry->response.warning[0];
     uint64_t lifetime_ns = !is_complete ? ERROR_NS : backoff_ns > fresh_ns ? backoff_ns : fresh_ns;
     return entry->built_ns && entry->generation == responses->generation && now_ns < entry->built_ns + lifetime_ns;
@@ -107,7 +107,7 @@ static void refresh_entry(struct response_cache *responses, struct response_cach
     pthread_cond_broadcast(&responses->refreshed);
 }
 
-struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t fresh_ms, response_builder *build, void *arg)
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms, response_builder *build, void *arg)
 {
     if (strlen(key) >= RESPONSE_KEY_BYTES)
         return build(arg);
@@ -122,7 +122,7 @@ struct web_response response_cache_get(struct response_cache *responses, const c
         return build(arg);
     }
     entry->used_ns = clock_mono_ns();
-    if (!is_fresh(responses, entry, entry->used_ns, fresh_ms))
+    if (!is_fresh(responses, entry, entry->used_ns, cache_ms))
         refresh_entry(responses, entry, build, arg);
     struct web_response response = copy_response(&entry->response);
     pthread_mutex_unlock(&responses->lock);

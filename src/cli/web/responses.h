@@ -52,8 +52,8 @@ void response_cache_close(struct response_cache *responses);
 typedef struct web_response response_builder(void *arg);
 
 /** Returns a copy of the cached response for `key`; the caller frees its text. If the response has expired, one caller rebuilds it while the others wait.
- *  Responses expire after `fresh_ms`, slow ones after up to 10 s, and errors after a second. Keys that are too long bypass the cache. */
-struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t fresh_ms, response_builder *build, void *arg);
+ *  Responses expire after `cache_ms`, slow ones after up to 10 s, and errors after a second. Keys that are too long bypass the cache. */
+struct web_response response_cache_get(struct response_cache *responses, const char *key, uint32_t cache_ms, response_builder *build, void *arg);
 
 /** Expires all responses, including those being built. Call it when the grid has changed. */
 void response_cache_invalidate(struct response_cache *responses);

@@ -16,12 +16,12 @@
 #define KEY_BYTES_MAX 4096u
 #define SCAN_BYTES_MAX (16u << 20) /* bytes of non-failed jobs scanned for one page */
 #define JOB_OVERHEAD_BYTES 32u
-#define RANK_SHIFT 60 /* a job's sort key has the rank of its state above its number */
+#define RANK_SHIFT 60 /* a job's sort key is its state's rank, shifted by this, plus its number */
 
 /** A page of rows under construction. */
-struct page {
+struct row_page {
     const struct rows_query *query;
-    json_t *json, *rows; /* json owns rows */
+    json_t *json, *rows; /* the response object, and its array of rows, which it owns */
     uint64_t cursor;     /* 0 for the first page */
     size_t value_limit;
     struct mcomp_error error;
@@ -38,7 +38,7 @@ static bool parse_number(const char *text, uint64_t *number)
     return text[0] != '-' && units_parse_integer(text, number, &ignored) == MCOMP_OK;
 }
 
-static enum mcomp_status reject(struct page *page, const char *text)
+static enum mcomp_status reject(struct row_page *page, const char *text)
 {
     snprintf(page->error.text, sizeof page->error.text, "%s", text);
     return MCOMP_INVALID_ARGUMENT;
@@ -47,14 +47,14 @@ static enum mcomp_status reject(struct page *page, const char *text)
 /* ---- dictionaries: the cursor counts the entries of earlier pages ---- */
 
 struct dict_scan {
-    struct page *page;
+    struct row_page *page;
     uint64_t seen;
 };
 
-static void add_dict_row(struct page *page, const struct mcomp_dict_entry *entry)
+static void add_dict_row(struct row_page *page, const struct mcomp_dict_entry *entry)
 {
-    json_array_append_new(page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_hex(entry->key, entry->key_bytes), "key",
-                                                values_text(entry->key, entry->key_bytes, page->value_limit), "value",
+    json_array_append_new(page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
+                                                values_to_json_text(entry->key, entry->key_bytes, page->value_limit), "value",
                                                 values_format(&entry->value, page->value_limit), "left_ms", (json_int_t)entry->left_ms));
 }
 
@@ -71,7 +71,7 @@ static int visit_dict_entry(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
-static enum mcomp_status get_dict_entry(struct page *page, struct mcomp_dict *dict)
+static enum mcomp_status get_dict_entry(struct row_page *page, struct mcomp_dict *dict)
 {
     const char *hex = page->query->id;
     uint8_t key[KEY_BYTES_MAX];
@@ -87,7 +87,7 @@ static enum mcomp_status get_dict_entry(struct page *page, struct mcomp_dict *di
     return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
 }
 
-static enum mcomp_status list_dict(struct page *page)
+static enum mcomp_status list_dict(struct row_page *page)
 {
     struct mcomp_dict *dict = NULL;
     enum mcomp_status code = values_open_dict(page->query->grid, page->query->name, &dict, TIMEOUT_MS, &page->error);
@@ -106,7 +106,7 @@ static const char *const rank_names[RANKS] = {"failed", "taken", "waiting", "del
 
 /** State of a queue scan. Jobs arrive unordered, so the scan retains those with the lowest sort keys. */
 struct job_scan {
-    struct page *page;
+    struct row_page *page;
     uint64_t key[ROWS_MAX + 1]; /* sort keys of the rows; the extra one detects a next page */
     unsigned rank;              /* rank of the requested state, or RANKS for all */
     uint64_t number;            /* requested job number, or 0 for all */
@@ -158,7 +158,7 @@ static int visit_job(void *arg, const struct mcomp_job *job)
 /** Scans the failed jobs, which the node filters, and then the others if the page is not full. */
 static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *jobs)
 {
-    struct page *page = scan->page;
+    struct row_page *page = scan->page;
     struct mcomp_jobs_counts counts;
     enum mcomp_status code = mcomp_jobs_count(jobs, &counts, TIMEOUT_MS, &page->error);
     if (code != MCOMP_OK)
@@ -176,7 +176,7 @@ static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *job
     return code;
 }
 
-static enum mcomp_status list_jobs(struct page *page)
+static enum mcomp_status list_jobs(struct row_page *page)
 {
     const struct rows_query *query = page->query;
     struct job_scan scan = {.page = page};
@@ -197,7 +197,7 @@ static enum mcomp_status list_jobs(struct page *page)
 /* ---- event logs: the cursor is the number of the page's newest entry ---- */
 
 struct log_scan {
-    struct page *page;
+    struct row_page *page;
     uint64_t newest;
 };
 
@@ -210,7 +210,7 @@ static int visit_log_entry(void *arg, const struct mcomp_log_entry *entry)
     return entry->number >= scan->newest;
 }
 
-static enum mcomp_status scan_log(struct page *page, struct mcomp_log *log, uint64_t newest, uint64_t count)
+static enum mcomp_status scan_log(struct row_page *page, struct mcomp_log *log, uint64_t newest, uint64_t count)
 {
     struct mcomp_log_state state;
     enum mcomp_status code = mcomp_log_status(log, &state, TIMEOUT_MS, &page->error);
@@ -228,7 +228,7 @@ static enum mcomp_status scan_log(struct page *page, struct mcomp_log *log, uint
     return mcomp_log_read(log, after, 0, visit_log_entry, &(struct log_scan){page, newest}, TIMEOUT_MS, &page->error);
 }
 
-static enum mcomp_status list_log(struct page *page)
+static enum mcomp_status list_log(struct row_page *page)
 {
     const struct rows_query *query = page->query;
     struct mcomp_log *log = NULL;
@@ -244,7 +244,7 @@ static enum mcomp_status list_log(struct page *page)
 
 /* ---- all kinds ---- */
 
-static enum mcomp_status list_rows(struct page *page)
+static enum mcomp_status list_rows(struct row_page *page)
 {
     const struct rows_query *query = page->query;
     const char *kind = query->kind ? query->kind : "";
@@ -259,10 +259,10 @@ static enum mcomp_status list_rows(struct page *page)
     return strcmp(kind, "log") == 0 ? list_log(page) : reject(page, "kind: use dict, jobs or log");
 }
 
-struct web_response rows_get(void *arg)
+struct web_response rows_build_response(void *arg)
 {
     const struct rows_query *query = arg;
-    struct page page = {.query = query, .json = json_pack("{s:[], s:n}", "rows", "next"), .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
+    struct row_page page = {.query = query, .json = json_pack("{s:[], s:n}", "rows", "next"), .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
     page.rows = json_object_get(page.json, "rows");
     enum mcomp_status code = list_rows(&page);
     if (code == MCOMP_OK)

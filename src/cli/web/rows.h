@@ -11,7 +11,7 @@ struct rows_query {
     struct mcomp *grid;
     const char *kind;   /* "dict", "jobs" or "log" */
     const char *name;
-    const char *cursor; /* "next" of the previous page */
+    const char *cursor; /* the "next" member of the previous page */
     const char *state;  /* list only jobs in this state */
     const char *id;     /* return only this row, untruncated: a key in hexadecimal, or a number */
 };
@@ -22,6 +22,6 @@ struct rows_query {
  *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". "counts" has the number of jobs in each state. If the
  *        queue is too long to scan, "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
  *  log   newest first. Rows have "time_ms". "first" and "last" are the numbers of the log's entries. */
-struct web_response rows_get(void *query);
+struct web_response rows_build_response(void *query);
 
 #endif

@@ -26,7 +26,7 @@ struct tile_key { /* has no padding, so memcmp() can compare keys */
 
 struct tile {
     struct tile_key key;
-    uint64_t round;         /* value of tiles->round at the last use, for LRU eviction */
+    uint64_t last_used;     /* value of the cache's lru_clock at the last use */
     uint64_t fetched_ns;    /* time of the last fetch, or 0 if there was none */
     bool is_denied;         /* the last request failed with PERMISSION_DENIED */
     uint32_t now_s;         /* the node's wall clock at the last fetch */
@@ -35,15 +35,15 @@ struct tile {
     uint32_t last_write_s[TILE_CELLS], pages_changed[TILE_CELLS];
 };
 
-bool tiles_open(struct tiles *tiles, struct mcomp *grid)
+bool tile_cache_open(struct tile_cache *tiles, struct mcomp *grid)
 {
-    *tiles = (struct tiles){.grid = grid, .nodes = mcomp_nodes(grid), .segment_bytes = mcomp_segment_size(grid)};
+    *tiles = (struct tile_cache){.grid = grid, .nodes = mcomp_nodes(grid), .segment_bytes = mcomp_segment_size(grid)};
     tiles->node = calloc(tiles->nodes, sizeof *tiles->node);
     pthread_mutex_init(&tiles->lock, NULL);
     return tiles->node != NULL;
 }
 
-void tiles_close(struct tiles *tiles)
+void tile_cache_close(struct tile_cache *tiles)
 {
     for (unsigned i = 0; i < TILES_CACHED; i++)
         free(tiles->tile[i]);
@@ -55,7 +55,7 @@ void tiles_close(struct tiles *tiles)
 
 /** Returns the cached tile, or an empty one that replaces the least recently used. The search starts after index *hint, which is updated. Returns NULL if
  *  out of memory. */
-static struct tile *find_tile(struct tiles *tiles, const struct tile_key *key, unsigned *hint)
+static struct tile *find_tile(struct tile_cache *tiles, const struct tile_key *key, unsigned *hint)
 {
     unsigned oldest = 0;
     for (unsigned n = 1; n <= TILES_CACHED; n++) {
@@ -64,7 +64,7 @@ static struct tile *find_tile(struct tiles *tiles, const struct tile_key *key, u
             *hint = i;
             return tiles->tile[i];
         }
-        if (tiles->tile[oldest] && (!tiles->tile[i] || tiles->tile[i]->round < tiles->tile[oldest]->round))
+        if (tiles->tile[oldest] && (!tiles->tile[i] || tiles->tile[i]->last_used < tiles->tile[oldest]->last_used))
             oldest = i;
     }
     struct tile *tile = tiles->tile[oldest] ? tiles->tile[oldest] : malloc(sizeof *tile);
@@ -81,7 +81,7 @@ static struct tile *find_tile(struct tiles *tiles, const struct tile_key *key, u
 
 /** The tiles to fetch from one node, in request order. */
 struct node_fetch {
-    struct tiles *tiles;
+    struct tile_cache *tiles;
     uint32_t node;
     struct tile **tile;
     unsigned count;
@@ -103,9 +103,9 @@ static void update_tile(struct tile *tile, const struct mcomp_map_cell *cells, u
 }
 
 /** Fetches adjacent tiles from the node. Errors: those of mcomp_map(). */
-static enum mcomp_status fetch_run(struct node_fetch *fetch, unsigned first, unsigned count)
+static enum mcomp_status fetch_tile_run(struct node_fetch *fetch, unsigned first, unsigned count)
 {
-    struct tiles *tiles = fetch->tiles;
+    struct tile_cache *tiles = fetch->tiles;
     const struct tile_key *key = &fetch->tile[first]->key;
     uint64_t tile_bytes = key->cell_bytes * TILE_CELLS, at = key->number * tile_bytes, length = count * tile_bytes;
     length = at + length > tiles->segment_bytes ? tiles->segment_bytes - at : length;
@@ -131,13 +131,13 @@ static enum mcomp_status fetch_run(struct node_fetch *fetch, unsigned first, uns
 }
 
 /** Refreshes adjacent tiles. If the user may not read all of them, refreshes the permitted ones. Returns false if the node does not respond. */
-static bool refresh_run(struct node_fetch *fetch, unsigned first, unsigned count)
+static bool refresh_tile_run(struct node_fetch *fetch, unsigned first, unsigned count)
 {
-    enum mcomp_status code = fetch_run(fetch, first, count);
+    enum mcomp_status code = fetch_tile_run(fetch, first, count);
     if (code != MCOMP_PERMISSION_DENIED)
         return code == MCOMP_OK;
     for (unsigned i = first; i < first + count; i++) {
-        code = count > 1 ? fetch_run(fetch, i, 1) : code;
+        code = count > 1 ? fetch_tile_run(fetch, i, 1) : code;
         if (code != MCOMP_OK && code != MCOMP_PERMISSION_DENIED)
             return false;
         fetch->tile[i]->is_denied = code == MCOMP_PERMISSION_DENIED;
@@ -146,7 +146,7 @@ static bool refresh_run(struct node_fetch *fetch, unsigned first, unsigned count
     return true;
 }
 
-static bool is_due(const struct tile *tile, const struct tile_node *node, uint64_t now_ns)
+static bool is_refresh_due(const struct tile *tile, const struct tile_node *node, uint64_t now_ns)
 {
     if (!tile || node->is_unreachable)
         return tile && now_ns >= node->next_poll_ns;
@@ -163,13 +163,13 @@ static void *refresh_node(void *arg)
     for (unsigned i = 0, count; is_reachable && i < fetch->count; i += count) {
         struct tile *const *tile = fetch->tile + i;
         count = 1;
-        if (!is_due(tile[0], node, start_ns))
+        if (!is_refresh_due(tile[0], node, start_ns))
             continue;
         const uint64_t max = MAP_REQUEST_BYTES_MAX / (tile[0]->key.cell_bytes * TILE_CELLS);
-        while (i + count < fetch->count && count < max && count < MCOMP_MAP_CELLS_MAX / TILE_CELLS && is_due(tile[count], node, start_ns) &&
+        while (i + count < fetch->count && count < max && count < MCOMP_MAP_CELLS_MAX / TILE_CELLS && is_refresh_due(tile[count], node, start_ns) &&
                tile[count]->key.number == tile[0]->key.number + count)
             count++;
-        is_reachable = refresh_run(fetch, i, count);
+        is_reachable = refresh_tile_run(fetch, i, count);
         has_fetched = true;
     }
     uint64_t end_ns = clock_mono_ns();
@@ -181,7 +181,7 @@ static void *refresh_node(void *arg)
 }
 
 /** Refreshes the stale tiles of all nodes in parallel. `tile` is in the order of the query's runs. */
-static void refresh_tiles(struct tiles *tiles, const struct tile_query *query, struct tile **tile)
+static void refresh_tiles(struct tile_cache *tiles, const struct tile_query *query, struct tile **tile)
 {
     struct node_fetch *fetch = calloc(query->runs, sizeof *fetch);
     unsigned nodes = 0, at = 0;
@@ -213,19 +213,19 @@ uint8_t tile_shade_changed(uint64_t pages, uint64_t cell_bytes)
 
 static uint8_t shade_cell(const struct tile *tile, unsigned cell, const struct tile_query *query)
 {
-    enum tile_colouring by = query->by;
-    if (by == TILE_BY_WRITES) {
+    enum tile_colouring colouring = query->colouring;
+    if (colouring == TILE_BY_WRITES) {
         double min = tile->key.cell_bytes == TILES_PAGE_BYTES ? 0.001 : 0.1, rate = tile->rate[cell];
         return rate < min ? TILE_NEVER : fraction_to_shade(log10(rate / min) / DECADES);
     }
-    if (by == TILE_BY_CHANGED)
+    if (colouring == TILE_BY_CHANGED)
         return tile_shade_changed(tile->pages_changed[cell], tile->key.cell_bytes);
     uint32_t last_s = tile->last_write_s[cell];
     double age_s = tile->now_s > last_s ? tile->now_s - last_s : 1;
     return last_s == 0 || last_s < query->since_s ? TILE_NEVER : fraction_to_shade(1 - log(age_s) / log(AGE_MAX_S));
 }
 
-static void shade_tile(const struct tiles *tiles, const struct tile *tile, const struct tile_query *query, uint8_t *shades)
+static void shade_tile(const struct tile_cache *tiles, const struct tile *tile, const struct tile_query *query, uint8_t *shades)
 {
     if (!tile || !tile->fetched_ns || tile->is_denied || tiles->node[tile->key.node].is_unreachable) {
         memset(shades, TILE_UNKNOWN, TILE_CELLS);
@@ -236,12 +236,12 @@ static void shade_tile(const struct tiles *tiles, const struct tile *tile, const
         shades[i] = at < tiles->segment_bytes ? shade_cell(tile, i, query) : TILE_OUTSIDE;
 }
 
-void tiles_get(struct tiles *tiles, const struct tile_query *query, uint8_t *shades)
+void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *query, uint8_t *shades)
 {
     struct tile *tile[TILES_MAX];
     unsigned count = 0, hint = 0;
     pthread_mutex_lock(&tiles->lock);
-    tiles->round++;
+    tiles->lru_clock++;
     for (unsigned i = 0; i < query->runs; i++) {
         const struct tile_run *run = &query->run[i];
         for (uint64_t n = 0; n < run->count; n++, count++) {
@@ -249,7 +249,7 @@ void tiles_get(struct tiles *tiles, const struct tile_query *query, uint8_t *sha
             const struct tile_key key = {query->cell_bytes, run->first + n, run->node, query->since_round};
             tile[count] = find_tile(tiles, &key, &hint);
             if (tile[count])
-                tile[count]->round = tiles->round;
+                tile[count]->last_used = tiles->lru_clock;
         }
     }
     refresh_tiles(tiles, query, tile);

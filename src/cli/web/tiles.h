@@ -14,7 +14,7 @@
 
 #define TILE_CELLS 256u
 #define TILES_CACHED 1536u
-#define TILES_MAX 512u /* per request */
+#define TILES_MAX 512u /* maximum tiles per request */
 #define TILES_PAGE_BYTES MCOMP_PAGE_BYTES
 
 enum tile_colouring {
@@ -43,26 +43,26 @@ struct tile_node {
 };
 
 /** The tile cache. Owned by struct web. */
-struct tiles {
+struct tile_cache {
     struct mcomp *grid;              /* borrowed */
     uint32_t nodes;
     uint64_t segment_bytes;
     pthread_mutex_t lock;
-    uint64_t round;                  /* number of queries so far; the LRU clock */
+    uint64_t lru_clock;              /* number of queries so far; the LRU clock */
     struct tile *tile[TILES_CACHED]; /* owned */
     struct tile_node *node;          /* owned */
 };
 
 /** Initializes the tile cache. Returns false if out of memory. */
-bool tiles_open(struct tiles *tiles, struct mcomp *grid);
-void tiles_close(struct tiles *tiles);
+bool tile_cache_open(struct tile_cache *tiles, struct mcomp *grid);
+void tile_cache_close(struct tile_cache *tiles);
 
 /** Returns the shade of a cell that has `pages` changed pages. */
 uint8_t tile_shade_changed(uint64_t pages, uint64_t cell_bytes);
 
 /** Selects tiles and their colouring. `cell_bytes` is a multiple of the page size; `since_round` is the snapshot for TILE_BY_CHANGED. */
 struct tile_query {
-    enum tile_colouring by;
+    enum tile_colouring colouring;
     uint64_t cell_bytes;
     uint32_t since_round;
     uint32_t since_s; /* for TILE_BY_TIME: writes before this Unix time are ignored */
@@ -72,6 +72,6 @@ struct tile_query {
 
 /** Writes TILE_CELLS shades for each requested tile, in order. The query may have up to TILES_MAX tiles. A tile is refreshed at most about once a second,
  *  and less often if that would use more than 1 % of a node's time. */
-void tiles_get(struct tiles *tiles, const struct tile_query *query, uint8_t *shades);
+void tile_cache_get_shades(struct tile_cache *tiles, const struct tile_query *query, uint8_t *shades);
 
 #endif

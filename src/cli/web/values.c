@@ -9,7 +9,7 @@
 
 #define ELLIPSIS "\xe2\x80\xa6"
 
-json_t *values_text(const void *data, size_t bytes, size_t limit)
+json_t *values_to_json_text(const void *data, size_t bytes, size_t limit)
 {
     size_t shown = bytes > limit ? text_whole(data, limit) : bytes, capacity = 4 * shown + sizeof "...";
     const char *suffix = shown < bytes ? ELLIPSIS : "";
@@ -43,11 +43,11 @@ json_t *values_format(const struct mcomp_value *value, size_t limit)
     case MCOMP_VALUE_LIMIT:
         return json_sprintf("limited until %" PRId64 " ms since 1970", value->integer / 1000);
     default:
-        return values_text(value->data, value->bytes, limit);
+        return values_to_json_text(value->data, value->bytes, limit);
     }
 }
 
-json_t *values_hex(const void *data, size_t bytes)
+json_t *values_to_json_hex(const void *data, size_t bytes)
 {
     char *text = calloc(bytes + 1, 2);
     for (size_t i = 0; text && i < bytes; i++)

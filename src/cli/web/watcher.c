@@ -29,7 +29,7 @@ static void drop_oldest(struct watcher *watcher)
 static void store_sample(struct watcher *watcher, const char *text, size_t bytes)
 {
     json_t *sample = json_loadb(text, bytes, 0, NULL);
-    bool is_sample = json_is_array(json_object_get(sample, "nodes")); /* errors are printed on standard output too */
+    bool is_sample = json_is_array(json_object_get(sample, "nodes")); /* the child also prints errors on standard output */
     if (is_sample && history_add_sample(watcher->history, sample))
         response_cache_invalidate(watcher->responses);
     json_decref(sample);
@@ -81,7 +81,7 @@ static bool run_child(struct watcher *watcher)
     struct command command;
     struct err err;
     char problem[ERR_TEXT_BYTES] = "";
-    if (command_start(&command, watcher->words, &err) != MCOMP_OK) {
+    if (command_start(&command, watcher->command_line, &err) != MCOMP_OK) {
         set_problem(watcher, err.text);
         return true;
     }
@@ -144,10 +144,10 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
 
 /* ---- startup and shutdown ---- */
 
-enum mcomp_status watcher_open(struct watcher *watcher, const struct command_line *words, struct history *history, struct response_cache *responses,
+enum mcomp_status watcher_open(struct watcher *watcher, const struct command_line *command_line, struct history *history, struct response_cache *responses,
                                struct err *err)
 {
-    *watcher = (struct watcher){.words = words, .history = history, .responses = responses, .first = 1, .next = 1};
+    *watcher = (struct watcher){.command_line = command_line, .history = history, .responses = responses, .first = 1, .next = 1};
     if (pipe2(watcher->stop, O_CLOEXEC) != 0)
         return err_sys(err, errno, "cannot make a pipe");
     pthread_mutex_init(&watcher->lock, NULL);

@@ -28,7 +28,7 @@
 #include "cli/web/rows.h"
 #include "cli/web/watcher.h"
 
-#define CONNECTIONS_MAX 128u /* a browser opens up to six */
+#define CONNECTIONS_MAX 128u /* one browser opens up to six connections */
 #define LISTEN_BACKLOG 64
 #define IDLE_S 120u
 #define TOKEN_BYTES (WEB_TOKEN_TEXT_BYTES / 2)
@@ -50,11 +50,11 @@ struct web {
     struct public_url url;
     struct history history;
     struct watcher watcher;
-    struct tiles tiles;
+    struct tile_cache tiles;
     struct response_cache responses;
-    struct moments moments;
-    struct comparisons comparisons;
-    struct tickets tickets;
+    struct past_state_cache moments;
+    struct comparison_cache comparisons;
+    struct download_ticket_table tickets;
     struct MHD_Daemon *daemon;
     int fd; /* listening socket */
     bool has_moments, has_watcher;
@@ -164,7 +164,7 @@ static const char *get_parameter(struct MHD_Connection *connection, const char *
     return text;
 }
 
-static enum MHD_Result handle_grid(const struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_grid_info(const struct web *web, struct MHD_Connection *connection)
 {
     char size[32];
     snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
@@ -173,29 +173,29 @@ static enum MHD_Result handle_grid(const struct web *web, struct MHD_Connection 
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-static enum MHD_Result handle_seconds(struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_sample_poll(struct web *web, struct MHD_Connection *connection)
 {
     const char *from = get_parameter(connection, "from");
-    object_cache_evict_idle(&web->moments.cache, MOMENTS_IDLE_NS);
+    object_cache_evict_idle(&web->moments.cache, PAST_STATE_IDLE_NS);
     struct web_response response = {.code = MHD_HTTP_OK, .text = watcher_poll(&web->watcher, from ? strtoull(from, NULL, 10) : 0, WATCH_MS)};
     response.bytes = response.text ? strlen(response.text) : 0;
     return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-/** Opens the moment named by the parameter `at`. Sets *moment to NULL if the request is for the live grid. */
-static enum mcomp_status acquire_moment(struct web *web, struct MHD_Connection *connection, struct moment **moment, struct err *err)
+/** Opens the past state named by the parameter `at`. Sets *moment to NULL if the request is for the live grid. */
+static enum mcomp_status acquire_past_state(struct web *web, struct MHD_Connection *connection, struct past_state **moment, struct err *err)
 {
     const char *at = get_parameter(connection, "at");
     *moment = NULL;
-    return at ? moments_acquire(&web->moments, at, moment, err) : MCOMP_OK;
+    return at ? past_state_acquire(&web->moments, at, moment, err) : MCOMP_OK;
 }
 
 static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *connection, const struct list_endpoint *list)
 {
-    struct list_context source = {&web->responses, web->options.program, web->options.where};
+    struct list_context context = {&web->responses, web->options.program, web->options.grid_args};
     const char *value[2] = {0};
     char text[64];
-    struct moment *moment = NULL;
+    struct past_state *moment = NULL;
     struct err err;
     for (unsigned i = 0; i < 2 && list->operand[i]; i++) {
         value[i] = get_parameter(connection, list->operand[i]);
@@ -203,34 +203,34 @@ static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *conne
             snprintf(text, sizeof text, "%s is missing, or is no text", list->operand[i]);
             return send_error(connection, MHD_HTTP_BAD_REQUEST, text);
         }
-        if (strcmp(list->operand[i], "at") == 0 && moment_check_name(value[i], &err) != MCOMP_OK)
+        if (strcmp(list->operand[i], "at") == 0 && past_state_check_name(value[i], &err) != MCOMP_OK)
             return send_error(connection, MHD_HTTP_BAD_REQUEST, err.text);
     }
     bool restores = list->operand[0] && strcmp(list->operand[0], "at") == 0;
-    if ((restores || !list->changes) && acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+    if ((restores || !list->modifies_grid) && acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     const char *const moment_args[] = {"--config", moment ? moment->config : NULL};
     if (restores)
         value[0] = moment->path; /* restore the file that the page showed, even if the nodes have deleted the snapshot since */
     else if (moment)
-        source.where = moment_args;
-    struct web_response response = list_get(&source, list, value);
+        context.grid_args = moment_args;
+    struct web_response response = list_endpoint_run(&context, list, value);
     if (restores && response.code == MHD_HTTP_OK) {
         char event[HISTORY_TEXT_BYTES];
         snprintf(event, sizeof event, "%s restored", value[1] ? value[1] : "grid");
         history_add_event(&web->history, event);
     }
     if (moment)
-        moments_release(&web->moments, moment);
+        past_state_release(&web->moments, moment);
     return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
 static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *connection)
 {
-    struct moment *moment;
+    struct past_state *moment;
     struct err err;
-    char key[RESPONSE_KEY_BYTES + 1]; /* response_cache_get() does not cache a key that fills this */
-    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+    char key[RESPONSE_KEY_BYTES + 1]; /* one byte extra, so that a truncated key is too long to be cached */
+    if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = get_parameter(connection, "kind"),
                                .name = get_parameter(connection, "name"), .cursor = get_parameter(connection, "cursor"),
@@ -239,23 +239,24 @@ static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *conne
     size_t used = 0;
     for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
         used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");
-    struct web_response response = query.id ? rows_get(&query) : response_cache_get(&web->responses, key, ROWS_FRESH_MS, rows_get, &query);
+    struct web_response response = query.id ? rows_build_response(&query) : response_cache_get(&web->responses, key, ROWS_FRESH_MS, rows_build_response,
+                                                                                               &query);
     if (moment)
-        moments_release(&web->moments, moment);
+        past_state_release(&web->moments, moment);
     return send_json(connection, response);
 }
 
-/** Sends {"time_ms": N}: the time of the data that a moment shows. */
-static enum MHD_Result handle_moment(struct web *web, struct MHD_Connection *connection)
+/** Sends {"time_ms": N}: the actual time of a past state's data. */
+static enum MHD_Result handle_past_state_time(struct web *web, struct MHD_Connection *connection)
 {
-    struct moment *moment;
+    struct past_state *moment;
     struct err err;
-    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+    if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     if (!moment)
         return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
     json_t *json = json_pack("{s:I}", "time_ms", (json_int_t)moment->time_ms);
-    moments_release(&web->moments, moment);
+    past_state_release(&web->moments, moment);
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
@@ -282,13 +283,13 @@ static enum MHD_Result handle_history(struct web *web, struct MHD_Connection *co
 
 static enum mcomp_status get_bytes(struct web *web, struct MHD_Connection *connection, struct web_response *response, struct err *err)
 {
-    struct moment *moment;
-    enum mcomp_status code = acquire_moment(web, connection, &moment, err);
+    struct past_state *moment;
+    enum mcomp_status code = acquire_past_state(web, connection, &moment, err);
     if (code != MCOMP_OK)
         return code;
     code = memory_get_bytes(moment ? moment->grid : web->options.grid, get_parameter(connection, "pages"), response, err);
     if (moment)
-        moments_release(&web->moments, moment);
+        past_state_release(&web->moments, moment);
     return code;
 }
 
@@ -297,11 +298,11 @@ static enum mcomp_status get_map(struct web *web, struct MHD_Connection *connect
     const char *from = get_parameter(connection, "from"), *to = get_parameter(connection, "to");
     struct map_params params = {.cell = get_parameter(connection, "cell"), .tiles = get_parameter(connection, "tiles"), .by = get_parameter(connection, "by"),
                                    .since = get_parameter(connection, "since"), .after = get_parameter(connection, "after")};
-    enum mcomp_status code = from && to ? comparisons_acquire(&web->comparisons, from, to, &params.changes, err) : MCOMP_OK;
+    enum mcomp_status code = from && to ? comparison_acquire(&web->comparisons, from, to, &params.changes, err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = memory_get_map(&web->tiles, &params, response, err);
     if (params.changes)
-        comparisons_release(&web->comparisons, params.changes);
+        comparison_release(&web->comparisons, params.changes);
     return code;
 }
 
@@ -313,27 +314,27 @@ static enum MHD_Result handle_memory(struct web *web, struct MHD_Connection *con
     return code == MCOMP_OK ? send_response(connection, &response, "application/octet-stream", MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
 }
 
-/** Implements past_get_parameter. `arg` is the connection. */
+/** Implements query_parameter_fn. `arg` is the connection. */
 static const char *lookup_parameter(void *arg, const char *name)
 {
     return get_parameter(arg, name);
 }
 
-static enum MHD_Result handle_past(struct web *web, struct MHD_Connection *connection, const char *path)
+static enum MHD_Result handle_comparison(struct web *web, struct MHD_Connection *connection, const char *path)
 {
     struct web_response response;
     struct err err;
-    enum mcomp_status code = past_handle_request(&web->comparisons, path, &(struct past_query){lookup_parameter, connection}, &response, &err);
+    enum mcomp_status code = handle_comparison_request(&web->comparisons, path, &(struct comparison_query){lookup_parameter, connection}, &response, &err);
     return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE) : send_failure(connection, &err);
 }
 
 static enum MHD_Result handle_locks(struct web *web, struct MHD_Connection *connection)
 {
-    struct web_response response = locks_get(&web->responses, web->options.grid);
+    struct web_response response = locks_get_response(&web->responses, web->options.grid);
     return send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE);
 }
 
-static enum MHD_Result handle_written(const struct web *web, struct MHD_Connection *connection)
+static enum MHD_Result handle_written_pages(const struct web *web, struct MHD_Connection *connection)
 {
     const char *since = get_parameter(connection, "since");
     struct web_response response;
@@ -348,26 +349,26 @@ static enum MHD_Result handle_written(const struct web *web, struct MHD_Connecti
 
 /* ---- downloads ---- */
 
-/** Prepares a moment's snapshot file, and sends a one-time download path. */
-static enum MHD_Result handle_ticket(struct web *web, struct MHD_Connection *connection)
+/** Prepares the snapshot file of a past state, and sends a one-time download path. */
+static enum MHD_Result handle_download_ticket(struct web *web, struct MHD_Connection *connection)
 {
-    struct moment *moment = NULL;
+    struct past_state *moment = NULL;
     struct err err;
     char ticket[TICKET_BYTES];
     if (!get_parameter(connection, "at"))
         return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
-    if (acquire_moment(web, connection, &moment, &err) != MCOMP_OK)
+    if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
-    moments_release(&web->moments, moment);
-    tickets_issue(&web->tickets, get_parameter(connection, "at"), ticket);
+    past_state_release(&web->moments, moment);
+    download_ticket_issue(&web->tickets, get_parameter(connection, "at"), ticket);
     json_t *json = json_pack("{s:s+}", "path", FILES, ticket);
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 
-/** Sends a moment's snapshot file. The open descriptor keeps it readable even if the moment is evicted. */
-static enum MHD_Result send_file(struct MHD_Connection *connection, const struct moment *moment)
+/** Sends the snapshot file of a past state. The open descriptor keeps it readable even if the state is evicted from the cache. */
+static enum MHD_Result send_file(struct MHD_Connection *connection, const struct past_state *moment)
 {
-    char disposition[MOMENT_NAME_BYTES + 32];
+    char disposition[PAST_STATE_NAME_BYTES + 32];
     struct stat st;
     int fd = open(moment->path, O_RDONLY | O_CLOEXEC);
     struct MHD_Response *http_response = fd >= 0 && fstat(fd, &st) == 0 ? MHD_create_response_from_fd64((uint64_t)st.st_size, fd) : NULL;
@@ -389,39 +390,39 @@ static enum MHD_Result send_file(struct MHD_Connection *connection, const struct
     return result;
 }
 
-static enum MHD_Result handle_file(struct web *web, struct MHD_Connection *connection, const char *ticket)
+static enum MHD_Result handle_download(struct web *web, struct MHD_Connection *connection, const char *ticket)
 {
-    char name[MOMENT_NAME_BYTES];
-    struct moment *moment;
+    char name[PAST_STATE_NAME_BYTES];
+    struct past_state *moment;
     struct err err;
-    if (!tickets_redeem(&web->tickets, ticket, name))
+    if (!download_ticket_redeem(&web->tickets, ticket, name))
         return send_error(connection, MHD_HTTP_NOT_FOUND, "this address was good once, and for a minute: download the snapshot from the page again");
-    if (moments_acquire(&web->moments, name, &moment, &err) != MCOMP_OK)
+    if (past_state_acquire(&web->moments, name, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     enum MHD_Result result = send_file(connection, moment);
-    moments_release(&web->moments, moment);
+    past_state_release(&web->moments, moment);
     return result;
 }
 
 static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection *connection, const char *path, bool is_post)
 {
-    const struct list_endpoint *list = list_find(path);
-    if (list && list->changes && !web->options.write)
+    const struct list_endpoint *list = list_endpoint_find(path);
+    if (list && list->modifies_grid && !web->options.write)
         return send_error(connection, MHD_HTTP_FORBIDDEN, "this page is read-only: 'mcomp web --write' lets it change something");
-    if (is_post != (list && list->changes))
+    if (is_post != (list && list->modifies_grid))
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
     if (list)
         return handle_list(web, connection, list);
     if (strcmp(path, "/api/grid") == 0)
-        return handle_grid(web, connection);
+        return handle_grid_info(web, connection);
     if (strcmp(path, "/api/seconds") == 0)
-        return handle_seconds(web, connection);
+        return handle_sample_poll(web, connection);
     if (strcmp(path, "/api/map") == 0 || strcmp(path, "/api/bytes") == 0)
         return handle_memory(web, connection, strcmp(path, "/api/map") == 0);
     if (strcmp(path, "/api/rows") == 0)
         return handle_rows(web, connection);
     if (strcmp(path, "/api/moment") == 0)
-        return handle_moment(web, connection);
+        return handle_past_state_time(web, connection);
     if (strcmp(path, "/api/journal") == 0)
         return send_json(connection, response_cache_get(&web->responses, "journal", JOURNAL_FRESH_MS, get_journal_start, &web->options));
     if (strcmp(path, "/api/history") == 0)
@@ -429,11 +430,11 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
     if (strcmp(path, "/api/locks") == 0)
         return handle_locks(web, connection);
     if (strcmp(path, "/api/written") == 0)
-        return handle_written(web, connection);
+        return handle_written_pages(web, connection);
     if (strcmp(path, "/api/ticket") == 0)
-        return handle_ticket(web, connection);
-    if (past_has_endpoint(path))
-        return handle_past(web, connection, path);
+        return handle_download_ticket(web, connection);
+    if (is_comparison_endpoint(path))
+        return handle_comparison(web, connection, path);
     return send_error(connection, MHD_HTTP_NOT_FOUND, "there is no such list");
 }
 
@@ -458,7 +459,7 @@ static enum MHD_Result handle_request(void *arg, struct MHD_Connection *connecti
     if (!is_post && !is_get)
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET or POST");
     if (is_get && strncmp(path, FILES, sizeof FILES - 1) == 0)
-        return handle_file(web, connection, path + sizeof FILES - 1);
+        return handle_download(web, connection, path + sizeof FILES - 1);
     if (strncmp(path, "/api/", 5) != 0) {
         const struct web_file *file = is_get ? web_file_find(path) : NULL;
         if (!file)
@@ -555,16 +556,16 @@ static void format_address(struct web *web)
 static enum mcomp_status start_components(struct web *web, struct err *err)
 {
     const struct web_options *options = &web->options;
-    if (!tiles_open(&web->tiles, options->grid))
+    if (!tile_cache_open(&web->tiles, options->grid))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = options->url ? access_parse_url(&web->url, options->url, err) : MCOMP_OK;
     if (code == MCOMP_OK && web->fd < 0)
         code = open_listener(web, &web->fd, err);
     if (code == MCOMP_OK)
-        code = moments_open(&web->moments, options->program, web->options.where, err);
+        code = past_state_cache_open(&web->moments, options->program, web->options.grid_args, err);
     web->has_moments = code == MCOMP_OK;
     if (web->has_moments)
-        comparisons_open(&web->comparisons, &web->moments);
+        comparison_cache_open(&web->comparisons, &web->moments);
     if (code == MCOMP_OK)
         code = watcher_open(&web->watcher, &web->top, &web->history, &web->responses, err);
     web->has_watcher = code == MCOMP_OK;
@@ -582,11 +583,11 @@ static void destroy_web(struct web *web)
     if (web->has_watcher)
         watcher_close(&web->watcher);
     if (web->has_moments) {
-        comparisons_close(&web->comparisons);
-        moments_close(&web->moments);
+        comparison_cache_close(&web->comparisons);
+        past_state_cache_close(&web->moments);
     }
     pthread_mutex_destroy(&web->tickets.lock);
-    tiles_close(&web->tiles);
+    tile_cache_close(&web->tiles);
     response_cache_close(&web->responses);
     history_close(&web->history);
     free(web);
@@ -607,7 +608,7 @@ enum mcomp_status web_open(struct web **out, const struct web_options *options, 
     response_cache_open(&web->responses);
     history_open(&web->history);
     pthread_mutex_init(&web->tickets.lock, NULL);
-    const char *const top[] = {options->program, "--json", options->where[0], options->where[1], "top"};
+    const char *const top[] = {options->program, "--json", options->grid_args[0], options->grid_args[1], "top"};
     for (size_t i = 0; i < sizeof top / sizeof *top; i++)
         command_add(&web->top, top[i]);
     enum mcomp_status code = start_components(web, err);

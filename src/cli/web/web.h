@@ -24,7 +24,7 @@ typedef enum mcomp_status web_find_journal_start(const void *arg, uint64_t *star
 struct web_options {
     struct mcomp *grid;            /* borrowed; must allow several concurrent calls */
     const char *program;           /* path of the mcomp executable, for child processes */
-    const char *where[2];          /* arguments that select the grid: "--config" and a path, or "--connect" and addresses */
+    const char *grid_args[2];      /* arguments that select the grid: "--config" and a path, or "--connect" and addresses */
     const char *grid_name;
     struct config_endpoint listen;
     int socket_fd;                 /* listening socket to take over instead of opening `listen`, or 0. It may be public without TLS */

@@ -27,10 +27,10 @@ struct open_file {
 };
 
 /** The leader's request that another node copy a file. */
-struct offer {
+struct copy_offer {
     bool in_progress;
     uint32_t file, node;
-    uint64_t bytes, inode, changed_ns; /* the file's size, inode and mtime, for the Copy message */
+    uint64_t bytes, inode, changed_ns; /* the file's size, inode and mtime, as sent in the Copy request */
     uint64_t id;     /* id of the outstanding request, or 0 */
     uint64_t due_ns; /* time of the next poll, or the response deadline */
     bool failed;     /* the last offer failed, and the failure was logged */
@@ -53,20 +53,20 @@ struct files {
     const struct config *config; /* borrowed */
     pthread_t thread;
     struct inbox inbox;
-    _Atomic bool leads, rescan; /* set by other threads: this node is the leader; the directory needs a rescan */
-    struct ev_loop *loop;     /* owned */
+    _Atomic bool is_leader, rescan; /* set by other threads: this node is the leader; the directory needs a rescan */
+    struct ev_loop *loop;          /* owned */
     ev_timer due;
     struct dialler dialler;
     uint64_t last_id;
     struct open_file open_file;
-    struct offer offer;
+    struct copy_offer offer;
     struct fetch fetch;
     struct copy_scheduler copies;
-    struct past *past;        /* owned */
+    struct past_cache *past_cache; /* owned */
 };
 
 /** Opens a snapshot file, or reuses the open one. *reader is borrowed until the next call. Errors: NOT_FOUND, and those of snapshot_reader_open(). */
-MUST_CHECK enum mcomp_status files_open(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err);
+MUST_CHECK enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err);
 
 /** Returns DIRECTORY/NAME, which the caller must free, or NULL if out of memory. */
 char *files_path(const struct files *files, const char *name);
@@ -80,14 +80,14 @@ void offer_on_timer(struct files *files, uint64_t now_ns);
 uint64_t offer_next_ns(const struct files *files, uint64_t now_ns);
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);
 /** Handles the loss of the connection to the offer's target node. */
-void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns);
+void offer_on_disconnect(struct files *files, const struct err *err, uint64_t now_ns);
 
 /* ---- fetch.c ---- */
 
 /** Handles a Copy request and sets the task's reply. */
 void fetch_on_copy(struct files *files, struct task *task, uint64_t now_ns);
 void fetch_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns);
-void fetch_on_lost(struct files *files, const struct err *err);
+void fetch_on_disconnect(struct files *files, const struct err *err);
 void fetch_on_timer(struct files *files, uint64_t now_ns);
 uint64_t fetch_next_ns(const struct files *files);
 /** Discards any partial copy and resets the fetch. */

@@ -42,7 +42,7 @@ static void fail_fetch(struct fetch *fetch, const struct err *err)
 static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count, const Copy *copy, Outcome *outcome,
                                          struct err *err)
 {
-    struct retention retention = files_retention(config);
+    struct retention retention = files_retention_policy(config);
     struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);
     uint8_t *reasons = malloc(count + 1);
     size_t at = 0;
@@ -159,7 +159,7 @@ static enum mcomp_status handle_copy(struct files *files, struct task *task, uin
     }
     fetch->requested_ns = now_ns;
     code = fetch->err.code;
-    if (code != MCOMP_OK) { /* report the error once; the next request resumes a partial copy, if there is one */
+    if (code != MCOMP_OK) { /* report the error only once; the next request resumes the partial copy, if there is one */
         *err = fetch->err;
         fetch->err.code = MCOMP_OK;
         if (!fetch->writer)
@@ -201,7 +201,7 @@ static enum mcomp_status commit_copy(struct files *files, struct err *err)
     log_line(LOG_INFO, "copy", "kept", "", "%s is a copy of the file that node %" PRIu32 " has", copy->name, copy->node);
     fetch_reset(fetch);
     struct err ignored;
-    if (files_retain(files->config, &ignored) != MCOMP_OK)
+    if (files_apply_retention(files->config, &ignored) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "retain", "", &ignored);
     return MCOMP_OK;
 }
@@ -230,7 +230,7 @@ void fetch_on_response(struct files *files, const struct exchange_response *resp
         fail_fetch(fetch, &err);
 }
 
-void fetch_on_lost(struct files *files, const struct err *err)
+void fetch_on_disconnect(struct files *files, const struct err *err)
 {
     files->fetch.id = 0;
     files->fetch.err = *err; /* keep the partial copy, since the leader will retry */
@@ -244,7 +244,7 @@ void fetch_on_timer(struct files *files, uint64_t now_ns)
     struct err err;
     if (fetch->id && now_ns >= fetch->sent_ns + COPYING_TIMEOUT_NS) {
         err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
-        dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* calls fetch_on_lost */
+        dialler_drop(&files->dialler, fetch->request->copy->node, &err); /* this calls fetch_on_disconnect() */
     }
     if (fetch->request && !fetch->id && now_ns >= fetch->requested_ns + COPYING_TIMEOUT_NS)
         fetch_reset(fetch);

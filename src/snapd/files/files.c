@@ -30,7 +30,7 @@ static void close_file(struct open_file *open_file)
     open_file->reader = NULL;
 }
 
-enum mcomp_status files_open(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err)
+enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct snapshot_reader **reader, struct err *err)
 {
     struct open_file *open_file = &files->open_file;
     open_file->used_ns = clock_mono_ns();
@@ -51,14 +51,14 @@ enum mcomp_status files_open(struct files *files, const char *name, struct snaps
     return MCOMP_OK;
 }
 
-struct retention files_retention(const struct config *config)
+struct retention files_retention_policy(const struct config *config)
 {
     return (struct retention){.keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
 }
 
-enum mcomp_status files_retain(const struct config *config, struct err *err)
+enum mcomp_status files_apply_retention(const struct config *config, struct err *err)
 {
-    struct retention retention = files_retention(config);
+    struct retention retention = files_retention_policy(config);
     return snapshot_retain(config->snapshot.directory, config->grid, &retention, err);
 }
 
@@ -121,8 +121,8 @@ static void handle_pull(struct files *files, struct task *task)
     struct snapshot_reader *reader;
     struct snapshot_ranges ranges;
     struct err err;
-    (void)snapshot_ranges_from_request(params, &ranges); /* checked when the request arrived */
-    enum mcomp_status code = files_open(files, params->name, &reader, &err);
+    (void)snapshot_ranges_from_request(params, &ranges); /* cannot fail: the ranges were validated when the request arrived */
+    enum mcomp_status code = files_open_snapshot(files, params->name, &reader, &err);
     if (code == MCOMP_OK && params->header) {
         task->reply = build_header_reply(reader, task->id);
         return;
@@ -142,7 +142,7 @@ static void handle_pull(struct files *files, struct task *task)
     task->reply = reply;
 }
 
-static void handle_newest(struct files *files, struct task *task)
+static void handle_newest_query(struct files *files, struct task *task)
 {
     struct snapshot_entry *entries = NULL;
     size_t count = 0;
@@ -198,9 +198,9 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct files *files = arg;
     if (files->offer.in_progress && files->offer.node == node)
-        offer_on_lost(files, err, clock_mono_ns());
+        offer_on_disconnect(files, err, clock_mono_ns());
     if (files->fetch.id && files->fetch.request->copy->node == node)
-        fetch_on_lost(files, err);
+        fetch_on_disconnect(files, err);
     schedule_work(files);
 }
 
@@ -217,7 +217,7 @@ static uint64_t min_ns(uint64_t a, uint64_t b)
 }
 
 /** Runs all work that is due and rearms the timer. Every event triggers this callback. */
-static void due_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
+static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct files *files = watcher->data;
     uint64_t now_ns = clock_mono_ns();
@@ -225,8 +225,8 @@ static void due_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         close_file(&files->open_file);
     fetch_on_timer(files, now_ns);
     offer_on_timer(files, now_ns);
-    past_on_timer(files->past, now_ns);
-    uint64_t next_ns = min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_next_ns(files->past));
+    past_cache_on_timer(files->past_cache, now_ns);
+    uint64_t next_ns = min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
     if (files->open_file.reader)
         next_ns = min_ns(next_ns, files->open_file.used_ns + IDLE_NS);
     if (next_ns == UINT64_MAX) {
@@ -246,7 +246,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     for (struct task *task; (task = task_list_take(&list));) {
         uint64_t time_ns;
         if (task->op == TASK_PULL_FILE && snapshot_is_time(task->request->pull_file->name, &time_ns)) {
-            past_on_pull(files->past, task, clock_mono_ns());
+            past_cache_handle_pull(files->past_cache, task, clock_mono_ns());
             continue;
         }
         if (task->op == TASK_COPY)
@@ -254,7 +254,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
         else if (task->op == TASK_PULL_FILE)
             handle_pull(files, task);
         else
-            handle_newest(files, task);
+            handle_newest_query(files, task);
         snapd_return(files->snapd, task);
     }
     if (stop)
@@ -275,23 +275,23 @@ static void *files_main(void *arg)
 
 /* ---- called by other threads ---- */
 
-void files_put(struct files *files, struct task *task)
+void files_submit_task(struct files *files, struct task *task)
 {
     inbox_put(&files->inbox, task);
 }
 
-void files_rescan(struct files *files, bool leads)
+void files_rescan(struct files *files, bool is_leader)
 {
-    atomic_store(&files->leads, leads);
+    atomic_store(&files->is_leader, is_leader);
     atomic_store(&files->rescan, true);
     inbox_wake(&files->inbox);
 }
 
 /* ---- lifecycle ---- */
 
-static void destroy(struct files *files)
+static void destroy_files(struct files *files)
 {
-    past_free(files->past);
+    past_cache_free(files->past_cache);
     fetch_reset(&files->fetch);
     close_file(&files->open_file);
     dialler_close(&files->dialler);
@@ -315,13 +315,13 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     files->config = config;
     files->loop = loop;
     inbox_open(&files->inbox, loop, wake_cb, files);
-    ev_init(&files->due, due_cb);
+    ev_init(&files->due, timer_cb);
     files->due.data = files;
-    files->past = past_create(snapd, &files->inbox);
+    files->past_cache = past_cache_create(snapd, &files->inbox);
     copy_scheduler_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
     struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
-    if (code == MCOMP_OK && !files->past)
+    if (code == MCOMP_OK && !files->past_cache)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     if (code == MCOMP_OK) {
         int rc = pthread_create(&files->thread, NULL, files_main, files);
@@ -329,7 +329,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
             code = err_sys(err, rc, "start the thread for files");
     }
     if (code != MCOMP_OK) {
-        destroy(files);
+        destroy_files(files);
         return code;
     }
     *out = files;
@@ -342,5 +342,5 @@ void files_stop(struct files *files)
         return;
     inbox_stop(&files->inbox);
     pthread_join(files->thread, NULL);
-    destroy(files);
+    destroy_files(files);
 }

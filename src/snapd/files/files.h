@@ -21,14 +21,14 @@ MUST_CHECK enum mcomp_status files_start(struct files **files, struct snapd *sna
 void files_stop(struct files *files);
 
 /** Queues a COPY, PULL_FILE or NEWEST task. Thread-safe. */
-void files_put(struct files *files, struct task *task);
+void files_submit_task(struct files *files, struct task *task);
 
-/** Requests a rescan of the directory for new files. Set `leads` if this node is responsible for replicating them. Thread-safe. */
-void files_rescan(struct files *files, bool leads);
+/** Requests a rescan of the directory for new files. Set `is_leader` if this node is responsible for replicating them. Thread-safe. */
+void files_rescan(struct files *files, bool is_leader);
 
 /** Returns the configured retention policy. */
-struct retention files_retention(const struct config *config);
+struct retention files_retention_policy(const struct config *config);
 /** Deletes the snapshot files that the retention policy does not keep. Errors: see snapshot_retain(). */
-MUST_CHECK enum mcomp_status files_retain(const struct config *config, struct err *err);
+MUST_CHECK enum mcomp_status files_apply_retention(const struct config *config, struct err *err);
 
 #endif

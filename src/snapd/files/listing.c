@@ -72,7 +72,7 @@ struct outgoing *listing_answer(const struct snapd *snapd, uint64_t id)
     struct err err;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK)
         return exchange_answer(id, exchange_status_of_work(err.code), err.text);
-    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, config->grid, past_since_ns(snapd));
+    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, config->grid, past_earliest_time_ns(snapd));
     free(entries);
     return out;
 }

@@ -21,13 +21,14 @@ static const char *offered_name(const struct files *files)
 
 static void log_outcome(struct files *files, enum copies_outcome outcome, const struct err *err)
 {
-    struct offer *offer = &files->offer;
+    struct copy_offer *offer = &files->offer;
     char keys[64];
     snprintf(keys, sizeof keys, "node=%" PRIu32, offer->node);
     if (outcome == COPIES_STORED) {
         log_line(offer->failed ? LOG_INFO : LOG_DEBUG, "copy", "done", keys, "%s is on that node, too", offered_name(files));
         offer->failed = false;
-    } else if (outcome == COPIES_FAILED || (outcome == COPIES_SOURCE_MISSING && err->code != MCOMP_NOT_FOUND)) { /* NOT_FOUND is normal after retention */
+    /* NOT_FOUND is normal if retention has deleted the file */
+    } else if (outcome == COPIES_FAILED || (outcome == COPIES_SOURCE_MISSING && err->code != MCOMP_NOT_FOUND)) {
         log_line(offer->failed ? LOG_DEBUG : LOG_WARN, "copy", "failed", keys, "no copy of %s: %s", offered_name(files), err->text);
         offer->failed = true;
     }
@@ -36,7 +37,7 @@ static void log_outcome(struct files *files, enum copies_outcome outcome, const 
 /** Ends the offer with the given outcome. `err` is required for failures, and otherwise NULL. */
 static void finish_offer(struct files *files, enum copies_outcome outcome, const struct err *err, uint64_t now_ns)
 {
-    struct offer *offer = &files->offer;
+    struct copy_offer *offer = &files->offer;
     log_outcome(files, outcome, err);
     offer->in_progress = false;
     offer->id = 0;
@@ -47,7 +48,7 @@ static void finish_offer(struct files *files, enum copies_outcome outcome, const
 /** Starts an offer by reading the file's metadata. Errors: NOT_FOUND if the file was deleted, and those of stat(2). */
 static enum mcomp_status start_offer(struct files *files, struct err *err)
 {
-    struct offer *offer = &files->offer;
+    struct copy_offer *offer = &files->offer;
     struct stat st;
     char *path = files_path(files, offered_name(files));
     if (!path)
@@ -66,12 +67,12 @@ static enum mcomp_status start_offer(struct files *files, struct err *err)
 /** Sends the Copy request, which starts the copy or polls its progress. The file stays open even if retention deletes it. */
 static void send_offer(struct files *files, uint64_t now_ns)
 {
-    struct offer *offer = &files->offer;
+    struct copy_offer *offer = &files->offer;
     struct snapshot_reader *reader;
     struct err err;
     enum mcomp_status code = offer->in_progress ? MCOMP_OK : start_offer(files, &err);
     if (code == MCOMP_OK)
-        code = files_open(files, offered_name(files), &reader, &err);
+        code = files_open_snapshot(files, offered_name(files), &reader, &err);
     if (code != MCOMP_OK) {
         finish_offer(files, code == MCOMP_RESOURCE_EXHAUSTED ? COPIES_FAILED : COPIES_SOURCE_MISSING, &err, now_ns);
         return;
@@ -105,23 +106,23 @@ static void scan_directory(struct files *files, uint64_t now_ns)
 
 void offer_on_timer(struct files *files, uint64_t now_ns)
 {
-    struct offer *offer = &files->offer;
-    bool leads = atomic_load(&files->leads) && files->copies.target > 0;
+    struct copy_offer *offer = &files->offer;
+    bool is_leader = atomic_load(&files->is_leader) && files->copies.target > 0;
     struct err err;
     if (offer->in_progress && now_ns < offer->due_ns)
         return;
     if (offer->id) {
         err_set(&err, MCOMP_DEADLINE_EXCEEDED, "it does not answer");
-        dialler_drop(&files->dialler, offer->node, &err); /* calls offer_on_lost */
+        dialler_drop(&files->dialler, offer->node, &err); /* this calls offer_on_disconnect() */
         return;
     }
     if (!offer->in_progress) {
         if (atomic_exchange(&files->rescan, false)) {
-            if (leads)
+            if (is_leader)
                 scan_directory(files, now_ns);
-            board_post_copies(&files->snapd->board, leads ? copy_scheduler_count_missing(&files->copies) : 0, leads ? NULL : "");
+            board_post_copies(&files->snapd->board, is_leader ? copy_scheduler_count_missing(&files->copies) : 0, is_leader ? NULL : "");
         }
-        if (!leads || !copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
+        if (!is_leader || !copy_scheduler_pick(&files->copies, now_ns, &offer->file, &offer->node))
             return;
     }
     send_offer(files, now_ns);
@@ -131,7 +132,7 @@ uint64_t offer_next_ns(const struct files *files, uint64_t now_ns)
 {
     if (files->offer.in_progress)
         return files->offer.due_ns;
-    return atomic_load(&files->leads) && files->copies.target > 0 ? copy_scheduler_next_due_ns(&files->copies, now_ns) : UINT64_MAX;
+    return atomic_load(&files->is_leader) && files->copies.target > 0 ? copy_scheduler_next_due_ns(&files->copies, now_ns) : UINT64_MAX;
 }
 
 void offer_on_response(struct files *files, const struct exchange_response *response, uint64_t now_ns)
@@ -164,7 +165,7 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     mcomp__snapshot__v1__copy_result__free_unpacked(result, NULL);
 }
 
-void offer_on_lost(struct files *files, const struct err *err, uint64_t now_ns)
+void offer_on_disconnect(struct files *files, const struct err *err, uint64_t now_ns)
 {
     finish_offer(files, COPIES_FAILED, err, now_ns);
 }

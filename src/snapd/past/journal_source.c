@@ -16,7 +16,8 @@ enum mcomp_status journal_source_find(struct journal_source *source, const struc
     struct stat st;
     copy_settings(source, config);
     journal_name(source->name, config->grid, node);
-    if (stat(config->path, &st) == 0 && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) { /* a pipe would block */
+    /* read only a regular file, since reading a pipe again would block */
+    if (stat(config->path, &st) == 0 && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) {
         if (current.journal.mode != CONFIG_JOURNAL_OFF)
             copy_settings(source, &current);
         config_free(&current);

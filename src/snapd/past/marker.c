@@ -11,12 +11,12 @@
 #include "snapd/snapd.h"
 
 #define INTERVAL_NS UINT64_C(1000000000)
-#define SHARE 100u                     /* writers are paused for at most 1/SHARE of the time */
-#define HOLD_NS UINT64_C(100000000)    /* timeout for all nodes to pause their writers */
-#define LEASE_MS 200u                  /* paused writers resume by themselves after this time */
-#define NOTE_NS UINT64_C(1000000000)   /* timeout for the final responses, after writers have resumed */
-#define AVERAGE_NS INT64_C(60000000000) /* SHARE applies to the average over this time, so one slow mark does not delay the next */
-#define FAILURES 3u                    /* consecutive failures tolerated without logging */
+#define PAUSE_RATIO 100u                       /* writers are paused for at most 1/PAUSE_RATIO of the time */
+#define HOLD_TIMEOUT_NS UINT64_C(100000000)    /* timeout for all nodes to pause their writers */
+#define LEASE_MS 200u                          /* paused writers resume by themselves after this time */
+#define RECORD_TIMEOUT_NS UINT64_C(1000000000) /* timeout for the final responses, after writers have resumed */
+#define AVERAGE_NS INT64_C(60000000000) /* period over which the pauses are averaged, so that one slow mark does not delay the next */
+#define QUIET_FAILURES_MAX 3u                    /* consecutive failures tolerated without logging */
 
 #define HOLD MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_HOLD
 #define NOTE MCOMP__SNAPSHOT__V1__MARK__STEP__STEP_NOTE
@@ -25,7 +25,8 @@
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers)
 {
     const struct config *config = snapd->config;
-    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = config->nodes > 1 && config->copies == 1 ? config->nodes : 0, .repaid_ns = INT64_MIN};
+    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = config->nodes > 1 && config->copies == 1 ? config->nodes : 0,
+                              .budget_restored_ns = INT64_MIN};
 }
 
 /** Returns true if the node has a journal. Prefers the segment's state, since the setting may have changed after this process read it. */
@@ -37,8 +38,8 @@ static bool has_journal(const struct snapd *snapd)
     return snapd->config->journal.mode != CONFIG_JOURNAL_OFF;
 }
 
-/** A probe is a RELEASE for a mark that holds nothing: it reaches the server, and has no effect there. */
-static uint32_t step_of(enum marker_phase phase)
+/** Returns the protocol step for a phase. Probing sends RELEASE although no writers are paused, which reaches the server but has no effect. */
+static uint32_t step_for_phase(enum marker_phase phase)
 {
     return phase == MARKER_PROBING ? RELEASE : phase == MARKER_HOLDING ? HOLD : NOTE;
 }
@@ -53,14 +54,14 @@ static void send_all(struct marker *marker, struct peer_call call)
             (void)peers_send(marker->peers, i, &call); /* a failed send shows up as a missing response */
 }
 
-/** Enters a phase and sends its step to all nodes. `call` holds the phase-specific fields. */
+/** Enters a phase of the mark protocol, and sends its request to all nodes. `call` holds the phase-specific fields. */
 static void enter_phase(struct marker *marker, enum marker_phase phase, struct peer_call call, uint64_t now_ns)
 {
     marker->phase = phase;
-    marker->began_ns = now_ns;
+    marker->phase_started_ns = now_ns;
     marker->pending = marker->nodes;
     memset(marker->answered, 0, sizeof marker->answered);
-    call.step = step_of(phase);
+    call.step = step_for_phase(phase);
     send_all(marker, call);
 }
 
@@ -68,30 +69,31 @@ static void enter_phase(struct marker *marker, enum marker_phase phase, struct p
 static void schedule_next(struct marker *marker, uint64_t held_ns, uint64_t now_ns)
 {
     int64_t oldest_ns = (int64_t)now_ns - AVERAGE_NS, earliest_ns = (int64_t)(now_ns + INTERVAL_NS);
-    uint64_t lease_ns = LEASE_MS * UINT64_C(1000000); /* a longer time means that a process stalled, and not that writers were held */
+    uint64_t lease_ns = LEASE_MS * UINT64_C(1000000); /* a pause cannot outlast the lease; a longer measurement means that a process stalled */
     marker->phase = MARKER_IDLE;
-    marker->repaid_ns = (marker->repaid_ns > oldest_ns ? marker->repaid_ns : oldest_ns) + (int64_t)(SHARE * (held_ns < lease_ns ? held_ns : lease_ns));
-    marker->next_ns = (uint64_t)(marker->repaid_ns > earliest_ns ? marker->repaid_ns : earliest_ns);
+    marker->budget_restored_ns = (marker->budget_restored_ns > oldest_ns ? marker->budget_restored_ns :
+                                  oldest_ns) + (int64_t)(PAUSE_RATIO * (held_ns < lease_ns ? held_ns : lease_ns));
+    marker->next_ns = (uint64_t)(marker->budget_restored_ns > earliest_ns ? marker->budget_restored_ns : earliest_ns);
 }
 
 /** Aborts the current mark and releases any paused writers. */
 static void abort_mark(struct marker *marker, uint32_t node, const char *reason, uint64_t now_ns)
 {
-    uint64_t held_ns = marker->phase == MARKER_HOLDING ? now_ns - marker->began_ns : 0;
+    uint64_t held_ns = marker->phase == MARKER_HOLDING ? now_ns - marker->phase_started_ns : 0;
     if (marker->phase == MARKER_HOLDING)
         send_all(marker, (struct peer_call){.step = RELEASE});
-    if (!marker->failed && ++marker->failures > FAILURES) /* isolated failures may only mean a busy machine */
+    if (!marker->failed && ++marker->failures > QUIET_FAILURES_MAX) /* isolated failures may only mean a busy machine */
         log_line(LOG_WARN, "marks", "failed", "",
                  "the journals get no common marks, for the past and for the return after a power cut: node %" PRIu32 ": %s", node, reason);
-    marker->failed |= marker->failures > FAILURES;
+    marker->failed |= marker->failures > QUIET_FAILURES_MAX;
     schedule_next(marker, held_ns, now_ns);
 }
 
-/** Starts a mark. All nodes must be connected before any is paused. */
+/** Starts creating a journal mark. All nodes must be connected before any is paused. */
 static void start_mark(struct marker *marker, uint64_t now_ns)
 {
     static const struct peer_call ping = {.op = PEER_PING};
-    uint64_t number = clock_utc_ns(); /* only has to differ from the numbers of other leaders */
+    uint64_t number = clock_utc_ns(); /* the mark's id only has to differ from those of other leaders */
     uint32_t missing = marker->nodes;
     if (!has_journal(marker->snapd)) {
         schedule_next(marker, 0, now_ns);
@@ -119,7 +121,7 @@ static void record_mark(struct marker *marker, uint64_t now_ns)
     bool measured = marker->own_time_ns && marker->own_time_ns >= marker->newest_time_ns;
     marker->own_time_ns = measured ? steady_clock_read(&marker->clock, marker->own_time_ns + 1)
                                    : steady_clock_start(&marker->clock, marker->newest_shift_ns, marker->newest_time_ns);
-    enter_phase(marker, MARKER_NOTING, (struct peer_call){.time_ns = marker->own_time_ns, .shift_ns = marker->clock.shift_ns, .measured = measured}, now_ns);
+    enter_phase(marker, MARKER_RECORDING, (struct peer_call){.time_ns = marker->own_time_ns, .shift_ns = marker->clock.shift_ns, .measured = measured}, now_ns);
 }
 
 static void complete_mark(struct marker *marker, uint64_t now_ns)
@@ -134,7 +136,7 @@ static void complete_mark(struct marker *marker, uint64_t now_ns)
 
 static uint64_t phase_deadline(const struct marker *marker)
 {
-    return marker->began_ns + (marker->phase == MARKER_NOTING ? NOTE_NS : HOLD_NS);
+    return marker->phase_started_ns + (marker->phase == MARKER_RECORDING ? RECORD_TIMEOUT_NS : HOLD_TIMEOUT_NS);
 }
 
 void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns)
@@ -157,7 +159,7 @@ uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns)
     if (!marker->nodes)
         return UINT64_MAX;
     if (marker->phase == MARKER_IDLE)
-        return marker->next_ns > now_ns ? marker->next_ns : now_ns + INTERVAL_NS; /* overdue, but not allowed to start */
+        return marker->next_ns > now_ns ? marker->next_ns : now_ns + INTERVAL_NS; /* the mark is overdue but may not start yet, so check again later */
     return phase_deadline(marker);
 }
 
@@ -180,7 +182,8 @@ static bool process_result(struct marker *marker, const struct exchange_response
 
 void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns)
 {
-    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != step_of(marker->phase) || marker->answered[node])
+    if (call->op != PEER_MARK || marker->phase == MARKER_IDLE || call->mark != marker->mark || call->step != step_for_phase(marker->phase) ||
+        marker->answered[node])
         return;
     if (!process_result(marker, response)) {
         abort_mark(marker, node, "it is busy, has no journal, or runs an older version", now_ns);
@@ -197,7 +200,7 @@ void marker_on_response(struct marker *marker, uint32_t node, const struct peer_
         complete_mark(marker, now_ns);
 }
 
-void marker_on_lost(struct marker *marker, uint32_t node, const struct err *err, uint64_t now_ns)
+void marker_on_disconnect(struct marker *marker, uint32_t node, const struct err *err, uint64_t now_ns)
 {
     if (marker->phase != MARKER_IDLE)
         abort_mark(marker, node, err->text, now_ns);

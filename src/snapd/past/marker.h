@@ -21,19 +21,19 @@ struct peer_call;
 struct peers;
 struct snapd;
 
-enum marker_phase { MARKER_IDLE, MARKER_PROBING, MARKER_HOLDING, MARKER_NOTING };
+enum marker_phase { MARKER_IDLE, MARKER_PROBING, MARKER_HOLDING, MARKER_RECORDING };
 
-/** State of the mark protocol, owned by the director. */
+/** State of the protocol that creates journal marks. Owned by the director thread. */
 struct marker {
     const struct snapd *snapd; /* borrowed */
-    struct peers *peers; /* borrowed */
-    uint32_t nodes;      /* number of nodes, or 0 if this grid needs no marks */
+    struct peers *peers;        /* borrowed */
+    uint32_t nodes;             /* number of nodes, or 0 if this grid needs no marks */
     enum marker_phase phase;
-    uint64_t mark;       /* id of the latest mark */
-    uint64_t began_ns;   /* start of the current phase */
-    uint64_t next_ns;    /* monotonic time at which the next mark is due */
-    int64_t repaid_ns;   /* monotonic time at which all pauses so far fit the SHARE budget */
-    uint32_t failures;   /* consecutive failed attempts */
+    uint64_t mark;              /* id of the latest mark */
+    uint64_t phase_started_ns;  /* start of the current phase */
+    uint64_t next_ns;           /* monotonic time at which the next mark is due */
+    int64_t budget_restored_ns; /* monotonic time from which all pauses so far fit the pause budget */
+    uint32_t failures;          /* consecutive failed attempts */
     uint32_t pending;      /* outstanding responses */
     uint64_t longest_ns; /* longest pause of any node for this mark */
     struct steady_clock clock;
@@ -56,6 +56,6 @@ static inline bool marker_is_busy(const struct marker *marker)
 }
 
 void marker_on_response(struct marker *marker, uint32_t node, const struct peer_call *call, const struct exchange_response *response, uint64_t now_ns);
-void marker_on_lost(struct marker *marker, uint32_t node, const struct err *err, uint64_t now_ns);
+void marker_on_disconnect(struct marker *marker, uint32_t node, const struct err *err, uint64_t now_ns);
 
 #endif

@@ -39,7 +39,7 @@ struct rebuild {
     /* The fields below belong to the thread until `ended` is set. */
     struct journal_source source;
     struct journal_time time; /* the query, resolved against the journal */
-    struct journal_mark mark; /* an interval in which the data did not change */
+    struct journal_mark mark; /* the journal mark that was reached: an interval in which the data did not change */
     uint64_t restore_ns;      /* if the data is in the middle of a restore, the time of the block that started it */
     uint64_t last_block_ns;   /* time of the last block that was applied */
     struct past_segment past;
@@ -50,7 +50,7 @@ struct rebuild {
 
 /* ---- memory ---- */
 
-static uint8_t *get_part(void *store, uint64_t index)
+static uint8_t *get_window_cb(void *store, uint64_t index)
 {
     return window_store_get(store, index);
 }
@@ -60,7 +60,7 @@ static enum mcomp_status open_store(struct rebuild *rebuild, struct err *err)
     const struct config *config = rebuild->config;
     enum mcomp_status code = window_store_open(&rebuild->store, config->snapshot.directory, config->segment_size * rebuild->node, config->segment_size,
                                                &rebuild->ranges, err);
-    rebuild->past.get_part = get_part;
+    rebuild->past.get_part = get_window_cb;
     rebuild->past.arg = rebuild->store;
     return code;
 }
@@ -116,7 +116,7 @@ static void close_store(struct rebuild *rebuild)
     rebuild->past = (struct past_segment){0};
 }
 
-static enum mcomp_status refuse_future(const struct rebuild *rebuild, struct err *err)
+static enum mcomp_status reject_future_time(const struct rebuild *rebuild, struct err *err)
 {
     return err_set(err, MCOMP_INVALID_ARGUMENT, "this time has not come yet, by the clock of node %" PRIu32, rebuild->node);
 }
@@ -134,16 +134,17 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
         return code == MCOMP_NOT_FOUND ? err_wrap(err, code, "the snapshot process needs access to the server's journal") : code;
     rebuild->mark = (struct journal_mark){time->steady_ns, time->steady_ns, 0};
     if (!by_marks)
-        return time->is_future ? refuse_future(rebuild, err) : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
+        return time->is_future ? reject_future_time(rebuild, err) : journal_open_at_time(journal, source->directory, source->name, time->steady_ns, err);
     code = journal_open_at_last_mark(journal, source->directory, source->name, time->steady_ns, &rebuild->mark, is_final, err);
-    if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) { /* also in the future for the leader */
+    /* the time is in the future by the leader's clock too */
+    if (code == MCOMP_OK && time->is_future && rebuild->mark.last_ns + MARK_LAG_NS < time->steady_ns) {
         journal_close(*journal);
-        return refuse_future(rebuild, err);
+        return reject_future_time(rebuild, err);
     }
     return code;
 }
 
-/** Waits for the journal. A relative time was computed from the wall clock, so a step of that clock meanwhile would change its meaning. */
+/** Sleeps so that the journal can catch up. Fails if the wall clock is stepped meanwhile, which would change the meaning of a relative time. */
 static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t duration_ns, struct err *err)
 {
     struct steady_clock clock;
@@ -157,7 +158,7 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
 }
 
 /** Like open_at_time(), but first waits until the journal file covers a recent time. */
-static enum mcomp_status await_time(struct rebuild *rebuild, struct journal **journal, struct err *err)
+static enum mcomp_status open_when_time_is_covered(struct rebuild *rebuild, struct journal **journal, struct err *err)
 {
     uint64_t lag_ns = rebuild->config->nodes > 1 ? MARK_LAG_NS : rebuild->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
     int64_t ahead_ns = (int64_t)(rebuild->query.utc_ns - clock_utc_ns());
@@ -200,10 +201,10 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     struct journal *journal;
     enum mcomp_status code = journal_source_find(&rebuild->source, rebuild->config, rebuild->node, err);
     if (code == MCOMP_OK)
-        code = await_time(rebuild, &journal, err);
+        code = open_when_time_is_covered(rebuild, &journal, err);
     if (code == MCOMP_OK)
         code = apply_journal(rebuild, journal, err);
-    /* A time during a restore resolves to the last point before the restore, as it does with marks. */
+    /* A time during a restore resolves to the last point before the restore. Journal marks follow the same rule. */
     while (code == MCOMP_OK && !past_segment_is_consistent(&rebuild->past)) {
         rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
         if (rebuild->config->nodes > 1 || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns,
@@ -263,7 +264,7 @@ enum mcomp_status rebuild_result(const struct rebuild *rebuild, const struct win
     return rebuild->err.code;
 }
 
-uint64_t rebuild_pages(const struct rebuild *rebuild)
+uint64_t rebuild_page_count(const struct rebuild *rebuild)
 {
     return rebuild->pages;
 }

@@ -39,6 +39,6 @@ MUST_CHECK enum mcomp_status rebuild_result(const struct rebuild *rebuild, const
 uint64_t rebuild_time_ns(const struct rebuild *rebuild, uint64_t time_ns);
 
 /** Returns the number of nonzero pages in the result. */
-uint64_t rebuild_pages(const struct rebuild *rebuild);
+uint64_t rebuild_page_count(const struct rebuild *rebuild);
 
 #endif

@@ -89,7 +89,7 @@ static uint8_t *find_window(const struct window_store *store, uint64_t index)
 uint8_t *window_store_get(struct window_store *store, uint64_t index)
 {
     if (store->slot[index] == NOT_WRITTEN && !store->sys_errno) {
-        /* Without the allocation, a full disk would raise SIGBUS when the mapping is written. On ZFS, which reserves nothing, it still can. */
+        /* Allocate the disk space first, or a full disk would raise SIGBUS when the mapping is written. On ZFS, which reserves nothing, it still can. */
         do
             store->sys_errno = posix_fallocate(store->fd, (off_t)store->used * SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES);
         while (store->sys_errno == EINTR);

@@ -423,7 +423,7 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err)
 {
     struct director *director = arg;
     runner_on_lost(&director->runner, node, err, clock_mono_ns());
-    marker_on_lost(&director->marker, node, err, clock_mono_ns());
+    marker_on_disconnect(&director->marker, node, err, clock_mono_ns());
     settle_soon(director);
 }
 

@@ -44,7 +44,7 @@ struct member {
     struct capture *capture; /* owned; NULL: no segment was found yet */
     struct chunk_builder builder;
     struct pace pace;
-    struct yield yield;
+    struct yield_state yield;
     uint64_t rest_end_ns;    /* no window is captured before */
     struct part part;
     uint64_t cut_ns;         /* when the part's segment was cut, monotonic */

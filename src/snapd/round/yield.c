@@ -4,18 +4,18 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define SERVER_PART 8u /* the server is busy if it uses at least 1/SERVER_PART of a CPU */
-#define IDLE_PART 4u   /* there is no contention if at least 1/IDLE_PART of all CPU time is idle */
+#define SERVER_BUSY_DIVISOR 8u /* the server is busy if it uses at least 1/SERVER_BUSY_DIVISOR of a CPU */
+#define IDLE_DIVISOR 4u        /* there is no contention if at least 1/IDLE_DIVISOR of all CPU time is idle */
 
-void yield_begin(struct yield *yield, uint64_t interval_ns)
+void yield_begin(struct yield_state *yield, uint64_t interval_ns)
 {
-    uint64_t part_ns = interval_ns / YIELD_INTERVAL_PART;
-    yield->all_ns = interval_ns && part_ns < YIELD_ALL_NS_MAX ? part_ns : YIELD_ALL_NS_MAX;
-    yield->rested_ns = 0;
+    uint64_t part_ns = interval_ns / YIELD_INTERVAL_DIVISOR;
+    yield->pause_limit_ns = interval_ns && part_ns < YIELD_TOTAL_NS_MAX ? part_ns : YIELD_TOTAL_NS_MAX;
+    yield->paused_ns = 0;
 }
 
 /** Reads the system's CPU times from /proc/stat. Returns false on failure. */
-static bool read_cpu_times(struct cpu_sample *use)
+static bool read_cpu_times(struct cpu_sample *sample)
 {
     uint64_t user, nice, system, idle, disk, interrupt, soft, stolen;
     FILE *file = fopen("/proc/stat", "re");
@@ -26,32 +26,32 @@ static bool read_cpu_times(struct cpu_sample *use)
     fclose(file);
     if (found != 8)
         return false;
-    use->idle = idle + disk;
-    use->all = user + nice + system + idle + disk + interrupt + soft + stolen;
+    sample->idle = idle + disk;
+    sample->total = user + nice + system + idle + disk + interrupt + soft + stolen;
     return true;
 }
 
-void yield_sample(struct yield *yield, uint64_t now_ns, uint64_t server_ns)
+void yield_sample(struct yield_state *yield, uint64_t now_ns, uint64_t server_ns)
 {
-    struct cpu_sample use = {.now_ns = now_ns, .server_ns = server_ns};
-    if (now_ns < yield->seen.now_ns + YIELD_SAMPLE_NS)
+    struct cpu_sample sample = {.now_ns = now_ns, .server_ns = server_ns};
+    if (now_ns < yield->last_sample.now_ns + YIELD_SAMPLE_NS)
         return;
-    if (!read_cpu_times(&use))
-        use.server_ns = 0;
-    yield_add_sample(yield, &use);
+    if (!read_cpu_times(&sample))
+        sample.server_ns = 0;
+    yield_add_sample(yield, &sample);
 }
 
-void yield_add_sample(struct yield *yield, const struct cpu_sample *use)
+void yield_add_sample(struct yield_state *yield, const struct cpu_sample *sample)
 {
-    const struct cpu_sample *seen = &yield->seen;
-    bool comparable = seen->server_ns && use->server_ns >= seen->server_ns && use->now_ns < seen->now_ns + 10 * YIELD_SAMPLE_NS;
-    bool server_busy = comparable && (use->server_ns - seen->server_ns) * SERVER_PART >= use->now_ns - seen->now_ns;
-    yield->busy = server_busy && (use->idle - seen->idle) * IDLE_PART < use->all - seen->all;
-    yield->seen = *use;
+    const struct cpu_sample *seen = &yield->last_sample;
+    bool comparable = seen->server_ns && sample->server_ns >= seen->server_ns && sample->now_ns < seen->now_ns + 10 * YIELD_SAMPLE_NS;
+    bool server_busy = comparable && (sample->server_ns - seen->server_ns) * SERVER_BUSY_DIVISOR >= sample->now_ns - seen->now_ns;
+    yield->busy = server_busy && (sample->idle - seen->idle) * IDLE_DIVISOR < sample->total - seen->total;
+    yield->last_sample = *sample;
 }
 
-/** Returns true if the used fraction of preserve_limit is at most the captured fraction of the segment. The rest then suffices, since ever fewer pages need
- *  preserving. */
+/** Returns true if the capture is ahead: the used fraction of preserve_limit is at most the captured fraction of the segment. The remaining space then
+ *  suffices, since ever fewer pages need preserving. */
 static bool has_preserve_space(const struct yield_progress *progress)
 {
     return progress->limit >= progress->size || (double)progress->preserved * (double)progress->size <= (double)progress->position * (double)progress->limit;
@@ -64,16 +64,16 @@ bool yield_is_urgent(const struct yield_progress *progress)
     return progress->limit < progress->size && (double)progress->preserved > (1 - left * left) * (double)progress->limit;
 }
 
-uint64_t yield_pause_ns(struct yield *yield, const struct yield_progress *progress)
+uint64_t yield_pause_ns(struct yield_state *yield, const struct yield_progress *progress)
 {
-    uint64_t budget_ns = (progress->elapsed_ns - yield->rested_ns) * YIELD_PART;
-    if (budget_ns > yield->all_ns)
-        budget_ns = yield->all_ns;
-    if (!yield->busy || !has_preserve_space(progress) || budget_ns < yield->rested_ns + YIELD_PAUSE_NS_MIN)
+    uint64_t budget_ns = (progress->elapsed_ns - yield->paused_ns) * YIELD_PAUSE_FACTOR;
+    if (budget_ns > yield->pause_limit_ns)
+        budget_ns = yield->pause_limit_ns;
+    if (!yield->busy || !has_preserve_space(progress) || budget_ns < yield->paused_ns + YIELD_PAUSE_NS_MIN)
         return 0;
-    uint64_t pause_ns = budget_ns - yield->rested_ns;
+    uint64_t pause_ns = budget_ns - yield->paused_ns;
     if (pause_ns > YIELD_PAUSE_NS_MAX)
         pause_ns = YIELD_PAUSE_NS_MAX;
-    yield->rested_ns += pause_ns;
+    yield->paused_ns += pause_ns;
     return pause_ns;
 }

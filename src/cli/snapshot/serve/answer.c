@@ -353,10 +353,10 @@ static struct outgoing *answer_recover(struct answering *answering)
 /* ---- dictionaries, queues and logs ---- */
 
 /** For an answer about a region: which has to lie on this node. False: refuse. */
-static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part, struct past *past)
+static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part, struct snapshot_view *past)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(answering->thread->reader);
-    *past = (struct past){snapshot_view_read, answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
+    *past = (struct snapshot_view){snapshot_view_read, answering->thread->reader, &answering->thread->arena, header->cut_utc_ns / 1000u, &answering->err};
     answering->refused_address = part ? part->address : 0;
     return !part || wire_check_range(answering->config, answering->conn->node->number, part->address, part->length, &answering->err) == MCOMP_OK;
 }
@@ -368,7 +368,7 @@ static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part,
         const Mcomp__V1__##Name *asked = answering->request->full->op;                                                                     \
         Mcomp__V1__##Name##Result result = MCOMP__V1__##NAME##_RESULT__INIT;                                                               \
         Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;                                                                          \
-        struct past past;                                                                                                                  \
+        struct snapshot_view past;                                                                                                                  \
         if (!begin_past(answering, asked->part, &past) || !find(&past, asked, &result))                                                    \
             return refuse(answering);                                                                                                      \
         response.op = &result;                                                                                                             \

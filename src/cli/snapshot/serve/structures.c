@@ -16,7 +16,7 @@ static const char no_memory[] = "out of memory";
 
 /** An open dictionary, queue or log in the snapshot. */
 struct stored_structure {
-    const struct past *past;
+    const struct snapshot_view *past;
     uint64_t address;
     struct dict dict;
     struct dict_clock clock; /* Unused for a log. */
@@ -30,16 +30,16 @@ enum mcomp_status snapshot_view_read(void *reader, uint64_t address, uint64_t le
     return snapshot_reader_read(reader, address, length, bytes, err);
 }
 
-static enum mcomp_status read_bytes(const struct past *past, uint64_t address, uint64_t length, void *bytes)
+static enum mcomp_status read_bytes(const struct snapshot_view *view, uint64_t address, uint64_t length, void *bytes)
 {
-    return past->read(past->source, address, length, bytes, past->err);
+    return view->read(view->source, address, length, bytes, view->err);
 }
 
-static void *allocate(const struct past *past, size_t bytes)
+static void *allocate(const struct snapshot_view *view, size_t bytes)
 {
-    void *memory = arena_alloc(past->arena, bytes);
+    void *memory = arena_alloc(view->arena, bytes);
     if (!memory)
-        (void)err_set(past->err, MCOMP_RESOURCE_EXHAUSTED, no_memory);
+        (void)err_set(view->err, MCOMP_RESOURCE_EXHAUSTED, no_memory);
     return memory;
 }
 
@@ -50,27 +50,27 @@ static bool report_damage(const struct stored_structure *structure, uint32_t blo
     return false;
 }
 
-enum kind { ANY, DICTIONARY, QUEUE, LOG };
+enum expected_kind { ANY, DICTIONARY, QUEUE, LOG };
 
-static bool open_structure(const struct past *past, const Mcomp__V1__Part *part, enum kind kind, struct stored_structure *structure)
+static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Part *part, enum expected_kind kind, struct stored_structure *structure)
 {
     uint8_t head[DICT_CLOCK_END];
     if (!part || part->length < sizeof head) {
-        (void)err_set(past->err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
+        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "the request has no part: it names the region of the dictionary, queue or log");
         return false;
     }
-    *structure = (struct stored_structure){.past = past, .address = part->address};
-    if (read_bytes(past, part->address, sizeof head, head) != MCOMP_OK ||
-        dict_parse_header(head, part->length, &structure->dict, past->err) != MCOMP_OK)
+    *structure = (struct stored_structure){.past = view, .address = part->address};
+    if (read_bytes(view, part->address, sizeof head, head) != MCOMP_OK ||
+        dict_parse_header(head, part->length, &structure->dict, view->err) != MCOMP_OK)
         return false;
     memcpy(&structure->clock, head + DICT_CLOCK_AT, sizeof structure->clock);
-    structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = past->now_us});
+    structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
     const struct dict *dict = &structure->dict;
-    enum kind found = dict->attempts ? QUEUE : dict->is_log ? LOG : DICTIONARY;
+    enum expected_kind found = dict->attempts ? QUEUE : dict->is_log ? LOG : DICTIONARY;
     if (part->id && part->id != dict->id)
-        (void)err_set(past->err, MCOMP_NOT_FOUND, "another dictionary, queue or log was there: look its name up, and open it again");
+        (void)err_set(view->err, MCOMP_NOT_FOUND, "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != ANY && kind != found)
-        (void)err_set(past->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "queue of jobs" : found == LOG ? "log" : "dictionary");
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "queue of jobs" : found == LOG ? "log" : "dictionary");
     else
         return true;
     return false;
@@ -138,9 +138,9 @@ static bool load_value(const struct stored_structure *structure, const struct di
     return true;
 }
 
-bool snapshot_view_value(const struct past *past, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value)
+bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, const struct dict *dict, const struct dict_entry *entry, struct dict_value *value)
 {
-    return load_value(&(struct stored_structure){.past = past, .address = address, .dict = *dict}, entry, value);
+    return load_value(&(struct stored_structure){.past = view, .address = address, .dict = *dict}, entry, value);
 }
 
 /* ---- entries ---- */
@@ -171,10 +171,10 @@ static void *build_entry(struct scan_state *state, const struct dict_entry *entr
 
 static void *build_job(struct scan_state *state, const struct dict_entry *entry, const struct dict_value *value)
 {
-    const struct past *past = state->structure->past;
+    const struct snapshot_view *view = state->structure->past;
     const struct dict_entry loaded = {entry->key, entry->key_bytes, *value, entry->version, entry->expiry_ms};
     struct job job;
-    struct job_message *message = allocate(past, sizeof *message);
+    struct job_message *message = allocate(view, sizeof *message);
     if (!message)
         return NULL;
     if (!jobs_parse_entry(&loaded, &job)) {
@@ -239,40 +239,40 @@ static bool scan(struct scan_state *state, uint64_t *from)
     return true;
 }
 
-bool snapshot_view_dict_scan(const struct past *past, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
+bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
 {
     struct stored_structure structure;
     struct scan_state state = {.structure = &structure, .only_keys = request->only_keys, .build = build_entry};
     result->next = request->from;
-    if (!open_structure(past, request->part, DICTIONARY, &structure) || !scan(&state, &result->next))
+    if (!open_structure(view, request->part, DICTIONARY, &structure) || !scan(&state, &result->next))
         return false;
     result->n_entries = state.count;
     result->entries = (Mcomp__V1__DictEntry **)state.message;
     return true;
 }
 
-bool snapshot_view_job_scan(const struct past *past, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
+bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
 {
     struct stored_structure structure;
     struct scan_state state = {.structure = &structure, .build = build_job};
     result->next = request->from;
-    if (!open_structure(past, request->part, QUEUE, &structure) || !scan(&state, &result->next))
+    if (!open_structure(view, request->part, QUEUE, &structure) || !scan(&state, &result->next))
         return false;
     result->n_jobs = state.count;
     result->jobs = (Mcomp__V1__Job **)state.message;
     return true;
 }
 
-bool snapshot_view_dict_get(const struct past *past, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
+bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
 {
     struct stored_structure structure;
-    struct scan_state making = {.structure = &structure};
+    struct scan_state state = {.structure = &structure};
     struct dict_entry entry;
     struct dict_value value;
-    if (!open_structure(past, get->part, DICTIONARY, &structure))
+    if (!open_structure(view, get->part, DICTIONARY, &structure))
         return false;
     if (get->key.len == 0 || get->key.len > DICT_KEY_BYTES_MAX) {
-        (void)err_set(past->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", get->key.len, DICT_KEY_BYTES_MAX);
+        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", get->key.len, DICT_KEY_BYTES_MAX);
         return false;
     }
     uint64_t hash = dict_hash(&structure.dict, get->key.data, get->key.len);
@@ -286,7 +286,7 @@ bool snapshot_view_dict_get(const struct past *past, const Mcomp__V1__DictGet *g
         return report_damage(&structure, 0);
     if (!load_value(&structure, &entry, &value))
         return false;
-    result->entry = build_entry(&making, &entry, &value);
+    result->entry = build_entry(&state, &entry, &value);
     if (result->entry)
         result->entry->key = (ProtobufCBinaryData){0};
     return result->entry != NULL;
@@ -310,29 +310,29 @@ static bool count_log(const struct stored_structure *structure, struct structure
            check_status(structure, events_oldest_block(dict), structure_count_log(source_of(structure), dict, &newest, usage));
 }
 
-static bool build_events(const struct past *past, const uint8_t *block, const struct events_range *run, Mcomp__V1__LogReadResult *result)
+static bool build_events(const struct snapshot_view *view, const uint8_t *block, const struct events_range *run, Mcomp__V1__LogReadResult *result)
 {
-    struct event_message *messages = allocate(past, (run->entries + 1) * sizeof *messages);
-    result->entries = allocate(past, (run->entries + 1) * sizeof(void *));
+    struct event_message *messages = allocate(view, (run->entries + 1) * sizeof *messages);
+    result->entries = allocate(view, (run->entries + 1) * sizeof(void *));
     if (!messages || !result->entries)
         return false;
     if (event_messages_init(messages, block + run->at, block + run->end, run->number, run->entries, result))
         return true;
-    (void)err_set(past->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken", run->number + result->n_entries);
+    (void)err_set(view->err, MCOMP_DATA_LOSS, "entry %" PRIu64 " was damaged when the snapshot was taken", run->number + result->n_entries);
     return false;
 }
 
-bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
+bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result)
 {
     struct stored_structure structure;
     struct structure_usage usage;
     struct events_range run;
-    if (!open_structure(past, read->part, LOG, &structure) || !count_log(&structure, &usage))
+    if (!open_structure(view, read->part, LOG, &structure) || !count_log(&structure, &usage))
         return false;
     result->next = usage.next;
     if (read->after + 1 >= result->next) {
         if (read->wait_ms)
-            (void)err_set(past->err, MCOMP_FAILED_PRECONDITION, "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
+            (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a snapshot, and its log has no entry after %" PRIu64, read->after);
         return read->wait_ms == 0;
     }
     uint32_t number = events_find_block(&structure.dict, read->after + 1, read_block_header, &structure);
@@ -341,7 +341,7 @@ bool snapshot_view_log_read(const struct past *past, const Mcomp__V1__LogRead *r
         return false;
     if (!events_select(block, read->after + 1, read->most && read->most < READ_ENTRIES ? read->most : READ_ENTRIES, DICT_BLOCK_BYTES, &run))
         return report_damage(&structure, number);
-    return build_events(past, block, &run, result);
+    return build_events(view, block, &run, result);
 }
 
 /* ---- opening ---- */
@@ -358,18 +358,18 @@ static bool count_blocks(const struct stored_structure *structure, struct struct
     return true;
 }
 
-bool snapshot_view_open_part(const struct past *past, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result)
+bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result)
 {
     struct stored_structure structure;
-    if (!open_structure(past, open->part, open->dict ? DICTIONARY : open->jobs ? QUEUE : open->log ? LOG : ANY, &structure))
+    if (!open_structure(view, open->part, open->dict ? DICTIONARY : open->jobs ? QUEUE : open->log ? LOG : ANY, &structure))
         return false;
     if (open->dict && (bool)open->dict->cache != structure.dict.cache) {
-        (void)err_set(past->err, MCOMP_FAILED_PRECONDITION,
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION,
                       structure.dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
         return false;
     }
     struct structure_usage usage = {0};
-    struct part_message *message = allocate(past, sizeof *message);
+    struct part_message *message = allocate(view, sizeof *message);
     if (!message || !(structure.dict.is_log ? count_log(&structure, &usage) : !open->count || count_blocks(&structure, &usage)))
         return false;
     part_message_init(message, &structure.dict, &usage, result);

@@ -5,7 +5,7 @@ import { grid, regionAt } from "./grid.js";
 import { memory } from "./memory.js";
 import { PAGE, el, fillTable, heading, hex, setText, table, escapeText } from "./text.js";
 
-/** @param {Uint8Array} page @param {number} at */
+/** Decodes the bytes at offset `at` as numbers of various types. @param {Uint8Array} page @param {number} at */
 function decodeNumbers(page, at) {
   const view = new DataView(page.buffer, page.byteOffset, page.byteLength), remaining = PAGE - at;
   const rows = [["unsigned, 1 byte", view.getUint8(at)]];
@@ -16,7 +16,7 @@ function decodeNumbers(page, at) {
   return rows;
 }
 
-/** @param {any} parts @param {number} address */
+/** Draws the hex dump around `address`. @param {any} parts @param {number} address */
 function drawHex(parts, address) {
   const first = address - address % 256, page = memory.pages.get(Math.floor(first / PAGE)), region = grid.regions[regionAt(address)];
   const outside = grid.regions_ms ? ", no region" : "";
@@ -46,8 +46,8 @@ function drawHex(parts, address) {
   fillTable(parts.numbers, ["Little-endian", ">Value"], rows);
 }
 
-/** @param {number} address @returns {import("./text.js").View} */
+/** Creates the Bytes tab. @param {number} address @returns {import("./text.js").View} */
 export function createBytesTab(address) {
-  const parts = { where: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
+  const parts = { grid_args: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
   return { nodes: [heading("256 bytes", parts.where), parts.hex, heading("From the chosen byte on"), parts.numbers], draw: () => { drawHex(parts, address); } };
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Shows the differences between two moments in the panel: by region, by dictionary key, and by byte range. */
+/** Shows the differences between two points in time in the panel: by region, by dictionary key, and by byte range. */
 import { comparisonParams, grid, fetchJson } from "./grid.js";
 import { valueCell } from "./rows.js";
 import { bytes, clock, count, fillTable, hex, errorText, setText, formatSeconds, escapeText } from "./text.js";
@@ -9,7 +9,7 @@ const UNUSUAL_SHARE = 0.2, UNUSUAL_TIMES = 4, UNUSUAL_PAGES = 8;
 /** Cache of the last response. Past data never changes, so it does not expire. */
 const cached = { key: "", response: /** @type {any} */ (null) };
 
-/** @param {string} path @param {Record<string, string>} values */
+/** Fetches a JSON document, or returns it from the cache. @param {string} path @param {Record<string, string>} values */
 async function fetchCached(path, values) {
   const key = JSON.stringify([path, values]);
   if (cached.key !== key)
@@ -17,7 +17,7 @@ async function fetchCached(path, values) {
   return cached.response;
 }
 
-/** @param {number} part @param {number} all */
+/** Formats `part` as a percentage of `all`. @param {number} part @param {number} all */
 function percent(part, all) {
   const share = part / Math.max(1, all) * 100;
   return `${share > 0 && share < 0.1 ? "under 0.1" : share.toFixed(share > 0 && share < 10 ? 1 : 0)} %`;
@@ -35,8 +35,8 @@ export async function fillChanges(parts, open) {
   if (!parts.regions.tHead)
     setText(parts.found, "comparing …");
   const { regions, unnamed_bytes, has_usual } = await fetchCached("changes", { ...comparisonParams(), ...(usual ? { usual: usual.file } : {}) });
-  const surplus = (/** @type {any} */ region) => region.pages - Math.max(0, region.usual_pages);
-  const sorted = regions.toSorted((/** @type {any} */ a, /** @type {any} */ b) => Number(isUnusual(b)) - Number(isUnusual(a)) || surplus(b) - surplus(a) ||
+  const excess = (/** @type {any} */ region) => region.pages - Math.max(0, region.usual_pages);
+  const sorted = regions.toSorted((/** @type {any} */ a, /** @type {any} */ b) => Number(isUnusual(b)) - Number(isUnusual(a)) || excess(b) - excess(a) ||
     b.bytes - a.bytes);
   setText(parts.found, `${clock(base.ms)} → ${clock(moment.ms)}`);
   fillTable(parts.regions, ["Region", ">Bytes", ">Share", ">Before"], sorted.map((/** @type {any} */ region) => ({ key: region.name, cells: [
@@ -59,7 +59,7 @@ function bytesText(digits, length) {
   return is_text ? `"${String.fromCharCode(...values.slice(0, end))}"${more}` : `${digits.replace(/..(?=.)/g, "$& ")}${more}`;
 }
 
-/** @param {any} parts @param {any} region @param {(address: number) => void} show */
+/** Lists the changed byte ranges of a region. @param {any} parts @param {any} region @param {(address: number) => void} show */
 async function fillRanges(parts, region, show) {
   const { places, is_cut } = await fetchCached("places", { ...comparisonParams(), address: String(region.at), length: String(region.bytes) });
   setText(parts.found, is_cut ? `the first ${places.length} places` : `${places.length} place${places.length === 1 ? "" : "s"}`);
@@ -68,7 +68,7 @@ async function fillRanges(parts, region, show) {
     { text: bytesText(place.before, place.length), title: place.before }, { text: bytesText(place.after, place.length), title: place.after }] })));
 }
 
-/** @param {any} parts @param {string} name */
+/** Lists the changed entries of a dictionary. @param {any} parts @param {string} name */
 async function fillKeys(parts, name) {
   const { from, to } = comparisonParams(), { entries, same, ...counts } = await fetchCached("keys", { from, to, name });
   const all = counts.changed + counts.new + counts.gone;
@@ -91,7 +91,7 @@ export async function fillRegion(parts, region, dictionary, show) {
   }
   try {
     await fillKeys(parts, dictionary);
-  } catch (error) { // the dictionary may not have existed at one of the moments
+  } catch (error) { // the dictionary may not have existed at one of the two times
     await fillRanges(parts, region, show);
     setText(parts.remark, `These are bytes, because the keys cannot be compared: ${errorText(error)}`);
   }

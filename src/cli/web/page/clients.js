@@ -5,9 +5,9 @@ import { bytes, count, el, fillTable, heading, plural, setText, table, escapeTex
 
 const ROWS = 200;
 
-/** @param {any} connection */
+/** Returns the label for a connection's user and program. @param {any} connection */
 const programOf = ({ user, program }) => `${user ? `${user}, ` : ""}${program ?? "unknown"}`;
-/** @param {any} connection */
+/** Returns the label for a connection's host and process. @param {any} connection */
 const processOf = ({ address, process_id }) => `${address?.replace(/:\d+$/, "") ?? "unknown"}${process_id ? `, pid ${process_id}` : ""}`;
 
 /** Groups connections by name, sums their traffic, and sorts the groups.
@@ -25,7 +25,7 @@ export function sumTraffic(connections, nameOf, order) {
   return [...sums.values()].sort((a, b) => b[order] - a[order] || b.read + b.written - a.read - a.written || a.name.localeCompare(b.name));
 }
 
-/** @returns {import("./text.js").View} */
+/** Creates the Clients tab. @returns {import("./text.js").View} */
 export function createClientsTab() {
   const caption = el("span"), programs = table("Programs"), more = el("p", { className: "muted small" }), expanded = new Set();
   let /** @type {any[] | null} */ connections = null, /** @type {"read" | "written"} */ order = "written";

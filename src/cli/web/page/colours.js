@@ -10,9 +10,9 @@ const KINDS = { light: { text: "#2c8fbb", number: "#e3b436", other: "#5a3f86" },
 /* Cell shades from the server: an intensity from 0 to SHADE_MAX, or one of the special values. */
 export const SHADE_MAX = 239, OUTSIDE = 253, NEVER = 254, UNKNOWN = 255;
 
-/** @param {string} text */
+/** Parses a colour of the form "#rrggbb". @param {string} text */
 const rgb = (text) => [1, 3, 5].map((i) => parseInt(text.slice(i, i + 2), 16));
-/** @param {number[]} a @param {number[]} b @param {number} share of b */
+/** Blends two colours. @param {number[]} a @param {number[]} b @param {number} share weight of b, from 0 to 1 */
 const mix = (a, b, share) => a.map((value, i) => Math.round(value + (b[i] - value) * share));
 /** Packs an RGB colour into an opaque canvas pixel. @param {number[]} colour */
 const pack = ([red, green, blue]) => (255 << 24 | blue << 16 | green << 8 | red) >>> 0;

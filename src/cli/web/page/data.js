@@ -16,7 +16,7 @@ const ROWS = 200;
 /** Returns the kind of structure that the region's name implies, or null. The contents are not checked. @param {Region} region */
 const structureOf = ({ name, type }) => /** @type {"dict" | "jobs" | "log" | null} */ (type ? null : /^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null);
 
-/** @param {Region} region */
+/** Describes what a region holds. @param {Region} region */
 function kindOf(region) {
   const { structure } = region;
   if (structure)
@@ -60,7 +60,7 @@ function drawLocks(locks_table, locks) {
   }));
 }
 
-/** @param {Navigation} navigation @returns {View} */
+/** Creates the list of all regions and locks. @param {Navigation} navigation @returns {View} */
 function createRegionList(navigation) {
   let /** @type {any[]} */ locks = [], limit = ROWS;
   const hint = "Find a region", caption = el("span"), regions = table("Regions"), held = el("span"), locks_table = table("Locks");
@@ -95,7 +95,7 @@ function createRegionList(navigation) {
 
 /* ---- one region ---- */
 
-/** @param {string} label @param {Navigation} navigation */
+/** Creates a button that returns to the list of regions. @param {string} label @param {Navigation} navigation */
 const backButton = (label, navigation) => el("p", {}, el("button", { className: "do", type: "button", onclick: () => { navigation.select(null); } }, label));
 
 /** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null in the live view.
@@ -106,11 +106,11 @@ function restoreButton(region) {
     onclick: () => { confirmRestore(moment, baseName(region.name)); } }, `Bring it back as it was at ${clock(moment.ms)}`)) : null;
 }
 
-/** @param {Region} region @param {Navigation} navigation @returns {View} */
+/** Creates the view of one region's contents. @param {Region} region @param {Navigation} navigation @returns {View} */
 function createRegionView(region, navigation) {
   const caption = el("span"), place = el("p", { className: "muted small" }), structure = structureOf(region);
   const rows = structure ? createRowsView(structure, structureName(region), caption, navigation.reload) : null;
-  const draw = () => { // the region may have been selected at another moment, or have been dropped or moved since
+  const draw = () => { // look the region up again: it may have been selected at another point in time, or been dropped or moved since
     const current = grid.regions.find((one) => one.name === region.name);
     const absent = grid.regions_ms ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.` : "";
     const advice = structure ? "" : ". These are bytes without a structure that mcomp knows: zoom in, or open Bytes.";
@@ -122,7 +122,7 @@ function createRegionView(region, navigation) {
 
 /* ---- comparison ---- */
 
-/** @param {Region | null} region @param {Navigation} navigation @returns {View} */
+/** Creates the view of the differences between two points in time. @param {Region | null} region @param {Navigation} navigation @returns {View} */
 function createComparison(region, navigation) {
   const parts = { found: el("span"), regions: table("Changed regions"), entries: table("What differs"),
     remark: el("p", { className: "muted small", role: "status" }) };

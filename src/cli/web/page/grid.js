@@ -47,7 +47,7 @@ export async function fetchJson(path, values = {}, always_now = false) {
 /** Sends a POST request that modifies the grid. @param {string} path @param {Record<string, string>} [values] */
 export const post = async (path, values) => { await request(path, values, "POST"); };
 
-/** @param {string} path @param {Record<string, string>} values */
+/** Fetches a binary response. @param {string} path @param {Record<string, string>} values */
 export const fetchBinary = async (path, values) => new Uint8Array(await (await request(path, values)).arrayBuffer());
 
 /** @typedef {{name: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any, part_of: string | null}} Region */
@@ -98,9 +98,9 @@ export const momentParams = () => (grid.moment ? { at: grid.moment.file } : {});
 
 /** @type {Set<(what: string) => void>} called with "seconds", "regions", "moment", "problem", or "tick" once a second */
 const listeners = new Set();
-/** @param {(what: string) => void} listener */
+/** Registers a listener for state changes. @param {(what: string) => void} listener */
 export const listen = (listener) => { listeners.add(listener); };
-/** @param {string} what */
+/** Calls all listeners. @param {string} what */
 const notify = (what) => { for (const listener of listeners) listener(what); };
 
 /** Returns the query parameters that select the compared moments, or none. @returns {Record<string, string>} */
@@ -163,7 +163,7 @@ export function setProblem(source, problem) {
   notify("problem");
 }
 
-/** @param {number} ms */
+/** Resolves after a delay. @param {number} ms */
 export const sleep = (ms) => new Promise((done) => { setTimeout(done, ms); });
 
 /** Resolves when the browser tab is visible. */

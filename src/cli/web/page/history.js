@@ -66,7 +66,7 @@ export function pollHistory(oldest, changed) {
  *  @typedef {{context: CanvasRenderingContext2D, css: (name: string) => string, left: number, right: number, top: number, bottom: number,
  *             xOf: (ms: number) => number}} Track */
 
-/** @param {Track} track */
+/** Draws the chart of operations per second. @param {Track} track */
 function drawActivity({ context, css, right, top, bottom, xOf }) {
   const { end_ms, step_ms, values } = activity, highest = Math.max(1, ...values.map(Number));
   context.fillStyle = css("strong");
@@ -114,7 +114,7 @@ function drawEvents({ context, css, left, right, top, bottom, xOf }) {
   }
 }
 
-/** @param {Track} track */
+/** Draws the timeline's background. @param {Track} track */
 export function drawHistory(track) {
   const { context, css, left, right, bottom, xOf } = track;
   context.save();

@@ -36,66 +36,67 @@ export function arrange(nodes, node_bytes, width, height) {
   };
 }
 
-/** @param {Layout} lay @param {number} node @returns {[number, number]} */
-export const nodeAt = (lay, node) => [
-  node % lay.node_columns * (lay.node_width + lay.gap), Math.floor(node / lay.node_columns) * (lay.node_height + lay.head) + lay.head,
+/** Returns the map coordinates of a node's top left corner. @param {Layout} layout @param {number} node @returns {[number, number]} */
+export const nodeAt = (layout, node) => [
+  node % layout.node_columns * (layout.node_width + layout.gap), Math.floor(node / layout.node_columns) * (layout.node_height + layout.head) + layout.head,
 ];
 
-/** Returns the map coordinates of the byte at `address`. @param {Layout} lay @param {number} address @returns {[number, number]} */
-export function positionOf(lay, address) {
-  const node = Math.min(lay.nodes - 1, Math.floor(address / lay.node_bytes)), offset = address - node * lay.node_bytes;
-  const number = Math.floor(offset / lay.square), [node_x, node_y] = nodeAt(lay, node);
-  let rest = offset % lay.square, x = rest % 16, y = Math.floor(rest / 16) % 16;
+/** Returns the map coordinates of the byte at `address`. @param {Layout} layout @param {number} address @returns {[number, number]} */
+export function positionOf(layout, address) {
+  const node = Math.min(layout.nodes - 1, Math.floor(address / layout.node_bytes)), offset = address - node * layout.node_bytes;
+  const number = Math.floor(offset / layout.square), [node_x, node_y] = nodeAt(layout, node);
+  let rest = offset % layout.square, x = rest % 16, y = Math.floor(rest / 16) % 16;
   rest = Math.floor(rest / 256);
   for (let side = 16; rest > 0; side *= 4, rest = Math.floor(rest / 16)) {
     x += rest % 4 * side;
     y += (rest % 16 >> 2) * side;
   }
-  return [node_x + number % lay.columns * lay.side + x, node_y + Math.floor(number / lay.columns) * lay.side + y];
+  return [node_x + number % layout.columns * layout.side + x, node_y + Math.floor(number / layout.columns) * layout.side + y];
 }
 
-/** Returns the address at the given map coordinates, or -1 if there is no memory there. @param {Layout} lay @param {number} x @param {number} y */
-export function addressAt(lay, x, y) {
-  const column = Math.floor(x / (lay.node_width + lay.gap)), row = Math.floor(y / (lay.node_height + lay.head)), node = row * lay.node_columns + column;
-  if (column < 0 || column >= lay.node_columns || row < 0 || node >= lay.nodes)
+/** Returns the address at the given map coordinates, or -1 if there is no memory there. @param {Layout} layout @param {number} x @param {number} y */
+export function addressAt(layout, x, y) {
+  const column = Math.floor(x / (layout.node_width + layout.gap)), row = Math.floor(y / (layout.node_height + layout.head));
+  const node = row * layout.node_columns + column;
+  if (column < 0 || column >= layout.node_columns || row < 0 || node >= layout.nodes)
     return -1;
-  const [node_x, node_y] = nodeAt(lay, node), in_x = Math.floor(x - node_x), in_y = Math.floor(y - node_y);
-  if (in_x >= lay.node_width || in_y < 0)
+  const [node_x, node_y] = nodeAt(layout, node), in_x = Math.floor(x - node_x), in_y = Math.floor(y - node_y);
+  if (in_x >= layout.node_width || in_y < 0)
     return -1;
-  const number = Math.floor(in_y / lay.side) * lay.columns + Math.floor(in_x / lay.side);
-  let left = in_x % lay.side, top = in_y % lay.side, offset = left % 16 + top % 16 * 16;
+  const number = Math.floor(in_y / layout.side) * layout.columns + Math.floor(in_x / layout.side);
+  let left = in_x % layout.side, top = in_y % layout.side, offset = left % 16 + top % 16 * 16;
   left = Math.floor(left / 16);
   top = Math.floor(top / 16);
   for (let factor = 256; left > 0 || top > 0; factor *= 16, left = Math.floor(left / 4), top = Math.floor(top / 4))
     offset += (top % 4 * 4 + left % 4) * factor;
-  offset += number * lay.square;
-  return number < lay.squares && offset < lay.node_bytes ? node * lay.node_bytes + offset : -1;
+  offset += number * layout.square;
+  return number < layout.squares && offset < layout.node_bytes ? node * layout.node_bytes + offset : -1;
 }
 
 /** Returns [x, y, width, height] of the smallest square, or block of squares, that encloses an address range.
- *  @param {Layout} lay @param {number} from @param {number} end */
-export function boundingBox(lay, from, end) {
-  const last = end - 1, first_node = Math.floor(from / lay.node_bytes), last_node = Math.floor(last / lay.node_bytes);
-  const [x, y] = nodeAt(lay, first_node), [last_x, last_y] = nodeAt(lay, last_node);
+ *  @param {Layout} layout @param {number} from @param {number} end */
+export function boundingBox(layout, from, end) {
+  const last = end - 1, first_node = Math.floor(from / layout.node_bytes), last_node = Math.floor(last / layout.node_bytes);
+  const [x, y] = nodeAt(layout, first_node), [last_x, last_y] = nodeAt(layout, last_node);
   if (first_node !== last_node)
-    return y === last_y ? [x, y, last_x - x + lay.node_width, lay.node_height] : [0, y, lay.width, last_y - y + lay.node_height];
-  const base = first_node * lay.node_bytes, first = Math.floor((from - base) / lay.square), final = Math.floor((last - base) / lay.square);
+    return y === last_y ? [x, y, last_x - x + layout.node_width, layout.node_height] : [0, y, layout.width, last_y - y + layout.node_height];
+  const base = first_node * layout.node_bytes, first = Math.floor((from - base) / layout.square), final = Math.floor((last - base) / layout.square);
   if (first !== final) {
-    const top = Math.floor(first / lay.columns), bottom = Math.floor(final / lay.columns), one = top === bottom;
-    const left = one ? first % lay.columns : 0, across = one ? final - first + 1 : lay.columns;
-    return [x + left * lay.side, y + top * lay.side, across * lay.side, (bottom - top + 1) * lay.side];
+    const top = Math.floor(first / layout.columns), bottom = Math.floor(final / layout.columns), one = top === bottom;
+    const left = one ? first % layout.columns : 0, across = one ? final - first + 1 : layout.columns;
+    return [x + left * layout.side, y + top * layout.side, across * layout.side, (bottom - top + 1) * layout.side];
   }
   let size = 256;
   while (Math.floor((from - base) / size) !== Math.floor((last - base) / size))
     size *= 16;
   const side = Math.sqrt(size);
-  return [...positionOf(lay, base + Math.floor((from - base) / size) * size), side, side];
+  return [...positionOf(layout, base + Math.floor((from - base) / size) * size), side, side];
 }
 
 /** Calls visit() for each square of `size` bytes that intersects the view, in address order.
- *  @param {Layout} lay @param {number[]} view left, top, right, bottom @param {number} size @param {(address: number, x: number, y: number, side: number) =>
+ *  @param {Layout} layout @param {number[]} view left, top, right, bottom @param {number} size @param {(address: number, x: number, y: number, side: number) =>
  *  void} visit */
-export function eachSquare(lay, [left, top, right, bottom], size, visit) {
+export function eachSquare(layout, [left, top, right, bottom], size, visit) {
   /** @param {number} address @param {number} bytes @param {number} side @param {number} x @param {number} y @param {number} end */
   const descend = (address, bytes, side, x, y, end) => {
     if (address >= end || x >= right || y >= bottom || x + side <= left || y + side <= top)
@@ -108,11 +109,12 @@ export function eachSquare(lay, [left, top, right, bottom], size, visit) {
     for (let i = 0; i < across * across; i++)
       descend(address + i * part, part, step, x + i % across * step, y + Math.floor(i / across) * step, end);
   };
-  for (let node = 0; node < lay.nodes; node++) {
-    const [x, y] = nodeAt(lay, node), base = node * lay.node_bytes;
-    if (x >= right || y >= bottom || x + lay.node_width <= left || y + lay.node_height <= top)
+  for (let node = 0; node < layout.nodes; node++) {
+    const [x, y] = nodeAt(layout, node), base = node * layout.node_bytes;
+    if (x >= right || y >= bottom || x + layout.node_width <= left || y + layout.node_height <= top)
       continue;
-    for (let i = 0; i < lay.squares; i++)
-      descend(base + i * lay.square, lay.square, lay.side, x + i % lay.columns * lay.side, y + Math.floor(i / lay.columns) * lay.side, base + lay.node_bytes);
+    for (let i = 0; i < layout.squares; i++)
+      descend(base + i * layout.square, layout.square, layout.side,
+        x + i % layout.columns * layout.side, y + Math.floor(i / layout.columns) * layout.side, base + layout.node_bytes);
   }
 }

@@ -31,7 +31,7 @@ function drawCrumbs() {
     i ? el("span", { className: "muted" }, "›") : "", el("button", { type: "button", onclick: step.go }, step.name)]));
 }
 
-/** @param {string} colour @param {string} text @param {string} [name] CSS class */
+/** Creates one entry of the legend. @param {string} colour @param {string} text @param {string} [name] CSS class */
 function swatch(colour, text, name = "") {
   const square = el("i", { className: "swatch" });
   square.style.background = colour;
@@ -65,7 +65,7 @@ function drawLegend() {
     el("span", { className: "wide" }, "■ = ", el("b", {}, bytes(squareBytes()))));
 }
 
-/** @param {string} by */
+/** Switches the map's colouring mode. @param {string} by */
 function colourBy(by) {
   memory.requested.by = by;
   for (const button of $("modes").children)
@@ -151,12 +151,12 @@ function typeDigit(digit) {
   }, TYPING_MS);
 }
 
-/** @param {KeyboardEvent} event */
+/** Handles the page's keyboard shortcuts. @param {KeyboardEvent} event */
 function onKey(event) {
   if (event.ctrlKey || event.altKey || event.metaKey)
     return;
-  const step = 120, ways = { ArrowLeft: [-step, 0], ArrowRight: [step, 0], ArrowUp: [0, -step], ArrowDown: [0, step] };
-  const way = ways[/** @type {keyof typeof ways} */ (event.key)];
+  const step = 120, offsets = { ArrowLeft: [-step, 0], ArrowRight: [step, 0], ArrowUp: [0, -step], ArrowDown: [0, step] };
+  const way = offsets[/** @type {keyof typeof offsets} */ (event.key)];
   if (way)
     pan(way[0], way[1]);
   else if (event.key === "+" || event.key === "=")
@@ -183,7 +183,7 @@ function onKey(event) {
 /* ---- pointer ---- */
 
 function initPointer() {
-  const map = $("map"), /** @type {Map<number, {x: number, y: number}>} */ fingers = new Map();
+  const map = $("map"), /** @type {Map<number, {x: number, y: number}>} */ pointers = new Map();
   let way = 0, apart = 0;
   const at = (/** @type {PointerEvent | WheelEvent} */ event) => {
     const box = map.getBoundingClientRect();
@@ -191,18 +191,18 @@ function initPointer() {
   };
   map.addEventListener("pointerdown", (/** @type {PointerEvent} */ event) => {
     map.setPointerCapture(event.pointerId);
-    fingers.set(event.pointerId, at(event));
-    way = fingers.size > 1 ? CLICK_PX : 0;
+    pointers.set(event.pointerId, at(event));
+    way = pointers.size > 1 ? CLICK_PX : 0;
     apart = 0;
   });
   map.addEventListener("pointermove", (/** @type {PointerEvent} */ event) => {
-    const now = at(event), before = fingers.get(event.pointerId);
+    const now = at(event), before = pointers.get(event.pointerId);
     if (!before) {
       $("hover").textContent = describeAddress(addressAtScreen(now.x, now.y)) || ADVICE;
       return;
     }
-    fingers.set(event.pointerId, now);
-    const [one, other] = fingers.values();
+    pointers.set(event.pointerId, now);
+    const [one, other] = pointers.values();
     if (other) {
       const distance = Math.hypot(one.x - other.x, one.y - other.y);
       if (apart)
@@ -215,8 +215,8 @@ function initPointer() {
       pan(before.x - now.x, before.y - now.y);
   });
   const end = (/** @type {PointerEvent} */ event) => {
-    const place = fingers.get(event.pointerId);
-    fingers.delete(event.pointerId);
+    const place = pointers.get(event.pointerId);
+    pointers.delete(event.pointerId);
     const address = place && event.type === "pointerup" && way < CLICK_PX ? addressAtScreen(place.x, place.y) : -1;
     if (address >= 0)
       selectByte(address);
@@ -236,7 +236,7 @@ function initPointer() {
 
 /* ---- startup and updates ---- */
 
-/** @param {string} theme */
+/** Applies a colour theme. @param {string} theme */
 function setTheme(theme) {
   const dark = theme ? theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
   document.documentElement.toggleAttribute("data-dark", dark);
@@ -256,7 +256,7 @@ function drawProblems() {
 function update(what) {
   if (what === "regions") {
     const names = grid.regions.map((region) => region.name), places = $("places");
-    if (places.drawn !== names.join()) // replacing the options closes an open list
+    if (places.drawn !== names.join()) // update the options only if they changed, since that closes an open list
       places.replaceChildren(...names.map((value) => el("option", { value })));
     places.drawn = names.join();
     drawCrumbs();

@@ -15,7 +15,7 @@ const MIN_SQUARE = 2.2, MAX_SQUARES = 120000, MAX_PAGES = 250, ANIMATION_MS = 35
 /** @type {ImageData} */ let image;
 /** @type {Uint32Array} */ let pixels;
 /** @type {Uint16Array} each pixel's region index + 1, or 0 */ let owners;
-/** @type {import("./layout.js").Layout} */ let lay;
+/** @type {import("./layout.js").Layout} */ let layout;
 /** @type {import("./colours.js").Colours} */ let colours;
 /** @type {any} */ let animation = null;
 /** @type {number[] | null} the address range that showRange() has fitted, until the view moves again */ let fitted = null;
@@ -28,12 +28,12 @@ export const mapCallbacks = { moved: () => {}, drawn: () => {} };
 
 /* ---- viewport ---- */
 
-const allView = () => ({ x: lay.width / 2, y: lay.height / 2 + lay.head / 4, side: lay.scale });
-export const isZoomedOut = () => view.side <= lay.scale * 1.3;
-/** @param {number} x @param {number} y */
+const allView = () => ({ x: layout.width / 2, y: layout.height / 2 + layout.head / 4, side: layout.scale });
+export const isZoomedOut = () => view.side <= layout.scale * 1.3;
+/** Converts map coordinates to a screen position. @param {number} x @param {number} y */
 const toScreen = (x, y) => [(x - view.x) * view.side + width / 2, (y - view.y) * view.side + height / 2];
 /** Returns the address at a screen position, or -1. @param {number} x @param {number} y */
-export const addressAtScreen = (x, y) => addressAt(lay, (x - width / 2) / view.side + view.x, (y - height / 2) / view.side + view.y);
+export const addressAtScreen = (x, y) => addressAt(layout, (x - width / 2) / view.side + view.x, (y - height / 2) / view.side + view.y);
 /** Returns the address at the centre of the viewport, or -1. */
 export const centreAddress = () => addressAtScreen(width / 2, height / 2);
 /** Returns the address range [from, end) that the user is looking at: the fitted range, or else the byte at the centre. */
@@ -41,14 +41,15 @@ export const focusedRange = () => fitted ?? [centreAddress(), centreAddress() + 
 
 /** Limits a viewport's zoom and position, so that memory stays in view. @param {{x: number, y: number, side: number}} to */
 function clampView(to) {
-  const side = Math.max(lay.scale, Math.min(MAX_SIDE, to.side)), edge = (side >= RULERS_FROM ? 100 : 24) / side; // leaves space for the rulers
+  const side = Math.max(layout.scale, Math.min(MAX_SIDE, to.side)), edge = (side >= RULERS_FROM ? 100 : 24) / side; // leaves space for the rulers
   const half_x = width / side / 2 - edge, half_y = height / side / 2 - edge;
   const clamp = (/** @type {number} */ at, /** @type {number} */ low, /** @type {number} */ high, /** @type {number} */ all) =>
     (low > high ? all : Math.max(low, Math.min(high, at)));
-  return { side, x: clamp(to.x, half_x, lay.width - half_x, allView().x), y: clamp(to.y, half_y, lay.height - half_y, allView().y) };
+  return { side, x: clamp(to.x, half_x, layout.width - half_x, allView().x), y: clamp(to.y, half_y, layout.height - half_y, allView().y) };
 }
 
-/** @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] @param {number[] | null} [range] the addresses that `to` is meant to show */
+/** Moves the viewport. @param {{x: number, y: number, side: number}} to @param {boolean} [at_once] @param {number[] | null} [range] the addresses that `to` is
+ *  meant to show */
 export function animateTo(to, at_once = false, range = null) {
   fitted = range;
   const end = clampView(to);
@@ -60,26 +61,26 @@ export function animateTo(to, at_once = false, range = null) {
 
 /** Zooms to fit an address range. @param {number} from @param {number} end */
 export function showRange(from, end) {
-  const [x, y, wide, high] = boundingBox(lay, from, end);
+  const [x, y, wide, high] = boundingBox(layout, from, end);
   animateTo({ x: x + wide / 2, y: y + high / 2, side: Math.min(width / wide, height / high) * 0.9 }, false, [from, end]);
 }
 export const showAll = () => { animateTo(allView()); };
 
 /** Zooms around a screen position, by default the centre. @param {number} factor @param {number} [x] @param {number} [y] */
 export function zoom(factor, x = width / 2, y = height / 2) {
-  const side = Math.max(lay.scale, Math.min(MAX_SIDE, view.side * factor)), shift = 1 / view.side - 1 / side;
+  const side = Math.max(layout.scale, Math.min(MAX_SIDE, view.side * factor)), shift = 1 / view.side - 1 / side;
   animateTo({ x: view.x + (x - width / 2) * shift, y: view.y + (y - height / 2) * shift, side }, true);
 }
-/** @param {number} x pixels @param {number} y */
+/** Moves the viewport by a distance in pixels. @param {number} x @param {number} y */
 export const pan = (x, y) => { animateTo({ x: view.x + x / view.side, y: view.y + y / view.side, side: view.side }, true); };
 
 /** Advances the zoom animation, keeping one screen position fixed. */
 function stepAnimation() {
   const { from, to, start } = animation, share = Math.min(1, (performance.now() - start) / ANIMATION_MS), eased = share * share * (3 - 2 * share);
   view.side = from.side * (to.side / from.side) ** eased;
-  const same = Math.abs(to.side / from.side - 1) < 0.02, way = same ? eased : (1 / from.side - 1 / view.side) / (1 / from.side - 1 / to.side);
-  view.x = from.x + (to.x - from.x) * way;
-  view.y = from.y + (to.y - from.y) * way;
+  const same = Math.abs(to.side / from.side - 1) < 0.02, progress = same ? eased : (1 / from.side - 1 / view.side) / (1 / from.side - 1 / to.side);
+  view.x = from.x + (to.x - from.x) * progress;
+  view.y = from.y + (to.y - from.y) * progress;
   if (share === 1)
     animation = null;
 }
@@ -95,7 +96,7 @@ export const showsUnknown = () => has_hatching;
 export function squareBytes() {
   let size = PAGE;
   const in_view = Math.min(grid.total, width * height / view.side / view.side);
-  while (size * 16 <= lay.square && (Math.sqrt(size) * view.side * dpr < MIN_SQUARE || in_view / size > MAX_SQUARES))
+  while (size * 16 <= layout.square && (Math.sqrt(size) * view.side * dpr < MIN_SQUARE || in_view / size > MAX_SQUARES))
     size *= 16;
   return size;
 }
@@ -108,12 +109,12 @@ function onViewChange() {
   requested.pages = [];
   requested.tiles = new Map();
   if (showsBytes()) {
-    eachSquare(lay, viewBounds(), PAGE, (address) => { if (requested.pages.length < MAX_PAGES) requested.pages.push(address / PAGE); });
+    eachSquare(layout, viewBounds(), PAGE, (address) => { if (requested.pages.length < MAX_PAGES) requested.pages.push(address / PAGE); });
     if (requested.pages.some((page) => !memory.pages.has(page)))
       pollSoon();
   } else {
     let is_new = false;
-    eachSquare(lay, viewBounds(), Math.min(size * 256, lay.square), (address) => {
+    eachSquare(layout, viewBounds(), Math.min(size * 256, layout.square), (address) => {
       const node = Math.floor(address / grid.node_bytes), number = Math.floor((address - node * grid.node_bytes) / size / 256);
       const numbers = requested.tiles.get(node);
       if (!numbers)
@@ -134,7 +135,8 @@ function onViewChange() {
  *  @param {number} x @param {number} y @param {number} side in map units @param {number} colour @param {number} owner @param {boolean} [hatched] */
 function fillSquare(x, y, side, colour, owner, hatched = false) {
   const scale = view.side * dpr, left = width / 2 * dpr - view.x * scale, top = height / 2 * dpr - view.y * scale, wide = image.width;
-  const x0 = Math.max(0, Math.round(x * scale + left)), x1 = Math.min(wide, Math.round((x + side) * scale + left)); // adjacent squares round their edge alike
+  // rounding gives adjacent squares the same edge
+  const x0 = Math.max(0, Math.round(x * scale + left)), x1 = Math.min(wide, Math.round((x + side) * scale + left));
   const y0 = Math.max(0, Math.round(y * scale + top)), y1 = Math.min(image.height, Math.round((y + side) * scale + top));
   has_hatching ||= hatched;
   for (let row = y0; row < y1; row++) {
@@ -152,7 +154,7 @@ function fillSquare(x, y, side, colour, owner, hatched = false) {
 function drawSquares() {
   const size = squareBytes(), key = tileKey(), tile_bytes = size * 256;
   let from = 0, end = 0, /** @type {Uint8Array | undefined} */ tile; // the current tile and its address range
-  eachSquare(lay, viewBounds(), size, (address, x, y, side) => {
+  eachSquare(layout, viewBounds(), size, (address, x, y, side) => {
     if (address < from || address >= end) {
       const node = Math.floor(address / grid.node_bytes), base = node * grid.node_bytes, number = Math.floor((address - base) / tile_bytes);
       from = base + number * tile_bytes;
@@ -165,7 +167,7 @@ function drawSquares() {
   });
 }
 
-/** @param {number} value @param {boolean} is_number */
+/** Returns the colour of a byte. @param {number} value @param {boolean} is_number */
 const colourOf = (value, is_number) => {
   if (value === 0)
     return colours.zero;
@@ -175,7 +177,7 @@ const colourOf = (value, is_number) => {
 function drawBytes() {
   const now = performance.now(), gap = view.side >= 8 ? 1 / view.side : 0;
   let number = -1, /** @type {ReturnType<typeof memory.pages.get>} */ page;
-  eachSquare(lay, viewBounds(), 1, (address, x, y) => {
+  eachSquare(layout, viewBounds(), 1, (address, x, y) => {
     const offset = address % PAGE, owner = regionAt(address);
     if ((address - offset) / PAGE !== number) {
       number = (address - offset) / PAGE;
@@ -202,7 +204,7 @@ function drawText() {
   const small = Math.max(9, Math.min(17, view.side * 0.5) * 0.7), now = performance.now();
   context.textAlign = "center";
   context.textBaseline = "middle";
-  eachSquare(lay, viewBounds(), 1, (address, x, y) => {
+  eachSquare(layout, viewBounds(), 1, (address, x, y) => {
     const page = memory.pages.get(Math.floor(address / PAGE)), offset = address % PAGE;
     if (!page?.known)
       return;
@@ -224,7 +226,7 @@ function drawRulers() {
   const address = centreAddress();
   if (view.side < RULERS_FROM || address < 0)
     return;
-  const first = address - address % 256, [x, y] = toScreen(...positionOf(lay, first)), side = 16 * view.side;
+  const first = address - address % 256, [x, y] = toScreen(...positionOf(layout, first)), side = 16 * view.side;
   context.strokeStyle = colours.css.accent;
   context.lineWidth = 1.5;
   context.strokeRect(x - 1, y - 1, side + 1, side + 1);
@@ -289,12 +291,12 @@ function drawRegionNames() {
 }
 
 function drawNodeNames() {
-  if (lay.nodes > 12 && isZoomedOut())
+  if (layout.nodes > 12 && isZoomedOut())
     return;
   const load = isLive() && !grid.moment ? grid.seconds.at(-1).nodes : [];
   context.textBaseline = "alphabetic";
-  for (let node = 0; node < lay.nodes; node++) {
-    const [x, y] = toScreen(...nodeAt(lay, node)), wide = lay.node_width * view.side;
+  for (let node = 0; node < layout.nodes; node++) {
+    const [x, y] = toScreen(...nodeAt(layout, node)), wide = layout.node_width * view.side;
     if (y < 20 || y > height + 20 || x > width || x + wide < 0)
       continue;
     const state = load[node];
@@ -348,7 +350,7 @@ export const ramp = () => colours.ramp;
 export const kinds = () => Object.entries(colours.kinds);
 
 export function resize() {
-  const box = $("stage").getBoundingClientRect(), was_all = !lay || isZoomedOut(), at = lay && !was_all ? centreAddress() : -1;
+  const box = $("stage").getBoundingClientRect(), was_all = !layout || isZoomedOut(), at = layout && !was_all ? centreAddress() : -1;
   dpr = Math.min(2, devicePixelRatio || 1);
   width = Math.max(50, box.width);
   height = Math.max(50, box.height);
@@ -357,11 +359,11 @@ export function resize() {
   image = context.createImageData(canvas.width, canvas.height);
   pixels = new Uint32Array(image.data.buffer);
   owners = new Uint16Array(pixels.length);
-  lay = arrange(grid.nodes, grid.node_bytes, width, height);
+  layout = arrange(grid.nodes, grid.node_bytes, width, height);
   if (was_all || at < 0) {
     animateTo(allView(), true);
   } else {
-    const [x, y] = positionOf(lay, at);
+    const [x, y] = positionOf(layout, at);
     animateTo({ x, y, side: view.side }, true);
   }
   draw(); // resizing cleared the canvas, so do not wait for the next frame

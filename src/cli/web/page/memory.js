@@ -77,7 +77,7 @@ async function fetchTiles() {
   memory.changed();
 }
 
-/** @param {number} number @param {Uint8Array} bytes @param {boolean} known */
+/** Stores a fetched page in the cache. @param {number} number @param {Uint8Array} bytes @param {boolean} known */
 function storePage(number, bytes, known) {
   const before = memory.pages.get(number), until = performance.now() + LIT_MS, lit = before ? before.lit : new Float64Array(PAGE);
   if (before?.known && known) {

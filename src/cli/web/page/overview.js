@@ -9,7 +9,7 @@ import { bytes, count, dateTime, formatNanoseconds, el, fillTable, heading, setT
 
 const SVG = "http://www.w3.org/2000/svg", NODES = 20, EVENTS = 10;
 
-/** @param {any} second @param {string} field */
+/** Sums a field of one sample over all nodes. @param {any} second @param {string} field */
 const total = (second, field) => second.nodes.reduce((/** @type {number} */ sum, /** @type {any} */ node) => sum + (node[field] || 0), 0);
 /** @param {number} n */
 const byteRate = (n) => `${bytes(n)}/s`;
@@ -26,7 +26,7 @@ const OPTIONAL = [{ name: "Copies", field: "copies" }, { name: "Journal", field:
 /** Returns true if the user lacks the right to see the nodes' counters, which are then zero. */
 const lacksMonitorRight = () => Boolean(grid.seconds.at(-1)?.nodes.some((/** @type {any} */ node) => node.partial));
 
-/** @param {typeof CHARTS[number]} kind */
+/** Creates one of the load charts. @param {typeof CHARTS[number]} kind */
 function createChart({ name, of, text }) {
   const svg = document.createElementNS(SVG, "svg"), area = document.createElementNS(SVG, "path"), line = document.createElementNS(SVG, "path");
   svg.setAttribute("viewBox", "0 0 100 44");
@@ -49,7 +49,7 @@ function createChart({ name, of, text }) {
   return { node: el("div", { className: "chart" }, el("span", { className: "muted small" }, name), value, svg, highest), draw };
 }
 
-/** @param {any} nodes_table @param {any} caption @param {any[]} statuses what `mcomp status` reports for each node */
+/** Draws the table of nodes. @param {any} nodes_table @param {any} caption @param {any[]} statuses what `mcomp status` reports for each node */
 function drawNodes(nodes_table, caption, statuses) {
   const optional = OPTIONAL.filter(({ field }) => statuses.some((status) => status[field])), all = grid.seconds.at(-1)?.nodes ?? [];
   const isUp = (/** @type {any} */ node) => node.state === "up", up = all.filter(isUp), down = all.filter((/** @type {any} */ node) => !isUp(node));
@@ -77,7 +77,7 @@ function drawEvents(events_table, caption) {
     event.is_outage ? formatSeconds((event.to_ms - event.from_ms) / 1000) : ""] })));
 }
 
-/** @returns {import("./text.js").View} */
+/** Creates the Overview tab. @returns {import("./text.js").View} */
 export function createOverviewTab() {
   const [checked, minutes, up, newest, taken] = Array.from({ length: 5 }, () => el("span"));
   const findings = el("div"), charts = CHARTS.map(createChart), nodes = table("Nodes"), events = table("Events"), snapshots = table("Snapshots");

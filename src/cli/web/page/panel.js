@@ -87,7 +87,7 @@ export function rebuildPanel() {
   void reload();
 }
 
-/** @param {string} tab */
+/** Switches the panel to a tab. @param {string} tab */
 export function openTab(tab) {
   shown.tab = tab;
   rebuildPanel();

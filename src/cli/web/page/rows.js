@@ -115,7 +115,8 @@ const createLogListing = (query) => ({
   },
 });
 
-/** @param {"dict" | "jobs" | "log"} kind @param {string} name @param {any} caption @param {() => void} reload @returns {import("./text.js").View} */
+/** Creates the paginated view of a dictionary, job queue or event log. @param {"dict" | "jobs" | "log"} kind @param {string} name @param {any} caption @param
+ *  {() => void} reload @returns {import("./text.js").View} */
 export function createRowsView(kind, name, caption, reload) {
   const query = { kind, name, ...momentParams() }, entries = table("Entries"), remark = el("p", { className: "muted small", role: "status" });
   const pager = createPager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);

@@ -58,7 +58,7 @@ async function findLosses(moment) {
   return losses(regions, unnamed_bytes);
 }
 
-/** @param {any} parts @param {Moment} moment @param {string | undefined} region */
+/** Shows the writes that a restore would discard. @param {any} parts @param {Moment} moment @param {string | undefined} region */
 async function showLosses(parts, moment, region) {
   try {
     const all = await findLosses(moment), losses = region ? all.filter(({ name }) => baseName(name) === region) : all;

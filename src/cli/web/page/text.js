@@ -4,14 +4,14 @@
 export const KIB = 1024, MIB = KIB * KIB, GIB = KIB * MIB, TIB = KIB * GIB, PAGE = 4096;
 export const READ_ONLY = "This page is read-only: start it with mcomp web --write";
 
-/** @param {number} n a number of bytes */
+/** Formats a number of bytes with a unit. @param {number} n */
 export function bytes(n) {
   const [factor, unit] = n >= TIB ? [TIB, "TiB"] : n >= GIB ? [GIB, "GiB"] : n >= MIB ? [MIB, "MiB"] : n >= KIB ? [KIB, "KiB"] : [1, "B"];
   const value = n / factor;
   return `${value >= 100 || value % 1 === 0 ? Math.round(value) : value.toPrecision(3)} ${unit}`;
 }
 
-/** @param {number} n */
+/** Formats a count for display. @param {number} n */
 export function count(n) {
   if (n >= 1e6)
     return `${(n / 1e6).toPrecision(3)} M`;
@@ -20,14 +20,14 @@ export function count(n) {
   return n >= 100 || n % 1 === 0 ? Math.round(n).toLocaleString("en") : n.toPrecision(2);
 }
 
-/** @param {number} ns */
+/** Formats a duration given in nanoseconds. @param {number} ns */
 export function formatNanoseconds(ns) {
   if (ns >= 1e9)
     return `${(ns / 1e9).toPrecision(3)} s`;
   return ns >= 1e6 ? `${(ns / 1e6).toPrecision(3)} ms` : `${Math.round(ns / 1e3)} µs`;
 }
 
-/** @param {number} seconds */
+/** Formats a duration given in seconds. @param {number} seconds */
 export function formatSeconds(seconds) {
   if (seconds < 1)
     return "under 1 s";
@@ -38,17 +38,17 @@ export function formatSeconds(seconds) {
   return seconds < 172800 ? `${Math.floor(seconds / 3600)} h ${Math.floor(seconds % 3600 / 60)} min` : `${Math.floor(seconds / 86400)} days`;
 }
 
-/** @param {number} ms since 1970 */
+/** Formats the local time of day. @param {number} ms since 1970 */
 export const clock = (ms) => new Date(ms).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 
 /** Returns the time, with the date if that is not today. @param {number} ms since 1970 */
 export const dateTime = (ms) => (new Date(ms).toDateString() === new Date().toDateString() ? clock(ms) :
   new Date(ms).toLocaleString([], { dateStyle: "short", timeStyle: "medium" }));
 
-/** @param {number} n @param {string} noun */
+/** Formats a count and a noun, such as "2 nodes". @param {number} n @param {string} noun */
 export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
 
-/** @param {number} address @param {number} [digits] */
+/** Formats an address in hexadecimal. @param {number} address @param {number} [digits] */
 export const hex = (address, digits = 8) => `0x${address.toString(16).padStart(digits, "0")}`;
 
 /** Truncates untrusted text, and escapes invisible and bidirectional control characters. @param {string} text @param {number} [limit] in characters */
@@ -67,7 +67,7 @@ export const baseName = (region) => region.replace(/^dict-\d+\//, "dict/");
  *  once a later call has superseded it. `problem` returns an error that does not come from `load`.
  *  @typedef {{nodes: any[], draw?: () => void, load?: (isCurrent: () => boolean) => Promise<string | void>, problem?: () => string}} View */
 
-/** @param {string} id @returns {any} */
+/** Returns the element with this id. @param {string} id @returns {any} */
 export const $ = (id) => document.getElementById(id);
 
 /** Creates an element. Strings become text nodes, so data from the grid is never parsed as markup.
@@ -86,7 +86,7 @@ export function el(tag, props = {}, ...children) {
 
 /** @param {string} title @param {any} [caption] an element shown on the right */
 export const heading = (title, caption) => el("h2", {}, title, caption);
-/** @param {string} label */
+/** Creates an empty table with an accessible label. @param {string} label */
 export const table = (label) => el("table", { ariaLabel: label });
 
 /** Sets an element's text only if it differs, to avoid disturbing focus, selection and screen readers. @param {any} element @param {string} text */
@@ -114,7 +114,7 @@ export function fillTable(table, headers, rows) {
     row.remove();
 }
 
-/** @param {any} cell @param {any} value */
+/** Updates one table cell; see fillTable(). @param {any} cell @param {any} value */
 function setCell(cell, value) {
   const { text, go, expand, title, disabled } = typeof value === "object" ? value : /** @type {any} */ ({ text: value });
   const tag = go ? "BUTTON" : expand ? "A" : undefined;

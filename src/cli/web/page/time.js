@@ -28,12 +28,12 @@ export const snapshots = { newest_first: /** @type {Moment[]} */ ([]), is_known:
 
 const lineCanvas = () => /** @type {HTMLCanvasElement} */ ($("line"));
 const end = () => until || now();
-/** @param {number} ms */
+/** Converts a time to a position on the timeline. @param {number} ms */
 const timeToX = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (lineCanvas().clientWidth - 2 * EDGE);
 
 /* ---- drawing ---- */
 
-/** @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} wide @param {number} bottom */
+/** Draws the time axis. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} wide @param {number} bottom */
 function drawScale(context, css, wide, bottom) {
   const length = hours * 3600000, gap = NICE_MS.find((ms) => ms / length * wide > 70) ?? DAY_MS, shift = new Date().getTimezoneOffset() * 60000;
   context.fillStyle = css("strong");
@@ -49,8 +49,8 @@ function drawScale(context, css, wide, bottom) {
   }
 }
 
-/** @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} bottom @param {Moment | null} moment
- *  @param {string} letter */
+/** Draws one of the timeline's handles. @param {CanvasRenderingContext2D} context @param {(name: string) => string} css @param {number} bottom @param {Moment |
+ *  null} moment @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
   const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
   context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
@@ -228,16 +228,17 @@ export function goTo(text) {
 
 /** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots. @param {KeyboardEvent} event @param {boolean} before */
 function onKey(event, before) {
-  const way = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? handles.from : handles.to;
+  const direction = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageUp: -10, PageDown: 10 }[event.key], at = before ? handles.from : handles.to;
   const ms = at?.ms ?? now();
   if (event.key === "End" && !before)
     goToNow();
-  else if (way && hasJournal()) {
-    const next = ms + way * (Math.abs(way) > 1 || event.shiftKey ? 60000 : 1000);
+  else if (direction && hasJournal()) {
+    const next = ms + direction * (Math.abs(direction) > 1 || event.shiftKey ? 60000 : 1000);
     moveHandle(next < now() - 500 ? journalMoment(next) : handles.from ? at : null, false, before);
-  } else if (way) {
-    const earlier = moments.filter((one) => one.ms < ms), later = moments.filter((one) => one.ms > ms), far = Math.abs(way) > 1 ? 5 : 1;
-    moveHandle(way < 0 ? earlier.at(-far) ?? moments[0] : later[far - 1] ?? (handles.from ? at : null), false, before); // after the last snapshot comes now
+  } else if (direction) {
+    const earlier = moments.filter((one) => one.ms < ms), later = moments.filter((one) => one.ms > ms), steps = Math.abs(direction) > 1 ? 5 : 1;
+    // moving past the last snapshot selects the present
+    moveHandle(direction < 0 ? earlier.at(-steps) ?? moments[0] : later[steps - 1] ?? (handles.from ? at : null), false, before);
   } else
     return;
   event.preventDefault();
@@ -294,7 +295,7 @@ function initPointer() {
   canvas.addEventListener("pointercancel", () => { is_down = false; });
 }
 
-/** @param {() => void} changed */
+/** Creates the buttons that select the timeline's length. @param {() => void} changed */
 function createRangeButtons(changed) {
   /** @param {number} value @param {any} button */
   const choose = (value, button) => {

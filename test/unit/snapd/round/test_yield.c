@@ -13,19 +13,19 @@
 #define SIZE (UINT64_C(1) << 30)
 
 /** Feeds two samples 100 ms apart, with the given server CPU time and number of idle ticks out of 20. */
-static struct yield looked(uint64_t server_ns, uint64_t idle)
+static struct yield_state looked(uint64_t server_ns, uint64_t idle)
 {
-    struct yield yield = {0};
+    struct yield_state yield = {0};
     yield_begin(&yield, 0);
-    struct cpu_sample use = {.now_ns = 1000 * MS, .server_ns = 500 * MS, .idle = 70, .all = 1000};
+    struct cpu_sample use = {.now_ns = 1000 * MS, .server_ns = 500 * MS, .idle = 70, .total = 1000};
     yield_add_sample(&yield, &use);
     assert_false(yield.busy); /* a single sample gives no rate */
-    use = (struct cpu_sample){.now_ns = 1100 * MS, .server_ns = 500 * MS + server_ns, .idle = 70 + idle, .all = 1020};
+    use = (struct cpu_sample){.now_ns = 1100 * MS, .server_ns = 500 * MS + server_ns, .idle = 70 + idle, .total = 1020};
     yield_add_sample(&yield, &use);
     return yield;
 }
 
-static uint64_t rest(struct yield *yield, uint64_t elapsed_ns)
+static uint64_t rest(struct yield_state *yield, uint64_t elapsed_ns)
 {
     const struct yield_progress progress = {.elapsed_ns = elapsed_ns, .position = SIZE / 2, .size = SIZE, .preserved = SIZE / 2, .limit = SIZE};
     return yield_pause_ns(yield, &progress);
@@ -34,7 +34,7 @@ static uint64_t rest(struct yield *yield, uint64_t elapsed_ns)
 static void backs_off_while_server_needs_cpu(void **state)
 {
     (void)state;
-    struct yield busy = looked(60 * MS, 1), quiet = looked(2 * MS, 0), roomy = looked(60 * MS, 10);
+    struct yield_state busy = looked(60 * MS, 1), quiet = looked(2 * MS, 0), roomy = looked(60 * MS, 10);
     assert_true(rest(&busy, 40 * MS) > 0);
     assert_int_equal(rest(&quiet, 40 * MS), 0);
     assert_int_equal(rest(&roomy, 40 * MS), 0);
@@ -43,14 +43,14 @@ static void backs_off_while_server_needs_cpu(void **state)
 static void another_server_is_not_compared(void **state)
 {
     (void)state;
-    struct yield yield = looked(60 * MS, 0);
-    struct cpu_sample use = {.now_ns = 1200 * MS, .server_ns = 40 * MS, .idle = 70, .all = 1040};
+    struct yield_state yield = looked(60 * MS, 0);
+    struct cpu_sample use = {.now_ns = 1200 * MS, .server_ns = 40 * MS, .idle = 70, .total = 1040};
     yield_add_sample(&yield, &use);
     assert_false(yield.busy);
 }
 
 /** Simulates work in steps of a millisecond, with back-off pauses. Returns the total elapsed time. */
-static uint64_t capture_ns(struct yield *yield, uint64_t work_ns)
+static uint64_t capture_ns(struct yield_state *yield, uint64_t work_ns)
 {
     uint64_t elapsed_ns = 0;
     for (uint64_t done_ns = 0; done_ns < work_ns; done_ns += MS) {
@@ -65,7 +65,7 @@ static uint64_t capture_ns(struct yield *yield, uint64_t work_ns)
 static void back_off_is_bounded(void **state)
 {
     (void)state;
-    struct yield yield = looked(60 * MS, 0);
+    struct yield_state yield = looked(60 * MS, 0);
     for (int i = 0; i < 2; i++) {
         yield_begin(&yield, 0);
         assert_in_range(capture_ns(&yield, 1000 * MS), 3000 * MS - YIELD_PAUSE_NS_MIN, 3000 * MS);
@@ -79,7 +79,7 @@ static void back_off_is_bounded(void **state)
 static void no_back_off_near_preserve_limit(void **state)
 {
     (void)state;
-    struct yield yield = looked(60 * MS, 0);
+    struct yield_state yield = looked(60 * MS, 0);
     struct yield_progress progress = {.elapsed_ns = 100 * MS, .position = SIZE / 4, .size = SIZE, .preserved = SIZE / 8 + 4096, .limit = SIZE / 2};
     assert_int_equal(yield_pause_ns(&yield, &progress), 0);
     progress.preserved = SIZE / 8;
