@@ -24,6 +24,7 @@
 #include "mcomp.pb-c.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
+#include "net/daemon/daemon.h"
 #include "server/replication/failover.h"
 #include "server/council/member.h"
 #include "server/server.h"
@@ -251,6 +252,7 @@ static void repeated_role_changes_leak_nothing(void **state)
     create_marked_segment(&config);
     const struct failover_options options = {.config = &config, .node = 0, .side = COUNCIL_HOME, .listen_at = &config.node[0].address,
                                          .restore_path = "/nonexistent/snapshot"};
+    daemon_block_signals(); /* as main() does, so that no thread dies from the SIGTERM that the signalfd must receive */
     assert_int_equal(pthread_create(&driver, NULL, driver_main, NULL), 0);
     if (failover_run(&options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
