@@ -27,7 +27,7 @@ class LocalGrid:
         path = shutil.which(name)
         if not path:
             raise FileNotFoundError(f"the program {name} was not found: install mcomp, and add it to PATH or set MCOMP_PROGRAM to its path")
-        command = [path, "dev", "--free-ports", "--no-web", "--json", *map(os.fspath, options)]
+        command = [path, "dev", "--free-ports", "--no-web", "--json", *(os.fspath(option) for option in options)]
         environment = {key: value for key, value in os.environ.items() if key != "MCOMP_URL"}
         # In its own session, the grid outlives a Ctrl-C that a debugger handles. It stops when the pipe is closed.
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment, start_new_session=True)

@@ -10,6 +10,7 @@
 
 #include "base/text.h"
 #include "config/endpoint.h"
+#include "net/daemon/listener.h"
 
 #define BACKLOG 4096
 #define RANGES_MAX 100u /* ranges to try if the default one is in use */
@@ -64,23 +65,26 @@ static enum mcomp_status resolve_host(const char *host, struct address *address,
     return MCOMP_OK;
 }
 
-/** Listens on *port, or on a free port if that is 0, and stores the port there. Returns the socket, or -1 with errno set. */
-static int open_socket(struct address address, uint16_t *port)
+/** Binds a socket to *port, or to a free port if that is 0, and stores the port there. Returns the socket, or -1 with errno set. */
+static int open_socket(struct address address, uint16_t *port, bool listens)
 {
     int on = 1, fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
     *find_port(&address) = htons(*port);
-    /* SO_REUSEADDR lets a grid restart while its old connections are in TIME_WAIT. Without it, the kernel picks only ports that no other socket has. */
-    if ((*port == 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0) && bind(fd, &address.any, address.bytes) == 0 &&
-        listen(fd, BACKLOG) == 0 && getsockname(fd, &address.any, &address.bytes) == 0) {
-        *port = ntohs(*find_port(&address));
-        return fd;
+    int failure = listener_bind_exclusive(fd, &address.any, address.bytes);
+    /* Connections inherit SO_REUSEADDR, and then do not keep the next grid from the port while they are in TIME_WAIT. */
+    if (!failure && listens && (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 || listen(fd, BACKLOG) != 0))
+        failure = errno;
+    if (!failure && getsockname(fd, &address.any, &address.bytes) != 0)
+        failure = errno;
+    if (failure) {
+        close(fd);
+        errno = failure;
+        return -1;
     }
-    int saved_errno = errno;
-    close(fd);
-    errno = saved_errno;
-    return -1;
+    *port = ntohs(*find_port(&address));
+    return fd;
 }
 
 /** Opens consecutive ports from `first`, or any free ones if that is 0. On failure, no socket stays open. */
@@ -91,7 +95,7 @@ static enum mcomp_status open_range(struct ports *ports, const struct address *a
         return err_set(err, MCOMP_INVALID_ARGUMENT, "--port: the grid needs %" PRIu32 " consecutive ports: write at most %" PRIu32, count, 65536 - count);
     for (uint32_t i = 0; i < count; i++) {
         plan->port[i] = (uint16_t)(first ? first + i : 0);
-        ports->fd[i] = open_socket(*address, &plan->port[i]);
+        ports->fd[i] = open_socket(*address, &plan->port[i], plan_get_process(plan, i).program == PLAN_WEB);
         if (ports->fd[i] >= 0) {
             ports->count++;
             continue;

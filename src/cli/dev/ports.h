@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The listening sockets of a local grid. They are opened before its processes start, and each process inherits its own. So no other program can take a port
- *  between its choice and its use, or while a process restarts. */
+/** The sockets of a local grid. They are bound before its processes start, and each process inherits its own. So no other program can take a port between
+ *  its choice and its use, or while a process restarts.
+ *
+ *  The daemons call listen(2) themselves. New servers query each other before they accept connections, and would otherwise wait for a timeout. */
 #ifndef CLI_DEV_PORTS_H
 #define CLI_DEV_PORTS_H
 

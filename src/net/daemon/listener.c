@@ -65,9 +65,9 @@ static void set_reuse(int fd, int on)
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
 }
 
-/** Bind so that no other process can bind the port before we listen. SO_REUSEADDR would let it, but is needed where connections of a former server
- *  have not timed out; then it is taken back, which has the same effect as long as there are any. */
-static int bind_alone(int fd, const struct sockaddr *address, socklen_t bytes)
+/* SO_REUSEADDR would let another process bind the port, but is needed where connections of a former server have not timed out. It is then cleared again,
+ * which keeps others out as long as there are such connections. */
+int listener_bind_exclusive(int fd, const struct sockaddr *address, socklen_t bytes)
 {
     if (bind(fd, address, bytes) == 0)
         return 0;
@@ -90,7 +90,7 @@ static int bind_one(const struct sockaddr_storage *address, socklen_t bytes, int
         (void)fchmod(fd, 0600); /* bind() gives the file this mode */
     if (address->ss_family == AF_INET6)
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
-    int failed = bind_alone(fd, (const struct sockaddr *)address, bytes);
+    int failed = listener_bind_exclusive(fd, (const struct sockaddr *)address, bytes);
     if (failed)
         close(fd);
     else
@@ -123,17 +123,26 @@ void listener_add(struct listener *listener, int fd)
     listener->socket[listener->count - 1].borrowed = true;
 }
 
+/** Returns true for an IP socket that has a port and no peer. */
+static bool is_only_bound(int fd)
+{
+    struct sockaddr_in6 address = {0}; /* the family and the port have the same offsets for IPv4 */
+    socklen_t bytes = sizeof address, peer_bytes = sizeof address;
+    return getsockname(fd, (struct sockaddr *)&address, &bytes) == 0 && (address.sin6_family == AF_INET || address.sin6_family == AF_INET6) &&
+           address.sin6_port != 0 && getpeername(fd, (struct sockaddr *)&address, &peer_bytes) != 0;
+}
+
 /** Sockets that the service manager opened for us. */
 static enum mcomp_status take_handed(struct listener *listener, int count, struct err *err)
 {
     for (int i = 0; i < count && listener->count < LISTENER_SOCKETS_MAX; i++) {
         int fd = NOTIFY_LISTEN_FD + i, listening = 0;
         socklen_t bytes = sizeof listening;
-        if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listening, &bytes) < 0 || !listening)
+        if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listening, &bytes) < 0 || (!listening && !is_only_bound(fd)))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "descriptor %d from LISTEN_FDS is not a listening socket", fd);
         if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK) < 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) < 0)
             return err_sys(err, errno, "cannot prepare descriptor %d", fd);
-        add_socket(listener, fd, true);
+        add_socket(listener, fd, listening);
     }
     return MCOMP_OK;
 }

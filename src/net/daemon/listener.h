@@ -60,6 +60,9 @@ struct listener {
     uint64_t refused, refused_logged;
 };
 
+/** Binds a socket so that no other process can bind its port before it listens. Returns 0 or an errno value. */
+MUST_CHECK int listener_bind_exclusive(int fd, const struct sockaddr *address, socklen_t bytes);
+
 /** Bind each address of the endpoint that this machine has, or take the sockets of the service manager. The port is ours from now on, and whoever connects is
  *  refused by the kernel until listener_start().
  *  Errors: ALREADY_EXISTS port in use, UNAVAILABLE the name does not resolve, …; the text names the address. */
