@@ -666,13 +666,13 @@ static void stopping_lets_writers_go_on(void **state)
     assert_int_equal(fake.ended, ROUND);
 }
 
-/* Goal: waiting for the rate holds up nothing but Pulls. Method: a rate at which the second window comes after a quarter of a second; what is asked meanwhile
+/* Goal: waiting for the rate holds up nothing but Pulls. Method: a rate at which the second window comes only after four minutes; what is asked meanwhile
  * is answered before the Pull, and the end of the process does not wait for it. */
 static void the_rate_holds_up_only_pulls(void **state)
 {
     struct fixture *fixture = *state;
     uint8_t *data;
-    fixture->config.snapshot.rate_limit = 1 << 20;
+    fixture->config.snapshot.rate_limit = 1024;
     start(fixture);
     freeze_and_cut(fixture);
     put_pull(fixture, 10, 0, 4);
