@@ -48,6 +48,6 @@ function drawHex(parts, address) {
 
 /** Creates the Bytes tab. @param {number} address @returns {import("./text.js").View} */
 export function createBytesTab(address) {
-  const parts = { grid_args: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
+  const parts = { where: el("span"), hex: el("div", { className: "hex" }), numbers: table("Numbers") };
   return { nodes: [heading("256 bytes", parts.where), parts.hex, heading("From the chosen byte on"), parts.numbers], draw: () => { drawHex(parts, address); } };
 }
