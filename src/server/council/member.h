@@ -31,11 +31,12 @@ MUST_CHECK enum mcomp_status council_member_open(struct council_member **member,
  *  until the START is applied. Thread-safe. */
 void council_member_restart(struct council_member *member, bool has_copy);
 
-/** Gets the newest row, provided that it includes this process's START. Otherwise returns false and writes the reason to `text`. Thread-safe. */
+/** Gets this node's newest row of the council's table, once the council has applied this process's START proposal.
+ *  Otherwise returns false and writes the reason to `text`. Thread-safe. */
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES]);
 
-/** Sets the proposal to send until the row changes: BACKUP, SWITCH, or OUT for the partner. NOTHING withdraws a proposal unless the leader
- *  has already acted on it. `entry` is the entry of the row that the proposal is based on. Thread-safe. */
+/** Proposes a change of this node's roles to the council: BACKUP, SWITCH, or OUT for the partner. It is resent until the node's table row changes.
+ *  NOTHING withdraws a proposal unless the leader has already acted on it. `entry` is the log entry of the row that it is based on. Thread-safe. */
 void council_member_propose(struct council_member *member, enum council_kind proposal, uint64_t entry);
 
 /** Takes ownership of a connection whose first frame is an `ask` or `join` Request (proto/copies.proto). `bytes` is all input received so

@@ -77,7 +77,7 @@ void node_state_set_journal_position(struct persistent_state *state, uint64_t po
     if (position <= state->contents.journal_position)
         return;
     state->contents.journal_position = position;
-    if (has_file_locked(state) && state->written) /* do not retry and log a failing directory each time */
+    if (has_file_locked(state) && state->written) /* after a failed write, do not retry and log on every call */
         write_locked(state);
 }
 

@@ -44,7 +44,7 @@ struct failover {
     struct council_row row;  /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
     uint64_t served_epoch;   /* Last epoch in which this process was the primary. */
     bool is_equal;           /* Both copies were identical when this process stopped serving. */
-    bool copies_ended;       /* Two copies have been switched off. */
+    bool copies_ended;       /* Replication has been disabled. */
     bool switching;            /* This process has stopped serving, and is waiting for the council to promote the partner. */
     bool stopping;           /* A shutdown was requested. */
     bool exiting;               /* The main loop is exiting. */
@@ -59,7 +59,7 @@ struct failover {
 
 static void exit_loop(struct failover *failover, enum mcomp_status code)
 {
-    if (failover->exiting) /* keep the first reason */
+    if (failover->exiting) /* keep the first exit status */
         return;
     failover->code = code;
     failover->exiting = true;

@@ -70,7 +70,7 @@ struct primary {
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
     _Atomic bool must_notify;       /* Waiting replies must check again whether they are confirmed. */
-    _Atomic bool disable_requested, disabled; /* Switching two copies off was requested, and has completed. */
+    _Atomic bool disable_requested, disabled; /* Disabling replication was requested, and has completed. */
 };
 
 /* ---- queries and wakeups ---- */

@@ -54,8 +54,8 @@ void primary_set_row(struct primary *primary, const struct council_row *row);
  *  Call it after primary_stop(), when no thread writes to the segment. */
 bool primary_partner_is_identical(const struct primary *primary);
 
-/** Switches two copies off: drops the partner, removing it from the table if it is the backup, and turns the segment into an unreplicated
- *  one. Home process only. Thread-safe and idempotent. */
+/** Disables replication: drops the partner, removing it from the council's table if it is the backup, and marks the segment as
+ *  unreplicated. Home process only. Thread-safe and idempotent. */
 void primary_disable_copies(struct primary *primary);
 
 /** Returns true once primary_disable_copies() has completed. Thread-safe. */

@@ -9,7 +9,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 
-/** Implements reply->grow. */
+/** Enlarges the reply buffer of a retained request. Implements reply->grow. */
 static const char *grow_reply(struct reply *reply, uint64_t bytes)
 {
     struct retained_request *retained = reply->retained;

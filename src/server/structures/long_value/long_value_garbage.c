@@ -48,7 +48,7 @@ static enum segment_outcome remove_owner(const struct dict_lookup *lookup, const
     return long_block_execute(&block);
 }
 
-/** Checks whether the piece's value is unreferenced. An expired owner is removed first, because the clock may go back after a reboot. */
+/** Checks whether no entry refers to the piece's long value. An expired entry is removed first, because the clock may go back after a reboot. */
 static enum segment_outcome check_garbage(const struct dict_lookup *lookup, const struct dict_piece *piece, bool *is_garbage)
 {
     struct long_block_op block;
