@@ -71,6 +71,7 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
 /** Creates the workspace and the configuration file. On failure, neither remains. */
 static enum mcomp_status create_files(struct local_grid *grid, struct err *err)
 {
+    supervisor_block_signals();
     enum mcomp_status code = workspace_create(&grid->workspace, grid->plan.grid, err);
     if (code != MCOMP_OK)
         return code;

@@ -34,8 +34,8 @@ struct supervisor {
     enum cli_exit code;
 };
 
-/** Returns a descriptor for SIGCHLD and the signals that stop the grid, and blocks them. A SIGHUP that is ignored, as by nohup, stays ignored. */
-static int open_signals(void)
+/** Returns SIGCHLD and the signals that stop the grid. A SIGHUP that is ignored, as by nohup, stays ignored. */
+static sigset_t get_signals(void)
 {
     struct sigaction hangup;
     sigset_t set;
@@ -45,9 +45,14 @@ static int open_signals(void)
     sigaddset(&set, SIGTERM);
     if (sigaction(SIGHUP, NULL, &hangup) != 0 || hangup.sa_handler != SIG_IGN)
         sigaddset(&set, SIGHUP);
+    return set;
+}
+
+void supervisor_block_signals(void)
+{
+    sigset_t set = get_signals();
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, the kernel discards the exit status of children */
     sigprocmask(SIG_BLOCK, &set, NULL);
-    return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
 /** Consumes the pending signals. Returns true if one of them stops the grid. */
@@ -214,7 +219,8 @@ static int wait_for_supervisor(pid_t supervisor, int signal_fd, int command_fd)
 enum cli_exit supervisor_run(struct local_grid *grid)
 {
     struct err err;
-    int pipe_fds[2] = {-1, -1}, signal_fd = open_signals(), status = 0;
+    sigset_t signals = get_signals();
+    int pipe_fds[2] = {-1, -1}, signal_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK), status = 0;
     pid_t supervisor = signal_fd >= 0 && pipe2(pipe_fds, O_CLOEXEC) == 0 ? fork() : -1;
     if (supervisor == 0) {
         (void)setsid();

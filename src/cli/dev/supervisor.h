@@ -8,6 +8,9 @@
 
 #include "cli/dev/local_grid.h"
 
+/** Defers the signals that stop the grid until supervisor_run(). Call it before creating the workspace, which a signal would otherwise leave behind. */
+void supervisor_block_signals(void);
+
 /** Runs the grid until a signal arrives, the reader of standard output exits, or a process fails repeatedly. Reports errors, and returns the exit code.
  *  Takes over the grid's ports, workspace and data directory, and releases them before it returns. The caller must be single-threaded. */
 enum cli_exit supervisor_run(struct local_grid *grid);
