@@ -107,6 +107,7 @@ struct mcomp_options {
 /** Read the configuration and make a handle; connections are made when first needed. config_path NULL: $MCOMP_URL, $MCOMP_CONFIG, ./mcomp.cfg,
  *  /etc/mcomp/mcomp.cfg. options NULL: all defaults. Blocks on file I/O only. Instead of a path, config_path may be a connection string, as $MCOMP_URL is:
  *  "mcomp://10.0.0.1:7100/GRID?timeout=5s", see docs/reference/configuration.md. Then this does what mcomp_connect() does.
+ *  If config_path is NULL and there is neither a variable nor a file, connects to mcomp://127.0.0.1:7100, where `mcomp dev` listens; NOT_FOUND if nothing does.
  *  If the file has a section security, the certificate of $MCOMP_CERT and $MCOMP_KEY is read, too, else ~/.config/mcomp/GRID.crt and GRID.key; a renewed one
  *  counts from the next connection on.
  *  Owns:   on OK, the caller gives *grid back with mcomp_close().

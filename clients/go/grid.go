@@ -42,8 +42,12 @@ type Grid struct {
 
 // Open makes a client of the grid that a configuration file describes, and waits until one of its nodes has confirmed that. In place of the path there may be a
 // connection string, such as "mcomp://10.0.0.1:7100/GRID?timeout=5s". "" stands for the connection string in $MCOMP_URL, else for the usual files, as
-// ReadConfig tells. Open gives up when ctx ends, or after 10 s if that has no deadline. The caller ends the client with Close.
+// ReadConfig tells, else for mcomp://127.0.0.1:7100, where "mcomp dev" listens.
+// Open gives up when ctx ends, or after 10 s if that has no deadline. The caller ends the client with Close.
 func Open(ctx context.Context, path string) (*Grid, error) {
+	if path == "" && isConfigAbsent() {
+		return openDefaultGrid(ctx)
+	}
 	config, err := loadConfig(path)
 	if err != nil {
 		return nil, err

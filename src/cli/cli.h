@@ -30,6 +30,7 @@ struct cli {
     const char *command; /* "read", in front of messages; NULL while unknown */
     const char *config_path; /* NULL: config_default_path() */
     const char *connect;     /* addresses or a connection string to learn the configuration from; NULL: there is a file */
+    bool is_default_grid;    /* there is no configuration at all, so connect is the default address */
     struct url url;          /* what connect says */
     uint64_t timeout_ns; /* of each call, 0 = none; UINT64_MAX = not given */
     uint32_t usual_timeout_ms; /* without --timeout: that of the command */

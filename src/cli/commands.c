@@ -75,7 +75,7 @@ const struct command *const cli_commands[] = {
 
 static const struct arg_spec common_options[] = {
     {.name = "config", .letter = 'c', .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct cli, config_path),
-     .help = "the grid's configuration; default $MCOMP_URL,\n$MCOMP_CONFIG, ./mcomp.cfg, /etc/mcomp/mcomp.cfg"},
+     .help = "the grid's configuration; default $MCOMP_URL,\n$MCOMP_CONFIG, ./mcomp.cfg, /etc/mcomp/mcomp.cfg,\nmcomp://127.0.0.1:7100"},
     {.name = "connect", .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct cli, connect),
      .help = "learn the configuration from the node there instead;\nalso mcomp://HOST:PORT/GRID?timeout=10s"},
     {.name = "json", .kind = ARG_FLAG, .offset = offsetof(struct cli, json), .help = "print JSON"},

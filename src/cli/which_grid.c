@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Selects the grid for a command from --config, --connect, MCOMP_URL or the default files, in that order. */
+/** Selects the grid for a command from --config, --connect, MCOMP_URL, the default files or the default address, in that order. */
 #include <stdlib.h>
 
 #include "cli/cli.h"
+#include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
 #include "config/config.h"
 
@@ -47,6 +48,9 @@ enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file)
         cli->config_path = config_default_path(); /* Name the file explicitly, or the library would use MCOMP_URL. */
     else if (variable)
         cli->connect = variable;
+    cli->is_default_grid = !cli->connect && !cli->config_path && !wants_file && default_grid_applies();
+    if (cli->is_default_grid)
+        cli->connect = DEFAULT_GRID_ADDRESS;
     if (!cli->connect)
         return CLI_DONE;
     cli->config_path = DISCOVERED_PATH;
@@ -64,7 +68,7 @@ enum cli_exit cli_connect(const struct cli *cli)
     char *text;
     if (!cli->connect || connected)
         return CLI_DONE;
-    if (discover_config(&cli->url, &options, &text, &error) != MCOMP_OK)
+    if ((cli->is_default_grid ? default_grid_discover(&options, &text, &error) : discover_config(&cli->url, &options, &text, &error)) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);

@@ -2,6 +2,7 @@
 /** Opens a grid from a configuration file, a list of node addresses, or a connection string. */
 #include <stdlib.h>
 
+#include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
 
 /** Discovers and opens the grid at the URL's addresses. Values in the URL fill in options that are unset. */
@@ -32,8 +33,21 @@ static enum mcomp_status parse_and_open(struct mcomp **grid, const char *text, c
     return status;
 }
 
+static enum mcomp_status open_default_grid(struct mcomp **grid, const struct mcomp_options *options, struct mcomp_error *error)
+{
+    char *text;
+    enum mcomp_status status = default_grid_discover(options, &text, error);
+    if (status != MCOMP_OK)
+        return status;
+    status = grid_open(grid, &(struct grid_source){"the grid", text, &(struct url){.addresses = DEFAULT_GRID_ADDRESS}}, options, error);
+    free(text);
+    return status;
+}
+
 enum mcomp_status mcomp_open(struct mcomp **grid, const char *config_path, const struct mcomp_options *options, struct mcomp_error *error)
 {
+    if (!config_path && default_grid_applies())
+        return open_default_grid(grid, options, error);
     if (!config_path && url_from_env())
         return parse_and_open(grid, url_from_env(), "MCOMP_URL", options, error);
     if (config_path && is_url(config_path))

@@ -37,12 +37,25 @@ bool config_security_file(const char *path, uint32_t node, char out[CONFIG_PATH_
     return used < CONFIG_PATH_BYTES;
 }
 
+/** Returns true only if the path certainly does not exist. A dangling symbolic link, or a file in an inaccessible directory, is not missing. */
+static bool is_missing(const char *path)
+{
+    struct stat info;
+    return lstat(path, &info) != 0 && errno == ENOENT;
+}
+
+bool config_is_absent(void)
+{
+    const char *path = getenv("MCOMP_CONFIG");
+    return !(path && *path) && is_missing(DEFAULT_PATH) && is_missing(SYSTEM_PATH);
+}
+
 const char *config_default_path(void)
 {
     const char *path = getenv("MCOMP_CONFIG");
     if (path && *path)
         return path;
-    return access(DEFAULT_PATH, F_OK) != 0 && access(SYSTEM_PATH, F_OK) == 0 ? SYSTEM_PATH : DEFAULT_PATH;
+    return access(DEFAULT_PATH, F_OK) != 0 && !is_missing(SYSTEM_PATH) ? SYSTEM_PATH : DEFAULT_PATH;
 }
 
 /** What a file is read for. */

@@ -210,6 +210,9 @@ const char *config_check_grid_name(const char *name);
  *  /etc/mcomp/mcomp.cfg, "mcomp.cfg" if neither does. Borrowed; never NULL. */
 const char *config_default_path(void);
 
+/** Returns true if $MCOMP_CONFIG is unset or empty, and neither default file exists. An unreadable file or a dangling link counts as existing. */
+bool config_is_absent(void);
+
 /** The node whose address is one of this machine's (loopback addresses are), when it is just one. Blocks on name look-ups. Any thread.
  *  Errors: NOT_FOUND when none is, FAILED_PRECONDITION when several are; the text says to give --node. */
 MUST_CHECK enum mcomp_status config_find_self(const struct config *config, uint32_t *node, struct err *err);

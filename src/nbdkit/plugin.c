@@ -72,7 +72,7 @@ static int plugin_config_complete(void)
     if (!settings.has_timeout)
         settings.timeout_ms = TIMEOUT_MS_DEFAULT;
     const char *usual = config_default_path();
-    /* Where there is none, mcomp_open() is to say where it has looked. */
+    /* Where there is none, mcomp_open() tries the default address. */
     return config_path || url_from_env() || access(usual, F_OK) != 0 ? 0 : keep_config_path(usual);
 }
 

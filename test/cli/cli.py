@@ -17,6 +17,7 @@ def environment(**changes):
     """That of the test without what changes mcomp's output; None removes a variable."""
     env = {key: value for key, value in os.environ.items() if key not in ("MCOMP_URL", "MCOMP_CONFIG", "NO_COLOR", "COLUMNS")}
     env["TERM"] = "xterm"
+    env["MCOMP_CONFIG"] = "mcomp.cfg"  # so that a command without a grid never contacts the default address
     for key, value in changes.items():
         env.pop(key, None) if value is None else env.__setitem__(key, value)
     return env

@@ -68,8 +68,8 @@ class Check(unittest.TestCase):
     def test_error_lists_the_searched_locations(self):
         if os.path.exists("/etc/mcomp/mcomp.cfg"):
             self.skipTest("there is an /etc/mcomp/mcomp.cfg")
-        for command in (("config", "check"), ("status",)):
-            done = run(*command, cwd=self.folder)
+        for command in (("config", "check"), ("cert", "list")):
+            done = run(*command, cwd=self.folder, env={"MCOMP_CONFIG": None})
             self.assertRegex(done.stderr, r"\$MCOMP_CONFIG.* \./mcomp\.cfg and /etc/mcomp/mcomp\.cfg", command)
 
 

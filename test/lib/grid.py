@@ -31,7 +31,7 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "dict_reader": "test/integration/dict_reader", "dict_user": "test/integration/dict_user", "jobs_user": "test/integration/jobs_user",
             "log_user": "test/integration/log_user",
             "scenario_runner": "test/clients/scenario_runner", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
-            "together_user": "test/integration/together_user",
+            "together_user": "test/integration/together_user", "default_grid": "test/clients/default_grid",
             "council_steps": "test/integration/council_steps",
             "calls": "test/compat/vectors/calls", "parts": "test/compat/vectors/parts", "voter": "test/faults/consensus/voter"}
 

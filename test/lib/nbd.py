@@ -28,8 +28,8 @@ def missing():
 
 
 def plain_environment():
-    """Without a configuration of the user's."""
-    return {name: value for name, value in os.environ.items() if name not in ("MCOMP_URL", "MCOMP_CONFIG")}
+    """Without a configuration of the user's. Names the file, so that the plugin never contacts the default address."""
+    return {**{name: value for name, value in os.environ.items() if name != "MCOMP_URL"}, "MCOMP_CONFIG": "mcomp.cfg"}
 
 
 def is_alive(pid):

@@ -30,6 +30,7 @@ import {checkMapRequest, decodeDiagnosis, decodePrepared, decodeStats, decodeWri
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./conn/piece.js";
 import {NodeEndpoints} from "./conn/endpoints.js";
 import {Plan} from "./txn/plan.js";
+import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
 import type {Region} from "./regions/region.js";
 import {type NewRegion, Regions, type SingleNodeOptions} from "./regions/regions.js";
@@ -48,7 +49,8 @@ import {Watch, Watches} from "./data/watch.js";
 /** How to open a grid. */
 export interface GridOptions extends Certificates {
     /** Path of the mcomp.cfg, or a connection string such as "mcomp://192.0.2.1:7100/GRID?timeout=5s", or what {@link loadConfig} or {@link parseConfig}
-     *  returned. Default: the connection string in `$MCOMP_URL`, else `$MCOMP_CONFIG`, else `./mcomp.cfg`, else `/etc/mcomp/mcomp.cfg`. */
+     *  returned. Default: the connection string in `$MCOMP_URL`, else `$MCOMP_CONFIG`, else `./mcomp.cfg`, else `/etc/mcomp/mcomp.cfg`, else
+     *  `mcomp://127.0.0.1:7100`, where `mcomp dev` listens. */
     config?: string | GridConfig | undefined;
     /** Milliseconds of calls that do not say otherwise; Infinity: no limit. Default 10000. */
     timeoutMs?: number | undefined;
@@ -173,6 +175,8 @@ export class Grid extends EventEmitter {
         const url = findUrl(config);
         if (url)
             return Grid.learn(url, options);
+        if (config === undefined && isConfigAbsent())
+            return openDefaultGrid((defaultUrl) => Grid.learn(defaultUrl, options));
         return new Grid(typeof config === "object" ? config : await loadConfig(config), options);
     }
 

@@ -300,8 +300,8 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
     It belongs to the event loop in which it is first used, and to its thread, until that loop is closed. When a task is cancelled, its operation is: a read
     then changes nothing, a write or transaction that was sent may have happened, may happen yet, or never. Host names are resolved without blocking the loop.
 
-    With a connection string, given or in ``$MCOMP_URL``, the class asks the nodes for the layout of the grid, and blocks the loop until they answer.
-    :meth:`connect` does not.
+    With a connection string, given or in ``$MCOMP_URL``, or without any configuration, the class asks the nodes for the layout of the grid, and blocks
+    the loop until they answer. :meth:`connect` does not.
     """
 
     def __init__(self, config: ConfigSource = None, *, timeout: float | None = None, connect_timeout: float | None = None,

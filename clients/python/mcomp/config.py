@@ -186,8 +186,8 @@ class Config:
         """Read a file, by default ``$MCOMP_CONFIG``, else ``./mcomp.cfg``, else ``/etc/mcomp/mcomp.cfg``. Raises :class:`ConfigError` with file,
         line and remedy. If the file cannot be read, that is an OSError, too, such as FileNotFoundError."""
         named = os.fspath(path) if path is not None else os.environ.get("MCOMP_CONFIG")
-        name = named or (SYSTEM_PATH if not os.path.exists(DEFAULT_PATH) and os.path.exists(SYSTEM_PATH) else DEFAULT_PATH)
-        if not named and not os.path.exists(name):
+        name = named or (SYSTEM_PATH if not os.path.exists(DEFAULT_PATH) and not _is_missing(SYSTEM_PATH) else DEFAULT_PATH)
+        if not named and _is_missing(name):
             raise unreadable(name, errno.ENOENT, f"no configuration: looked at $MCOMP_CONFIG (not set), ./{DEFAULT_PATH} and {SYSTEM_PATH}")
         try:
             with open(name, "rb") as file:
@@ -207,6 +207,15 @@ class Config:
         if len(data) > FILE_BYTES_MAX:
             raise ConfigError(name, None, f"it is larger than {FILE_BYTES_MAX} bytes: is this a mcomp.cfg?")
         return _Reader(name, data).config()
+
+
+def _is_missing(path: str) -> bool:
+    """Returns true only if the path certainly does not exist. A dangling symbolic link, or a file in an inaccessible directory, is not missing."""
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
 
 
 class _Token(NamedTuple):

@@ -200,8 +200,6 @@ class Plugin(Checks):
                 self.assertIn(text, told(grid.config, *words))
             self.assertIn("/nowhere.cfg", told("config=nowhere.cfg"))
             self.assertIn("mcomp.cfg", told())
-            if not os.path.exists("/etc/mcomp/mcomp.cfg"):
-                self.assertIn("looked at $MCOMP_CONFIG (not set), ./mcomp.cfg and /etc/mcomp/mcomp.cfg", told())
             with open(grid.path("bad.cfg"), "w", encoding="utf-8") as file:
                 file.write('grid = "x"\nnodes = maybe\n')
             self.assertIn("bad.cfg:2:", told("bad.cfg", cwd=grid.directory))

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // mcomp.cfg, as far as a client needs it. docs/reference/configuration.md describes the file.
-import {existsSync} from "node:fs";
+import {existsSync, lstatSync} from "node:fs";
 import {readFile} from "node:fs/promises";
 import {isIPv4, isIPv6} from "node:net";
 import {resolve} from "node:path";
@@ -384,8 +384,18 @@ export function parseConfig(text: string | Uint8Array, file = "mcomp.cfg"): Grid
     }
 }
 
+/** Returns the ENOENT error if the path certainly does not exist. A dangling symbolic link, or a file in an inaccessible directory, is not missing. */
+export function findMissingError(path: string): unknown {
+    try {
+        lstatSync(path);
+        return undefined;
+    } catch (error) {
+        return (error as NodeJS.ErrnoException).code === "ENOENT" ? error : undefined;
+    }
+}
+
 function usualPath(): string {
-    return process.env["MCOMP_CONFIG"] || (!existsSync("mcomp.cfg") && existsSync("/etc/mcomp/mcomp.cfg") ? "/etc/mcomp/mcomp.cfg" : "mcomp.cfg");
+    return process.env["MCOMP_CONFIG"] || (!existsSync("mcomp.cfg") && !findMissingError("/etc/mcomp/mcomp.cfg") ? "/etc/mcomp/mcomp.cfg" : "mcomp.cfg");
 }
 
 /** Read a configuration file; without a path `$MCOMP_CONFIG`, else `./mcomp.cfg`, else `/etc/mcomp/mcomp.cfg`.

@@ -53,7 +53,8 @@ class Grid(DictMixin, QueueMixin, LogMixin):
     """The memory of N machines as one array of bytes.
 
     ``config`` is the path of an mcomp.cfg, a :class:`Config`, a connection string such as ``mcomp://10.0.0.1:7100/GRID?timeout=5s``, or None for
-    ``$MCOMP_URL``, ``$MCOMP_CONFIG``, ``./mcomp.cfg`` or ``/etc/mcomp/mcomp.cfg``. A connection string makes it ask the nodes at once; otherwise connections
+    ``$MCOMP_URL``, ``$MCOMP_CONFIG``, ``./mcomp.cfg``, ``/etc/mcomp/mcomp.cfg`` or, if there is none of these, ``mcomp://127.0.0.1:7100``.
+    A connection string makes it ask the nodes at once; otherwise connections
     are made when they are first needed. Use it in a ``with`` block, or call :meth:`close`.
 
     **Threads**: any number may use it at once. Each call under way has connections of its own, at most ``max_sessions`` at a time; more calls wait. Those that

@@ -18,6 +18,7 @@ from .._data import regions as named
 from .._version import VERSION
 from ..config import Config
 from ..errors import InvalidArgument
+from .default_grid import fetch_default_config, is_config_absent
 
 if TYPE_CHECKING:
     from .._conn.tls import Identity
@@ -51,6 +52,10 @@ class Options:
             timeout, connect_timeout, client_name = merged.values()
             files = url.files(files)
             config = fetch_config(url, files, merged)
+        elif config is None and is_config_absent():
+            from .discover import fetch_config
+            given = {"timeout": timeout, "connect_timeout": connect_timeout, "client_name": client_name}
+            config = fetch_default_config(lambda default_url: fetch_config(default_url, files, given))
         connect_timeout = CONNECT_TIMEOUT_S if connect_timeout is None else connect_timeout
         if not connect_timeout > 0:
             raise InvalidArgument(f"connect_timeout {connect_timeout} is not a number of seconds above 0")
