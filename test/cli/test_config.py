@@ -87,7 +87,7 @@ class OnAGrid(unittest.TestCase):
             self.assertRegex(done.stdout, r"(?m)^BAD +configuration +no server would start with this: .*user")
 
     def test_path_that_only_version_0_1_accepted(self):
-        """Servers still start, and log the path that they use. `config check` rejects it, so that it gets corrected."""
+        """With such a path, servers still start and log the path that they use. `config check` rejects it, so that it gets corrected."""
         with Grid(snapd=True, snapshot='interval = 0 directory = "~/snapshots"') as grid:
             for daemon in (grid.servers[0], grid.snapds[0]):
                 self.assertIn("snapshot.directory is " + grid.path("~/snapshots"), daemon.log())

@@ -132,7 +132,7 @@ class Files(unittest.TestCase):
         for number, text in enumerate(objects):
             self.load(text, len(json.loads(text)), name=f"n{number}")
             self.assertEqual({entry["key"]: entry["value"] for entry in map(json.loads, self.saved_lines(name=f"n{number}"))}, json.loads(text))
-        for text in (json.dumps({"key": "a", "value": 1}, indent=2), json.dumps({"id": "a"}, indent=2) * 2):  # as jq prints them without -c
+        for text in (json.dumps({"key": "a", "value": 1}, indent=2), json.dumps({"id": "a"}, indent=2) * 2):  # multi-line objects, as jq prints them without -c
             self.assert_load_fails(text, "line 1: an entry goes on over several lines")
         self.assert_load_fails('[{"key": "a", "value": 1}]', "line 1: it begins a list")
         self.assertEqual(self.saved_lines(), [])

@@ -27,7 +27,7 @@ JSON_TEXTS = ['{"id":18446744073709551615}', "[-9223372036854775809, 0.1]", "184
               *("[" * depth + "]" * depth for depth in (900, 2047, 2048, 2049))]
 TABLES = {"csv": ",", "csv-semicolon": ";", "tsv": "\t"}
 
-Entries = dict[bytes, tuple[str, bytes, bool]]  # by key: type, value, and whether the entry expires
+Entries = dict[bytes, tuple[str, bytes, bool]]  # maps a key to its type, its value, and whether the entry expires
 
 
 def random_text(rng: random.Random, least: int = 0) -> bytes:

@@ -23,10 +23,10 @@ GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
 PAGES = os.path.join(TOP, "docs", "man")
 TEXTS = {"sessions.jsonl": '{"key": "ana", "value": {"cart": [3, 7]}}\n', "prices.csv": "product,price\napple,0.3\n", "users.json": '{"id": "ana"}\n'}
 SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-00000100-20260203T101112Z.mcsnap", "yesterday.mcsnap", "today.mcsnap")
-SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # these quit on q
+SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
-ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow)"  # these may run until Ctrl-C
+ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow)"  # commands that may run until Ctrl-C
 
 
 def help_examples(command: str) -> list[str]:

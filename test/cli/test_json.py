@@ -14,12 +14,12 @@ from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
-NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web"}  # these print no JSON of their own, or run until a signal
+NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web"}  # commands that print no JSON of their own, or run until a signal
 # Members whose values always fit into 32 bits.
 SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
          "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",
          "io_threads", "workers", "max_connections", "metrics_port", "attempts", "depth", "threads", "lane", "session", "participants"}
-MAPS = {"latency_ns", "errors_by_status"}  # maps of names to numbers from a run of at most a day
+MAPS = {"latency_ns", "errors_by_status"}  # members that map names to numbers, from a run of at most a day
 
 
 def integer_members(value: object, above: str = "") -> Iterator[tuple[str, str, object, dict[str, object]]]:

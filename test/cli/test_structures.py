@@ -162,7 +162,7 @@ class Structures(unittest.TestCase):
         self.assertEqual((state, "jobs/mails has 1 failed job" in text, "mcomp jobs retry mails" in text), ("hint", True, True))
 
     def test_region_that_spans_two_nodes_is_reported(self) -> None:
-        """This can happen after a change of segment_size."""
+        """A structure's region can span two nodes after a change of segment_size."""
         self.open("dict/wide", 3 * MIB, dict={})
         self.grid.mcomp("region", "drop", "dict/wide")
         self.grid.mcomp("region", "create", "dict/wide", "2MiB", "--at", 3 * MIB)

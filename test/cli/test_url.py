@@ -15,7 +15,7 @@ NOWHERE = "/nowhere/mcomp.cfg"
 
 class ConnectionStrings(unittest.TestCase):
     def setUp(self):
-        self.enterContext(mock.patch.dict(os.environ))  # a secured grid puts its administrator's certificate there
+        self.enterContext(mock.patch.dict(os.environ))  # a secured grid puts its administrator's certificate into the environment
 
     def start(self, **options):
         return self.enterContext(Grid(nodes=2, **options))

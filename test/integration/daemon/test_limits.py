@@ -46,7 +46,7 @@ class MemoryLimit(unittest.TestCase):
             self.assertEqual((grid.servers[0].pid, grid.servers[0].process.poll(), self.group.kills()), (server, None, 0))
 
     def test_snapshot_is_refused_without_spare_memory(self) -> None:
-        """The limit covers only the usage between snapshots, as in a pod that was sized while idle."""
+        """The memory limit covers only the usage between snapshots, as in a pod that was sized while idle."""
         self.group.set_limit(ENOUGH)
         with Grid(segment_size="16MiB", snapd=True, launcher=self.group.launcher, start=False) as grid:
             grid.start()
@@ -99,7 +99,7 @@ class Takeover(unittest.TestCase):
 @unittest.skipIf(subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode, "needs root, for name spaces of its own (unshare -m)")
 class SharedMemoryTooSmall(unittest.TestCase):
     def test_process_keeps_running_without_space_for_its_copy(self) -> None:
-        """This happens when a reboot resets the size of /dev/shm. The process may be a voter, which the council needs while a copy is missing."""
+        """/dev/shm can become too small when a reboot resets its size. The process may be a voter, which the council needs while a copy is missing."""
         class GridWithLauncher(ReplicatedGrid):
             launcher_now: tuple[str, ...] = ()
 

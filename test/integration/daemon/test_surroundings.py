@@ -170,7 +170,7 @@ class Owners(unittest.TestCase):
             self.assertIn(f"folder {directory} belongs to user root (0)", stderr)
 
     def test_configuration_and_keys_owned_by_another_user(self):
-        """This happens when root copies the files to a node whose service runs as its own user."""
+        """Files get another owner when root copies them to a node whose service runs as its own user."""
         with Grid(start=False, tls=True) as grid:
             os.chmod(grid.directory, 0o755)
             directory = grid.path(f"tls-{grid.name}")

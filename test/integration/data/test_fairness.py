@@ -24,10 +24,10 @@ FULL = 6
 MIB = 1 << 20
 LONG = 256 << 10  # size of a long read in bytes
 PAGE = 4096
-SEEN = [1] * 1024  # versions of unwritten pages; also the most pages that one request can watch
-RANGES = 8         # most watch requests per connection
+SEEN = [1] * 1024  # page versions for unwritten pages; 1024 is also the maximum that one request can watch
+RANGES = 8         # maximum watch requests per connection
 CROWD = 316        # total connections of the programs in Starvation.LOADS
-WATCHED = 65536    # most watched pages per I/O thread
+WATCHED = 65536    # maximum watched pages per I/O thread
 SECONDS = float(os.environ.get("MCOMP_FAIRNESS_S") or 3)
 RESERVED = 8  # connections reserved for administrators beyond max_connections
 
@@ -88,7 +88,7 @@ class Connections(unittest.TestCase):
             self.assert_first_is_evicted(clients, users.connect("poor"))
             self.assert_first_is_evicted(clients[1:], users.connect("poor"))
             self.assert_first_is_evicted(clients[2:], users.connect("poor"))
-            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])  # both users now have equally many
+            self.assertIn("max_connections", users.connect("poor", hello=False).receive()["message"])  # both users now have the same number of connections
 
     def test_without_security_address_with_most_connections_is_evicted(self) -> None:
         with Grid(tls=False, server=f"max_connections = {FULL}") as grid, contextlib.ExitStack() as stack:
@@ -203,7 +203,7 @@ class Starvation(unittest.TestCase):
                 now = status.call("status")["node_status"]
                 return bool(now["connections"] > CROWD and now["bytes_in"] > 16 * MIB and now["bytes_out"] > 16 * MIB)
             wait_until(is_fully_loaded, what="all that the greedy user wants")
-            for benchmark in benchmarks:  # only now, because on a busy machine they would never connect at a low priority
+            for benchmark in benchmarks:  # lower the priority only now: on a busy machine, low-priority processes would never connect
                 with contextlib.suppress(OSError):
                     for thread in os.listdir(f"/proc/{benchmark.pid}/task"):
                         os.setpriority(os.PRIO_PROCESS, int(thread), os.getpriority(os.PRIO_PROCESS, 0) + 5)

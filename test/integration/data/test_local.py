@@ -134,7 +134,7 @@ class DirectReads(unittest.TestCase):
                     self.assertEqual(client.is_local(), value != "no", value)
 
     def test_requests_use_a_unix_socket(self) -> None:
-        """The socket can be disabled, and is used again after a server restart."""
+        """The Unix socket can be disabled, and is used again after a server restart."""
         grid = self.grid(oplog='file = "ops.log"', server="max_connections = 1")
         for name in ("MCOMP_LOCAL", "MCOMP_UNIX"):
             self.addCleanup(os.environ.pop, name, None)
@@ -195,7 +195,7 @@ class DirectReads(unittest.TestCase):
             self.assertTrue(client.is_local())
 
     def test_deleted_segment_is_unmapped(self) -> None:
-        """Otherwise the next server might run out of shared memory."""
+        """The client unmaps a deleted segment, or the next server might run out of shared memory."""
         grid = self.grid()
         path = f"{SHARED_MEMORY}/mcomp.{grid.name}.0"
         with Client(grid) as client:
@@ -263,7 +263,7 @@ class DirectReads(unittest.TestCase):
             self.assertFalse(client.is_local())
 
     def test_logging_reads_disables_direct_reads(self) -> None:
-        """Otherwise the operation log would miss reads."""
+        """Direct reads are disabled while reads are logged, or the operation log would miss them."""
         grid = self.grid(oplog='file = "ops.log"  reads = true')
         with Client(grid) as client:
             client.read(0)

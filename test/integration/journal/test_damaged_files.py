@@ -25,7 +25,7 @@ from lib.wire import Connection
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
 ROUNDS = case.scale(40, least=10)
 SECTOR = 512
-HEAD = 1 << 20  # the part of a journal that these tests write to
+PREFIX_BYTES = 1 << 20  # the part of a journal that these tests write to
 
 
 def damage(content, rng):
@@ -43,20 +43,20 @@ def damage(content, rng):
     return bytes(content)
 
 
-def read_head(path):
+def read_prefix(path):
     with open(path, "rb") as file:
-        return file.read(HEAD)
+        return file.read(PREFIX_BYTES)
 
 
-def write_head(path, head, size):
+def write_prefix(path, head, size):
     """Creates a sparse journal of `size` bytes, or a truncated one if `head` is incomplete."""
     with open(path, "wb") as file:
         file.write(head)
-        file.truncate(size if len(head) == HEAD else len(head))
+        file.truncate(size if len(head) == PREFIX_BYTES else len(head))
 
 
 def fingerprint(path):
-    return os.path.getsize(path), zlib.crc32(read_head(path))
+    return os.path.getsize(path), zlib.crc32(read_prefix(path))
 
 
 def try_start(grid, node=0):
@@ -112,10 +112,10 @@ class Journals(unittest.TestCase):
         with Journaled() as grid:
             count(grid, 30)
             reboot(grid)
-            intact, size = read_head(grid.journal()), os.path.getsize(grid.journal())
+            intact, size = read_prefix(grid.journal()), os.path.getsize(grid.journal())
             shutil.copy(state_file(grid), grid.path("state.saved"))
             for _ in range(ROUNDS):
-                write_head(grid.journal(), damage(intact, rng), size)
+                write_prefix(grid.journal(), damage(intact, rng), size)
                 shutil.copy(grid.path("state.saved"), state_file(grid))
                 before = fingerprint(grid.journal())
                 refusal = try_start(grid)
@@ -152,7 +152,7 @@ class Journals(unittest.TestCase):
             self.assertIn("is running", grid.run("--salvage-journal").stderr)
             reboot(grid)
             self.assertIn("is intact", self.salvage(grid))
-            write_head(grid.journal(), read_head(grid.journal()).replace(b"FIRST LOST", b"FIRST L0ST"), os.path.getsize(grid.journal()))
+            write_prefix(grid.journal(), read_prefix(grid.journal()).replace(b"FIRST LOST", b"FIRST L0ST"), os.path.getsize(grid.journal()))
             set_journal(grid, "off")
             self.assertIn("its data is in the journal", try_start(grid))
             set_journal(grid, "always")
@@ -172,7 +172,7 @@ class Journals(unittest.TestCase):
             count(grid, 3, node=1)
             grid.kill(1, signal.SIGTERM)
             grid.forget_memory(1)
-            os.truncate(grid.journal(1), read_head(grid.journal(1)).index(b"FIRST LOST"))
+            os.truncate(grid.journal(1), read_prefix(grid.journal(1)).index(b"FIRST LOST"))
             self.assertIn("truncated", try_start(grid, 1))
             self.assertIn("mcomp recover", self.salvage(grid, 1))
             grid.start(1)
@@ -184,12 +184,12 @@ class Journals(unittest.TestCase):
         for has_memory in (False, True):
             with self.subTest(has_memory=has_memory), Journaled() as grid:
                 count(grid, 3)
-                old, size = read_head(grid.journal()), os.path.getsize(grid.journal())
+                old, size = read_prefix(grid.journal()), os.path.getsize(grid.journal())
                 count(grid, 3)
                 grid.stop()
                 if not has_memory:
                     grid.forget_memory()
-                write_head(grid.journal(), old, size)
+                write_prefix(grid.journal(), old, size)
                 self.assertIn("is an old copy", try_start(grid))
                 self.salvage(grid)
                 grid.start()
@@ -257,7 +257,7 @@ class Journals(unittest.TestCase):
                 if restarts:
                     grid.stop()
                 with open(grid.journal(), "r+b") as file:
-                    file.seek(read_head(grid.journal()).index(b"DAMAGED ON DISK"))
+                    file.seek(read_prefix(grid.journal()).index(b"DAMAGED ON DISK"))
                     file.write(b"?")
                 if restarts:
                     grid.start()
@@ -351,7 +351,7 @@ class StateFiles(unittest.TestCase):
                     grid.forget_memory()
                 content = self.damage_state_file(grid, rng)
                 grid.start()
-                self.assertEqual(read_head(state_file(grid) + ".damaged"), content)
+                self.assertEqual(read_prefix(state_file(grid) + ".damaged"), content)
 
     def test_abandoned_snapshot_is_not_restored(self):
         rng = random.Random(SEED)
@@ -365,7 +365,7 @@ class StateFiles(unittest.TestCase):
             for _ in range(ROUNDS):
                 content = self.damage_state_file(grid, rng)
                 self.assertIn("is damaged or unreadable", try_start(grid))
-                self.assertEqual(read_head(state_file(grid)), content)
+                self.assertEqual(read_prefix(state_file(grid)), content)
                 shutil.copy(grid.path("state.saved"), state_file(grid))
             grid.start()
             grid.mcomp("read", 0, 8)

@@ -314,7 +314,7 @@ class AsyncJournal(unittest.TestCase):
             self.assertEqual(self.count_changes(node), number)
 
     def test_snapshots_wait_for_the_disk(self) -> None:
-        """Otherwise the node could recover to a state older than its newest snapshot."""
+        """A snapshot waits for the journal's sync, or the node could recover to a state older than its newest snapshot."""
         with Journaled(root='journal = "1s"', snapd=True) as grid:
             for text in ("first", "other"):
                 grid.mcomp("write", 100, "--text", text)

@@ -244,7 +244,7 @@ class Past(unittest.TestCase):
             self.assertIn(b"restore dict/one", refused.stderr)
 
     def test_single_region_or_range_is_restored(self) -> None:
-        with Journaled(nodes=2, root="", segment_size="32MiB", snapd=True) as grid:  # needs no journal: any snapshot will do
+        with Journaled(nodes=2, root="", segment_size="32MiB", snapd=True) as grid:  # restoring a region needs no journal: any snapshot will do
             def read(*location: object) -> bytes:
                 return grid.mcomp("read", *location, "--raw").stdout
 

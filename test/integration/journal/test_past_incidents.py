@@ -71,7 +71,7 @@ class ClockedGrid(Journaled):
         return done.stderr if done.returncode else done.stdout
 
     def listed_since(self) -> float:
-        """Returns the first moment that 'snapshot list' names, or 0."""
+        """Returns the earliest readable time that `mcomp snapshot list` reports, or 0."""
         found = re.search(r"each moment since (\S+ \S+) UTC", self.mcomp("snapshot", "list").stdout.decode())
         return calendar.timegm(time.strptime(found[1], "%Y-%m-%d %H:%M:%S")) if found else 0
 
@@ -124,7 +124,7 @@ class Clocks(unittest.TestCase):
     def test_ambiguous_time_is_refused(self) -> None:
         with ClockedGrid(1) as grid:
             step_s = 2
-            while True:  # until a write happens while the clock is set back before `timestamp`
+            while True:  # retry until a write happens while the clock is set back before `timestamp`
                 timestamp = grid.store("old")
                 grid.set_clocks(grid.offset_s - step_s)
                 if grid.store("new") < timestamp:
@@ -135,7 +135,7 @@ class Clocks(unittest.TestCase):
             self.assertGreater(wait_until(grid.listed_since), timestamp)
 
     def test_relative_time_counts_across_a_step(self) -> None:
-        """The journal is younger than the step is long, so a time that ignored the step would be refused."""
+        """The clock step is longer than the journal's age, so a relative time that ignored the step would be refused."""
         for nodes in (1, 2):
             with self.subTest(nodes=nodes), ClockedGrid(nodes) as grid:
                 since = grid.store("old")
@@ -157,7 +157,7 @@ class Clocks(unittest.TestCase):
             self.assertEqual(grid.read(since), "\0\0\0")
 
     def test_only_the_clock_of_the_leader_is_set_back(self) -> None:
-        """The clock of node 1 has passed the times before the step, which the leader's has not shown again yet."""
+        """Node 1's clock has passed the times before the step, but the leader's clock has not reached them again."""
         with ClockedGrid(2) as grid:
             old = grid.store("old")
             grid.clocks[0].set(-3600)

@@ -21,12 +21,12 @@ static struct mcomp *grid;
 static struct mcomp_lock *lock;
 static struct mcomp_error error;
 
-static void take_lock(const char *place, const char *flags)
+static void take_lock(const char *location, const char *flags)
 {
     struct mcomp_lock_options options = {.shared = strstr(flags, "shared") != NULL, .no_wait = strstr(flags, "now") != NULL};
     options.lease_ms = strstr(flags, "short") ? 1000 : strstr(flags, "5s") ? 5000 : 30000;
     uint64_t address;
-    enum mcomp_status status = mcomp_lock_find(grid, place, &address, MCOMP_NO_TIMEOUT, &error);
+    enum mcomp_status status = mcomp_lock_find(grid, location, &address, MCOMP_NO_TIMEOUT, &error);
     if (status == MCOMP_OK)
         status = mcomp_lock_take(grid, address, &options, &lock, MCOMP_NO_TIMEOUT, &error);
     if (status == MCOMP_OK)

@@ -27,11 +27,12 @@ MONEY = b"1000EURO"
 class LockCommand:
     """An `mcomp lock` process. It prints its fence once it has the lock, and holds the lock until finish(). Its lease is long, for slow machines."""
 
-    def __init__(self, grid: Grid, place: str | int, *options: str) -> None:
+    def __init__(self, grid: Grid, location: str | int, *options: str) -> None:
         script = "echo $MCOMP_FENCE; exec cat"
         self.grid = grid
-        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "--timeout", PATIENCE, "lock", "--lease", "30s", *options, str(place), "--",
-                                         "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen([program("mcomp"), "--config", grid.config, "--timeout", PATIENCE, "lock", "--lease", "30s", *options,
+                                         str(location), "--", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                        stderr=subprocess.PIPE, text=True)
         self.fence = ""
 
     def __enter__(self) -> Self:
@@ -66,19 +67,19 @@ class LockCommand:
 
 
 class LockTestCase(unittest.TestCase):
-    def lock(self, grid: Grid, place: str | int, *options: str) -> LockCommand:
-        return self.enterContext(LockCommand(grid, place, *options))
+    def lock(self, grid: Grid, location: str | int, *options: str) -> LockCommand:
+        return self.enterContext(LockCommand(grid, location, *options))
 
-    def wait_for_waiters(self, grid: Grid, place: str | int, waiting: int) -> None:
-        wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", place).stdout)["waiting"] == waiting, what=f"{waiting} requests for {place}")
+    def wait_for_waiters(self, grid: Grid, location: str | int, waiting: int) -> None:
+        wait_until(lambda: json.loads(grid.mcomp("--json", "lock", "list", location).stdout)["waiting"] == waiting, what=f"{waiting} requests for {location}")
 
-    def queue_up(self, grid: Grid, place: str | int, count: int) -> list[LockCommand]:
+    def queue_up(self, grid: Grid, location: str | int, count: int) -> list[LockCommand]:
         """Starts `count` commands. The first holds the lock, and the others wait in order."""
-        commands = [self.lock(grid, place)]
+        commands = [self.lock(grid, location)]
         commands[0].wait_until_held()
         for waiting in range(1, count):
-            commands.append(self.lock(grid, place))
-            self.wait_for_waiters(grid, place, waiting)
+            commands.append(self.lock(grid, location))
+            self.wait_for_waiters(grid, location, waiting)
         return commands
 
     def assert_order(self, commands: list[LockCommand]) -> None:
@@ -100,15 +101,15 @@ class Restarts(LockTestCase):
     def check_rolling_restart(self, grid: Grid, restart: Callable[[int], None]) -> None:
         """Restarts each node while 8 commands hold locks on all nodes and 24 wait for them."""
         locations = [i % grid.nodes * K + 64 * i for i in range(self.LOCKS)]
-        holders = [self.lock(grid, place) for place in locations]
+        holders = [self.lock(grid, location) for location in locations]
         lines = [[holder] for holder in holders]
         for holder in holders:
             holder.wait_until_held()
         for waiting in range(1, self.WAITING + 1):
-            for line, place in zip(lines, locations):
-                line.append(self.lock(grid, place))
-            for place in locations:
-                self.wait_for_waiters(grid, place, waiting)
+            for line, location in zip(lines, locations):
+                line.append(self.lock(grid, location))
+            for location in locations:
+                self.wait_for_waiters(grid, location, waiting)
         for _ in range(case.scale(2)):
             for node in range(grid.nodes):
                 restart(node)
@@ -246,7 +247,7 @@ class ReplacedMemory(LockTestCase):
             self.assert_lock_was_replaced(grid, line)
 
     def test_restored_bytes_are_exact(self) -> None:
-        """This includes the word of a lock that was held during the snapshot and is still held."""
+        """A restore reproduces even the word of a lock that was held during the snapshot and is still held."""
         with Grid(snapd=True) as grid:
             holder = self.lock(grid, "leader")
             first = holder.wait_until_held()

@@ -144,7 +144,7 @@ class Locks(unittest.TestCase):
 
 
 class Waiting(unittest.TestCase):
-    """Execute with wait_ms."""
+    """Transactions that wait for their compares to match (Execute with wait_ms)."""
     grid: Grid
 
     @classmethod

@@ -90,7 +90,7 @@ class Unsecured(unittest.TestCase):
         self.assertEqual(len(found), len(set(found)))
 
     def test_the_busiest_program_is_first(self) -> None:
-        self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # more bytes in total than the benchmark has at first
+        self.connect(program="idle").call("write", address=0, data=bytes(MIB // 2))  # at first, this client has transferred more bytes than the benchmark
         bench = [program("mcomp"), "--config", self.grid.config, "bench", "--op", "write", "--seconds", "3600"]
         with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as busy:
             try:

@@ -108,7 +108,7 @@ class AllNodesLost(MemoryLossTestCase):
                 grid.start(order[-1])
                 self.assertEqual(read_image(grid), expected)
             grid.start_snapd()
-            self.snapshot(grid)  # its round number is higher than all earlier ones
+            self.snapshot(grid)  # the new snapshot's round number is higher than all earlier ones
             lose_memory(grid, *range(NODES))
             grid.start()
             self.assertEqual(read_image(grid), expected)
@@ -196,12 +196,12 @@ class AllNodesLost(MemoryLossTestCase):
                 client.send("take_snapshot")
                 wait_until(lambda: status(grid)["phase"] == COLLECT)
                 lose_memory(grid, *range(NODES))
-            for victims in ((0,), (1,), (0, 1, 2), (2, 1)):  # the restoring node, other nodes, or all
+            for victims in ((0,), (1,), (0, 1, 2), (2, 1)):  # the victims are the restoring node, other nodes, or all nodes
                 grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or restore_state(grid, 0) == SERVES)
                 lose_memory(grid, *victims)
                 if SERVES in [restore_state(grid, node) for node in range(NODES) if node not in victims]:
-                    lose_memory(grid, *[node for node in range(NODES) if node not in victims])  # too late: the others are already restored
+                    lose_memory(grid, *[node for node in range(NODES) if node not in victims])  # the other nodes are already restored by now
             grid.start(*[node for node in range(NODES) if grid.servers[node].process.poll() is not None])
             self.assertEqual(read_image(grid), expected)
 
@@ -578,7 +578,7 @@ class OtherNodesUnchanged(MemoryLossTestCase):
             grid.mcomp("write", 0, stdin=os.urandom(48 << 20))
             expected = read_image(grid)
             self.snapshot(grid)
-            for victims in ((), (1,), (2,)) * case.scale(2):  # alone, with a node that awaits its data, or with an intact node
+            for victims in ((), (1,), (2,)) * case.scale(2):  # the restoring node is killed alone, with a node that awaits its data, or with an intact node
                 lose_memory(grid, 1)
                 grid.start(1)
                 wait_until(lambda: "op=begin" in grid.servers[0].log() or restore_state(grid, 1) == SERVES)

@@ -17,7 +17,7 @@ from lib.pairs import Pairs
 from lib.waiting import PATIENCE, wait_until
 
 K = 1 << 20
-LENGTH = K + 8192  # on both nodes
+LENGTH = K + 8192  # the region spans both nodes
 
 
 class OpenRegions(unittest.TestCase):
@@ -90,7 +90,7 @@ class OpenRegions(unittest.TestCase):
             for node in range(2):
                 grid.servers[node].kill(signal.SIGHUP)
             self.assert_usable()
-            lose_memory(grid, 0, 1)  # all machines; they recover from the snapshot
+            lose_memory(grid, 0, 1)  # all machines lose their memory, and recover from the snapshot
             grid.start()
             grid.start_snapd()
             self.assertEqual(self.call("read"), "OK price")
@@ -102,7 +102,7 @@ class OpenRegions(unittest.TestCase):
             self.assert_dropped(b"users")
             self.open_and_watch(grid, "users")
             self.assert_usable()
-            lose_memory(grid, 1)  # only the node with the directory
+            lose_memory(grid, 1)  # only the node that stores the directory loses its memory
             grid.start(1)
             wait_until(lambda: b"node 1 lost its memory" in grid.mcomp("recover", check=False).stdout)
             grid.mcomp("recover", "--yes", "snapshot")

@@ -131,7 +131,7 @@ class Basics(RegionTestCase):
 
 class Names(unittest.TestCase):
     def test_dict_prefix_alone_does_not_pin_a_region_to_its_node(self) -> None:
-        """A program may keep its own data in a region with such a name."""
+        """An application may keep its own data in a region whose name starts with "dict/"."""
         with Grid(nodes=2, segment_size="16MiB") as grid:
             for text, code in (("own", 0), ("", 1)):
                 grid.mcomp("region", "create", "dict/words", "10MiB")
@@ -165,7 +165,8 @@ class NamesAsAddresses(RegionTestCase):
             self.region("create", name, length)
         self.region("create", "far", 64 * KIB, "--at", 512 * KIB)
         rows = [line[14:] for line in self.grid.mcomp("map").stdout.decode().splitlines()]
-        first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"  # the labels do not fit to the right
+        # there is no space for these labels to the right of their regions
+        first = "|jobs           |a,b,row".ljust(62 - len("late,long/name")) + "late,long/name|"
         self.assertEqual((rows[3], rows[5], rows[7]), (first, " |", "|far            |"))
         self.assertEqual([one["name"] for one in json.loads(self.grid.mcomp("--json", "map", 60 * KIB, 8 * KIB).stdout)["regions"]], ["jobs", "a", "b"])
         plain, named = self.grid.path("plain.png"), self.grid.path("named.png")

@@ -189,7 +189,7 @@ SENDER = {"grid": "council", "node": 0, "nodes": 3, "segment_size": 1 << 20, "se
 
 class ThreeNodes(unittest.TestCase):
     def test_partner_of_a_dead_process_takes_over(self) -> None:
-        """This works whichever node leads, and does not affect other nodes."""
+        """The takeover works whichever node leads, and does not affect other nodes."""
         with Council() as grid:
             grid.start_paired()
             for machine in range(3):  # includes the leader's machine at least once
@@ -229,7 +229,7 @@ class ThreeNodes(unittest.TestCase):
             grid.start_paired()
             leader = grid.leader()
             other = (leader + 1) % grid.nodes
-            grid.cables[leader, HOME].first_s = .8  # for each direction
+            grid.cables[leader, HOME].first_s = .8  # the delay applies in each direction
             grid.start((other, HOME))
             wait_until(lambda: grid.row(other), what="a row")
 
@@ -253,7 +253,7 @@ class ThreeNodes(unittest.TestCase):
             grid.wait(1, SECOND, "alone")
             rows = grid.process[1, HOME].rows
             assert first
-            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # T4: no row from before its own start
+            self.assertTrue(all(row.reign != first.reign for row in rows), rows)  # rule T4: a process gets no row from before its own start
 
     def test_node_is_not_given_to_a_partner_that_has_just_died(self) -> None:
         """Rule T2. The leader has not yet noticed that the partner died."""
@@ -386,7 +386,7 @@ class ForeignRequests(unittest.TestCase):
         """The first request hands the connection to the council. Requests that arrived with it, or arrive in pieces, are not lost."""
         with Council() as grid:
             grid.start_paired()
-            grid.process[0, SECOND].kill()  # take its place: each process has only one connection
+            grid.process[0, SECOND].kill()  # kill the real process, since each process may have only one connection
             with Connection(grid.ports[grid.leader(), HOME].number, hello=False, tls=False) as connection:
                 requests = b"".join(request("ask", number, sender=SENDER) for number in range(1, 200))
                 connection.raw(requests[:-3])

@@ -148,8 +148,8 @@ class PowerCuts(unittest.TestCase):
 
     def test_a_machine_that_never_returns_is_replaced(self) -> None:
         with SteppingClocks(len(MACHINES), SEED) as clocks, Machines(clocks) as grid:
-            for gone in MACHINES:
-                expected = [grid.mcomp("write", node * K, "--text", f"saved {gone}") and f"saved {gone}".encode() for node in range(grid.nodes)]
+            for lost_machine in MACHINES:
+                expected = [grid.mcomp("write", node * K, "--text", f"saved {lost_machine}") and f"saved {lost_machine}".encode() for node in range(grid.nodes)]
                 grid.mcomp("snapshot", "now")
                 newest = max(Disks(grid).files(), key=os.path.basename)
                 for machine in MACHINES:  # any machine may have taken the snapshot
@@ -157,13 +157,13 @@ class PowerCuts(unittest.TestCase):
                     if not newest.startswith(grid.disk(machine, "")):
                         shutil.copy(newest, grid.disk(machine, "snapshots"))
                 grid.cut_power(*MACHINES)
-                self.start(grid, *[machine for machine in MACHINES if machine != gone])
+                self.start(grid, *[machine for machine in MACHINES if machine != lost_machine])
                 wait_until(lambda: b"which does not answer: start it, or replace its machine" in grid.mcomp("recover", "--timeout", "1s", check=False).stdout)
                 for node in range(grid.nodes):
                     self.assertNotEqual(grid.mcomp("read", node * K, 8, "--timeout", "100ms", check=False).returncode, 0)
                 for directory in ("snapshots", "state"):
-                    shutil.rmtree(grid.disk(gone, directory))
-                self.start(grid, gone)
+                    shutil.rmtree(grid.disk(lost_machine, directory))
+                self.start(grid, lost_machine)
                 content = self.read_image(grid)
                 self.assertEqual([content[node * K:node * K + 7] for node in range(grid.nodes)], expected)
                 grid.wait_for_two_copies()

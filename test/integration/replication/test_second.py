@@ -99,7 +99,7 @@ class Takeover(unittest.TestCase):
             grid.assert_copies_are_equal()
 
     def test_rolling_restart_fails_no_request(self) -> None:
-        """This includes plain writes, which a client cannot retry if their outcome is unknown."""
+        """No request fails, including plain writes, which a client cannot retry if their outcome is unknown."""
         with Pairs(nodes=3) as grid:
             def hammer() -> subprocess.Popen:
                 return subprocess.Popen([program("hammer"), "torn", grid.config, "64", "256", "2", "2", "3000"], stderr=subprocess.PIPE, text=True)
@@ -194,7 +194,7 @@ class Startup(unittest.TestCase):
             for node in range(3):
                 grid.servers[node] = grid.launch(node)
             for server in grid.servers.values():
-                server.wait_notice("READY=1")  # before that, SIGTERM would kill it immediately
+                server.wait_notice("READY=1")  # before READY, SIGTERM would kill the server immediately
             write_text(grid, 0, "here before")
             grid.stop()
             grid.write_config()

@@ -211,7 +211,7 @@ class Rights(unittest.TestCase):
         self.assertEqual(bo.call("read", address=FAR, length=0)["status"], "OK")
 
     def test_dropping_a_region_needs_the_right_to_clear_it(self) -> None:
-        """Otherwise the next client that needs the space would clear it on that user's behalf."""
+        """Dropping a region needs the right to write it, or the next client that needs the space would clear it on that user's behalf."""
         self.assertEqual(self.mcomp("root", "region", "create", "ledger", "8KiB").returncode, 0)
         self.mcomp("root", "write", "ledger+5000", stdin=b"precious")
         done = self.mcomp("clerk", "region", "drop", "ledger")
@@ -221,7 +221,7 @@ class Rights(unittest.TestCase):
         self.assertEqual(self.mcomp("root", "region", "drop", "ledger").returncode, 0)
 
     def test_denial_names_the_whole_region_directory(self) -> None:
-        """This way one change of mcomp.cfg is enough, whichever part of the directory a request reads first."""
+        """A denial names the whole directory, so that one change of mcomp.cfg is enough, whichever part a request reads first."""
         bo = self.connect("bo", node=1)
         self.assert_denied(bo.call("read", address=0x1ff000, length=40), "may not read 0x1ff000..0x1ff028", "0x1f0000..0x200000")
         self.assert_denied(bo.call("write", address=0x1fef00, data=b"entry"), "may not write", "0x1f0000..0x200000")
@@ -280,7 +280,7 @@ class Rights(unittest.TestCase):
         self.assertEqual(ana.call("decide", id=name, commit=True)["transaction"]["outcome"], 1)
 
     def test_partial_prepare_of_another_user_does_not_delay_resolution(self) -> None:
-        """Otherwise a user could block others' transactions with a Prepare that never completes."""
+        """A user must not be able to block others' transactions with a Prepare that never completes."""
         ana, node, watcher = self.connect("ana"), self.connect("node"), self.connect("watcher")
         opened = ana.call("open_session", client=b"another client..")["open_session"]
         ana.close()  # without its client, the first Resolve aborts a transaction, unless its Prepare is still arriving
@@ -368,7 +368,7 @@ class Rights(unittest.TestCase):
             wait_until(lambda status=status: re.search(rf"op=write addr=0x\w+ len=1 status={status} who=user/bo\n", path.read_text(encoding="utf-8")))
 
     def test_operation_log_records_logins_denials_and_fetches(self) -> None:
-        """These are logged even though ordinary reads are not."""
+        """Logins, denials and fetches are logged even though ordinary reads are not."""
         path = pathlib.Path(self.grid.path("operations.log"))
         self.assertEqual(take(self.grid)["status"], "OK")
         for who, arguments in (("bo", ["read", "0x4000", "8"]), ("eve", ["read", "0", "8"]), ("keeper", ["snapshot", "fetch", "newest",
@@ -393,7 +393,7 @@ class Rights(unittest.TestCase):
         self.assertRegex(message, r"hint +security +every user of this machine can read .*user-short\.key")
         self.assertRegex(message, r"hint +security +the certificate of this client expires at")
         self.assertNotIn("certificate of node", message)
-        self.assertIn("is the same on all nodes", message)  # this includes reloaded rights
+        self.assertIn("is the same on all nodes", message)  # the comparison includes reloaded rights
 
     # ---- reloading rights ----
 

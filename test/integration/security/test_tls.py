@@ -280,7 +280,8 @@ class Stalled(unittest.TestCase):
 
 class Memory(unittest.TestCase):
     def test_tls_buffers_are_limited_to_their_share(self) -> None:
-        """Recently active connections stay within the share. Those that stall in the middle of a record are closed when it is exceeded."""
+        """Recently active connections stay within the memory share for TLS buffers. Those that stall in the middle of a record are closed when it is
+        exceeded."""
         share = (1 << 20) // 4
         port = Port()
         self.addCleanup(port.close)

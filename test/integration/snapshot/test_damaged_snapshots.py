@@ -25,8 +25,8 @@ from lib.wire import Connection
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 ROUNDS = int(os.environ.get("MCOMP_TEST_ROUNDS", "1"))
 K = 2 << 20
-REGION_BYTES = 3 << 20  # on both nodes, and more than max_message, so that it is restored in pieces
-INDEX_BYTES = 200       # roughly, before the trailer
+REGION_BYTES = 3 << 20  # spans both nodes and exceeds max_message, so that it is restored in pieces
+INDEX_BYTES = 200       # approximate size of the index, which precedes the trailer
 REFUSAL = "damaged|DATA_LOSS|are lost|cut|trailer|not a snapshot"
 
 Done = subprocess.CompletedProcess[bytes]

@@ -156,7 +156,7 @@ static void test_scan(void)
 
 /* ---- a region that is dropped, replaced, or full ---- */
 
-static void test_moves(void)
+static void test_replaced_region(void)
 {
     struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB}), *other = open_dict("one", NULL);
     struct mcomp_value value = {0};
@@ -178,7 +178,7 @@ static void test_moves(void)
     mcomp_dict_close(other);
 }
 
-static void test_grows(void)
+static void test_growth(void)
 {
     static char bytes[1000];
     struct mcomp_dict *one = open_dict("one", &(struct mcomp_dict_options){.bytes = MIB});
@@ -189,7 +189,7 @@ static void test_grows(void)
     for (int i = 0; i < 2500; i++) {
         snprintf(key, sizeof key, "%d", i);
         EXPECT(MCOMP_OK, put(cache, key, mcomp_bytes(MCOMP_VALUE_DATA, bytes, sizeof bytes)));
-        EXPECT(MCOMP_OK, get(cache, "popular", NULL)); /* keeps it from being evicted */
+        EXPECT(MCOMP_OK, get(cache, "popular", NULL)); /* reading the key keeps it from being evicted */
     }
     EXPECT(MCOMP_OK, get(cache, "2499", NULL));
     EXPECT(MCOMP_NOT_FOUND, get(cache, "0", NULL));
@@ -227,7 +227,7 @@ static size_t list_regions(struct mcomp_region_info *list, size_t capacity)
     return count_by_calls;
 }
 
-static void test_spread(void)
+static void test_sharding(void)
 {
     static char bytes[1000];
     static uint8_t seen[SPREAD_KEYS];
@@ -419,8 +419,8 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"types", test_types}, {"scan", test_scan}, {"moves", test_moves}, {"grows", test_grows}, {"queue", test_queue},
-                 {"spread", test_spread}};
+    } tests[] = {{"calls", test_calls}, {"types", test_types}, {"scan", test_scan}, {"moves", test_replaced_region}, {"grows", test_growth},
+                 {"queue", test_queue}, {"spread", test_sharding}};
     if (argc < 3)
         return 2;
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

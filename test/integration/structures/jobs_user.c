@@ -110,7 +110,7 @@ static void test_next(void)
     EXPECT(MCOMP_OK, mcomp_jobs_next(one, 0, 0, &job, T, &error));
     CHECK(job.number == 2 && value_equals(&job.value, mcomp_integer(2)) && has_counts(one, 1, 0, 1, 0));
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_done(one, &old, T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_retry(one, &job, HOUR_MS, 0, T, &error)); /* so the next call must not complete it */
+    EXPECT(MCOMP_OK, mcomp_jobs_retry(one, &job, HOUR_MS, 0, T, &error)); /* the job was requeued, so the next call must not complete it */
     EXPECT(MCOMP_OK, mcomp_jobs_next(one, 0, 0, &job, T, &error));
     CHECK(job.number == 3 && has_counts(one, 0, 1, 1, 0));
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_next(one, 50, 0, &job, T, &error));
@@ -214,7 +214,7 @@ static void *take_next(void *arg)
     return (void *)(uintptr_t)(status == MCOMP_OK ? job.number : 0);
 }
 
-static void test_waits(void)
+static void test_waiting(void)
 {
     struct mcomp_jobs *one = open_jobs("one", NULL);
     struct mcomp_job job = {0};
@@ -223,8 +223,8 @@ static void test_waits(void)
     void *number;
     EXPECT(MCOMP_NOT_FOUND, mcomp_jobs_take(one, 50, 0, &job, 1, &error)); /* the wait does not count towards the timeout */
     EXPECT(MCOMP_OK, mcomp_jobs_put(one, mcomp_integer(1), 200, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error)); /* available once its delay has passed, */
-    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, HOUR_MS, &job, T, &error)); /* and again once its lease has expired */
+    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, 1000, &job, T, &error)); /* the job becomes available once its delay has passed */
+    EXPECT(MCOMP_OK, mcomp_jobs_take(one, T, HOUR_MS, &job, T, &error)); /* the job becomes available again once its lease has expired */
     CHECK(job.number == 1 && job.attempts == 2);
     for (unsigned i = 0; i < THREADS; i++)
         CHECK(pthread_create(&workers[i], NULL, take_next, one) == 0);
@@ -246,7 +246,7 @@ static int store_due_ms(void *arg, const struct mcomp_job *job)
 }
 
 /** The library keeps renewing a job's lease while the worker holds the job. */
-static void test_keeps(void)
+static void test_lease_renewal(void)
 {
     struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 10000}), *other = open_jobs("one", NULL);
     struct mcomp_job job = {0}, lost = {0};
@@ -270,7 +270,7 @@ static void test_keeps(void)
 }
 
 /** Closing a queue releases its taken jobs, without counting the attempts. */
-static void test_closes(void)
+static void test_close_releases_jobs(void)
 {
     struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.attempts = 1}), *other = open_jobs("one", NULL);
     struct mcomp_job job = {0};
@@ -301,7 +301,7 @@ static void test_outage(void)
 
 /* ---- a region that is dropped, replaced, or full ---- */
 
-static void test_moves(void)
+static void test_replaced_region(void)
 {
     struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.bytes = MIB}), *other = open_jobs("one", NULL);
     struct mcomp_job job = {0};
@@ -332,7 +332,7 @@ static void test_moves(void)
     mcomp_jobs_close(strict);
 }
 
-static void test_grows(void)
+static void test_growth(void)
 {
     static char bytes[4000];
     struct mcomp_jobs *one = open_jobs("one", &(struct mcomp_jobs_options){.bytes = MIB});
@@ -493,9 +493,9 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"next", test_next},   {"types", test_types}, {"scan", test_scan}, {"waits", test_waits},
-                 {"keeps", test_keeps}, {"moves", test_moves}, {"grows", test_grows}, {"queue", test_queue},
-                 {"closes", test_closes}, {"outage", test_outage}};
+    } tests[] = {{"calls", test_calls}, {"next", test_next},   {"types", test_types}, {"scan", test_scan}, {"waits", test_waiting},
+                 {"keeps", test_lease_renewal}, {"moves", test_replaced_region}, {"grows", test_growth}, {"queue", test_queue},
+                 {"closes", test_close_releases_jobs}, {"outage", test_outage}};
     if (argc < 3)
         return 2;
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));

@@ -124,7 +124,7 @@ static void append_many(uint64_t count)
 }
 
 /** The log's region is dropped and recreated, then grown while in use. */
-static void test_moves(void)
+static void test_replaced_region(void)
 {
     const struct mcomp_log_options options = {.bytes = MIB};
     static char data[60000];
@@ -191,7 +191,7 @@ int main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*run)(void);
-    } tests[] = {{"calls", test_calls}, {"moves", test_moves}, {"queue", test_queue}, {"replaced", test_replaced}};
+    } tests[] = {{"calls", test_calls}, {"moves", test_replaced_region}, {"queue", test_queue}, {"replaced", test_replaced}};
     CHECK(argc >= 3);
     EXPECT(MCOMP_OK, mcomp_open(&grid, argv[1], NULL, &error));
     if (argc > 3)

@@ -110,7 +110,7 @@ class Steps(JobQueueTestCase):
             self.assertEqual(job["attempts"], attempts)
             self.commit("job_retry", **self.job_ref(job))
         self.assertEqual((self.refusal("job_take"), self.counts()), (NO_JOB, (0, 0, 0, 1)))
-        self.commit("job_retry", **self.job_ref(self.scan()[0]))  # as an operator would
+        self.commit("job_retry", **self.job_ref(self.scan()[0]))  # retry the failed job, as an operator would
         unused = self.take()
         self.commit("job_retry", **self.job_ref(unused), unused=True)
         self.assertEqual([self.take(lease_ms=1000)["attempts"]], [1])
@@ -141,7 +141,7 @@ class Steps(JobQueueTestCase):
         self.commit("job_done", **self.job_ref(taken[2]))
         self.assertEqual(self.refusal("job_keep", **self.job_ref(failed[3])), JOB_LOST)
         self.assertEqual(self.counts(), (1, 0, 0, 1))
-        self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)  # This stores the last job's failure, which leaves its listed token valid.
+        self.assertEqual(self.take(lease_ms=HOUR_MS)["number"], 1)  # This take records the last job's failure, which leaves its listed token valid.
         self.assertEqual(self.refusal("job_done", **self.job_ref(taken[3])), JOB_LOST)
         self.commit("job_retry", **self.job_ref(failed[3]))
         self.assertEqual(self.counts(), (1, 0, 1, 0))
@@ -238,10 +238,10 @@ class Waiting(JobQueueTestCase):
 
     def test_worker_that_disconnects_while_waiting_takes_no_job(self) -> None:
         self.open()
-        gone = self.connect()
-        gone.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
+        disconnected = self.connect()
+        disconnected.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
         self.connection.send("execute_steps", **self.request("job_take", wait_ms=LONG_MS))
-        gone.close()
+        disconnected.close()
         watcher = self.connect()
         wait_until(lambda: watcher.call("status")["node_status"]["connections"] == 2)
         self.connection.send("execute_steps", **self.request("job_put", value={"integer": 1}))
@@ -259,7 +259,7 @@ class Waiting(JobQueueTestCase):
         take = self.connection.send("execute_steps", **self.request("job_take", session.id(1), wait_ms=LONG_MS))
         self.connection.send("status")
         response = self.connection.receive()
-        self.assertEqual(response["id"], take)  # it did not wait
+        self.assertEqual(response["id"], take)  # the take did not wait
         self.assertEqual(self.result(response)["steps"][0]["jobs"], [first])
 
 

@@ -19,8 +19,8 @@ KEYS = [b"ana", b"bo", b"carl", b"dora", b"emil"]
 LONGEST = MIB
 
 
-def random_value(rng: random.Random, most: int = 200 * KIB) -> dict[str, bytes]:
-    length = rng.choice([rng.randrange(100), rng.randrange(3990, 4010), rng.randrange(most)])
+def random_value(rng: random.Random, max_bytes: int = 200 * KIB) -> dict[str, bytes]:
+    length = rng.choice([rng.randrange(100), rng.randrange(3990, 4010), rng.randrange(max_bytes)])
     return {rng.choice(["data", "text", "json"]): rng.randbytes(16).hex().encode() * (length // 32 + 1)}
 
 
@@ -320,7 +320,7 @@ class SnapshotsAndCopies(LongValueTestCase):
             grid.lose()
             wait_until(lambda: grid.serves(second=True))
             with wire.Connection(grid.second_port()) as self.connection:
-                self.assertEqual(self.call_ok("execute_steps", **last), response)  # the recorded result
+                self.assertEqual(self.call_ok("execute_steps", **last), response)  # a repeated request gets the recorded result
                 self.assertEqual(self.scan(), model)
                 self.commit("dict_put", b"ana", value={"data": b"x" * 100000})
                 self.assertEqual(self.get(b"ana"), {"data": b"x" * 100000})

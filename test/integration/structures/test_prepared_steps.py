@@ -17,7 +17,7 @@ SIZE = 8 * MIB
 COMMITTED, PREPARED, ABORTED = 1, 2, 3
 BUSY, COMPARE = 1, 2
 ABSENT, JOB_LOST = 2, 6
-DICT, JOBS, LOG, WORDS = 64 * KIB, 64 * KIB + 2 * MIB, 64 * KIB + 4 * MIB, 7 * MIB  # on each node
+DICT, JOBS, LOG, WORDS = 64 * KIB, 64 * KIB + 2 * MIB, 64 * KIB + 4 * MIB, 7 * MIB  # offsets of the structures within each node
 KINDS = {DICT: "dict", JOBS: "jobs", LOG: "log"}
 
 
@@ -91,7 +91,7 @@ class Decisions(PreparedStepsTestCase):
         for sequence, commit in ((1, False), (2, True)):
             self.prepare_ok(0, sequence, *steps[0])
             first = self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)])
-            # The recorded result
+            # A repeated Prepare gets the recorded result.
             self.assertEqual(self.prepare_ok(1, sequence, *steps[1], adds=[txn.add(SIZE + WORDS, 5)], reads=[txn.read(SIZE + WORDS)]), first)
             self.assertEqual(first[1]["number"], 1)
             with wire.Connection(self.grid.port(1)) as other:  # blocks until the decision, then sees all or nothing
@@ -228,7 +228,7 @@ class Failures(PreparedStepsTestCase):
         self.prepare_both()
         for node in (1, 0):
             self.grid.kill(node)
-        self.grid.start(0)  # without node 1, it cannot learn the outcome
+        self.grid.start(0)  # without node 1, node 0 cannot learn the outcome
         with wire.Connection(self.grid.port(0)) as client, wire.Connection(self.grid.port(0)) as other:
             other.send("execute_steps", items={"steps": [self.step(0, DICT, "dict_add", key=b"a", integer=1)]})
             self.assertEqual(self.repeat_prepare(client), (PREPARED, {"integer": 11}))

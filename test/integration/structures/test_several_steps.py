@@ -88,7 +88,7 @@ class Atomicity(MultiStepTestCase):
                  "adds": [txn.add(WORDS, 5)]}
         first = self.execute(*steps, txn_id=session.id(1), **items)
         self.assertEqual((first["outcome"], first["answer"], first["steps"][2]["sum"]), (COMMITTED, bytes(16), {"integer": 3}))
-        self.assertEqual(self.execute(*steps, txn_id=session.id(1), **items), first)  # the recorded result
+        self.assertEqual(self.execute(*steps, txn_id=session.id(1), **items), first)  # a repeated request gets the recorded result
         self.assertEqual((self.get(DICT, b"ana"), self.get(OTHER, b"mails"), self.read_word()), ({"text": b"sent"}, {"integer": 3}, 5))
         # The job is already completed, so the whole transaction aborts.
         steps[1] = self.step(DICT, "dict_put", key=b"ana", value={"text": b"again"})
@@ -236,7 +236,7 @@ class Failures(MultiStepTestCase):
             wait_until(lambda: grid.serves(second=True))
             last = self.transaction(session, 200)
             with wire.Connection(grid.second_port()) as self.connection:
-                self.assertEqual(self.call_ok("execute_steps", **last)["steps"][0]["sum"], {"integer": 200})  # the recorded result
+                self.assertEqual(self.call_ok("execute_steps", **last)["steps"][0]["sum"], {"integer": 200})  # a repeated request gets the recorded result
                 self.assert_applied(200)
 
     def test_steps_wait_for_a_prepared_transaction(self) -> None:

@@ -20,7 +20,7 @@ from lib.waiting import wait_until
 MIB = 1 << 20
 DICT, QUEUE, LOG = ({"address": index * MIB, "length": MIB} for index in range(3))
 HOUR_MS, DAY_S = 3600000, 86400
-LONG_MS = 10 * HOUR_MS  # Outlasts the test, but not a step of the wall clock.
+LONG_MS = 10 * HOUR_MS  # Longer than the test, but shorter than the steps of the wall clock.
 CLOCK_AT, CLOCK = 80, struct.Struct("<QQQQ")  # The stored clock: its time, the boot id, the uptime and the wall-clock time.
 
 
@@ -47,7 +47,7 @@ class ClockTestCase(unittest.TestCase):
         return self.step(DICT, kind, key=f"{kind} {period_ms}".encode(), count=1, limit=1, period_ms=period_ms)["allowance"]
 
     def fill(self) -> None:
-        """Stores one of each kind of time."""
+        """Stores one item for each kind of stored time."""
         for part, kind in (DICT, "dict"), (QUEUE, "jobs"), (LOG, "log"):
             self.call_ok("open_part", part=part, **{kind: {}})
         self.step(DICT, "dict_put", key=b"session", value={"integer": 1}, expire_ms=LONG_MS)
@@ -180,7 +180,7 @@ class OtherBoot(ClockTestCase):
     def test_time_advances_after_a_reboot_into_the_past(self) -> None:
         self.new_grid()
         self.fill()
-        self.step(DICT, "dict_remove", key=b"expired")  # It may have expired after the clock was last saved.
+        self.step(DICT, "dict_remove", key=b"expired")  # The entry may have expired after the clock was last saved.
         self.reboot(-DAY_S)
         self.check(-DAY_S)
 

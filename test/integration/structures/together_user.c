@@ -114,7 +114,7 @@ static struct mcomp_dict *open_dict_on_node(const char *region, uint32_t node)
 }
 
 /** One transaction changes dictionaries on two nodes, and completes a job. */
-static void test_nodes(void)
+static void test_multiple_nodes(void)
 {
     static const char value[1500];
     struct mcomp_dict *north = open_dict_on_node("dict/north", 0), *south = open_dict_on_node("dict/south", 1);
@@ -172,7 +172,7 @@ static void test_nodes(void)
 }
 
 /** A region transaction fails without effect once its region is dropped. */
-static void test_test_dropped_region(void)
+static void test_dropped_region(void)
 {
     struct mcomp_dict *one = open_dict("one", 0);
     struct mcomp_region *region;
@@ -192,7 +192,7 @@ static void test_test_dropped_region(void)
 }
 
 /** A transaction that is longer than max_message is refused before it is sent. */
-static void test_long(void)
+static void test_oversized_transaction(void)
 {
     static const char value[1 << 20];
     struct mcomp_dict *one = open_dict("one", 0);
@@ -207,7 +207,7 @@ static void test_long(void)
 }
 
 /** Full dictionaries grow, and a dropped one is recreated. */
-static void test_grows(void)
+static void test_growth(void)
 {
     static const char value[1500];
     struct mcomp_dict *other = open_dict("other", 1 << 20), *one = open_dict("one", 1 << 20); /* `one` is created last, so it has free space after it */
@@ -285,13 +285,13 @@ int main(int argc, char **argv)
     if (strcmp(argv[2], "work") == 0 && argc == 4)
         do_jobs(strtol(argv[3], NULL, 10));
     else if (strcmp(argv[2], "grows") == 0)
-        test_grows();
+        test_growth();
     else if (strcmp(argv[2], "gone") == 0)
-        test_test_dropped_region();
+        test_dropped_region();
     else if (strcmp(argv[2], "long") == 0)
-        test_long();
+        test_oversized_transaction();
     else if (strcmp(argv[2], "nodes") == 0)
-        test_nodes();
+        test_multiple_nodes();
     else
         test_calls();
     mcomp_close(grid);

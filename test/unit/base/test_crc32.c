@@ -13,7 +13,7 @@ static void test_known_sums(void **state)
 {
     (void)state;
     assert_int_equal(crc32_compute("", 0), 0);
-    assert_int_equal(crc32_compute("123456789", 9), 0xcbf43926); /* the usual check */
+    assert_int_equal(crc32_compute("123456789", 9), 0xcbf43926); /* the standard CRC-32 check value */
     assert_int_equal(crc32_compute("\xff\xff\xff\xff", 4), 0xffffffff);
 }
 

@@ -63,7 +63,7 @@ static void refuses_every_truncation(void **state)
     static const char text[] = "{\"a\": [-1.5e+10, true, null, \"\\ud83d\\ude00\xc3\xbc\\n\"], \"b\": {}}";
     size_t offset;
     assert_null(check(text, sizeof text - 1, &offset));
-    assert_non_null(check(text, sizeof text, &offset)); /* with the NUL */
+    assert_non_null(check(text, sizeof text, &offset)); /* the length includes the NUL */
     for (size_t bytes = 0; bytes < sizeof text - 1; bytes++)
         assert_non_null(check(text, bytes, &offset));
 }

@@ -35,7 +35,7 @@ static void retransmission_timeout_is_capped(void **state)
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), before = option(fd, TCP_RTO_MAX_MS);
     (void)state;
     assert_true(enable_tcp_keepalive(fd, 60));
-    assert_int_equal(option(fd, TCP_RTO_MAX_MS), before < 0 ? -1 : RESEND_MS); /* kernels before 6.15 do not have it */
+    assert_int_equal(option(fd, TCP_RTO_MAX_MS), before < 0 ? -1 : RESEND_MS); /* kernels before 6.15 lack this option */
     close(fd);
 }
 

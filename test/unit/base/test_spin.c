@@ -14,16 +14,16 @@
 /** Simulates a wait of `ns` in steps of a microsecond. Returns how long the thread spun. */
 static uint64_t wait_for(struct spin *spin, uint64_t *now_ns, uint64_t ns)
 {
-    uint64_t begin_ns = *now_ns, end_ns = begin_ns + ns, looked_ns = 0;
-    bool looks = spin_begin(spin, *now_ns);
+    uint64_t begin_ns = *now_ns, end_ns = begin_ns + ns, spun_ns = 0;
+    bool spins = spin_begin(spin, *now_ns);
     while (*now_ns < end_ns) {
         *now_ns += 1000;
-        looks = looks && spin_continue(spin, *now_ns);
-        if (looks)
-            looked_ns = *now_ns - begin_ns;
+        spins = spins && spin_continue(spin, *now_ns);
+        if (spins)
+            spun_ns = *now_ns - begin_ns;
     }
     spin_end(spin, *now_ns);
-    return looked_ns;
+    return spun_ns;
 }
 
 static void first_wait_does_not_spin(void **state)
@@ -66,16 +66,16 @@ static void backs_off_on_a_busy_core(void **state)
 {
     (void)state;
     struct spin spin = {0};
-    uint64_t now_ns = BEGIN_NS, looks = 0;
+    uint64_t now_ns = BEGIN_NS, spins = 0;
     while (now_ns < BEGIN_NS + UINT64_C(10000000000)) {
         bool looking = spin_begin(&spin, now_ns);
         if (looking && spin_continue(&spin, now_ns += 1000)) {
-            looks++;
+            spins++;
             assert_false(spin_continue(&spin, now_ns += 3000000)); /* other threads held the core for 3 ms */
         }
         spin_end(&spin, now_ns += 5000);
     }
-    assert_in_range(looks, 10, 20);
+    assert_in_range(spins, 10, 20);
     now_ns += SPIN_BACKOFF_MAX_NS; /* the competing threads have left */
     for (int i = 0; i < 20; i++)
         (void)wait_for(&spin, &now_ns, 5000);

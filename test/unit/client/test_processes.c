@@ -38,7 +38,7 @@ enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, 
 enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
                                         size_t *count, struct err *err)
 {
-    bool unknown = ++lookup_count % 2 == 0 && unknown_ms > 0; /* the home process comes first */
+    bool unknown = ++lookup_count % 2 == 0 && unknown_ms > 0; /* the home process is looked up first */
     if (unknown)
         fixture_skip(unknown_ms);
     if (dns_down || unknown)
@@ -271,11 +271,11 @@ static void queue_fails_over_when_primary_hangs(void **state)
     ASSERT_OK(mcomp_queue_read(queue, AT, there[0], 5, 0, record_completion, &reads[0], &fixture.error));
     run_all(queue);
     freeze(home(0));
-    unsigned asked = fake_server_connections(second(0));
+    unsigned attempts = fake_server_connections(second(0));
     for (unsigned i = 0; i < 64; i++)
         ASSERT_OK(mcomp_queue_read(queue, AT, there[i], 5, 0, record_completion, &reads[i], &fixture.error));
     ASSERT_OK(mcomp_queue_write(queue, 2 * AT, "new", 4, 0, record_completion, &write, &fixture.error));
-    while (fake_server_connections(second(0)) < asked + 3)
+    while (fake_server_connections(second(0)) < attempts + 3)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
     set_hello_reply(second(0), (struct fake_hello){0});
     run_all(queue);
@@ -283,7 +283,7 @@ static void queue_fails_over_when_primary_hangs(void **state)
         assert_int_equal(reads[i].status, MCOMP_OK);
         assert_string_equal(there[i], "away");
     }
-    assert_int_equal(write.status, MCOMP_UNAVAILABLE); /* it may have been done, and must not be done twice */
+    assert_int_equal(write.status, MCOMP_UNAVAILABLE); /* the write may have been applied, so it must not be retried */
     assert_one_span(&write.error, 2 * AT, 4, MCOMP_MAYBE);
     mcomp_queue_close(queue);
 }
@@ -312,10 +312,10 @@ static void keeps_connection_when_primary_recovers(void **state)
     ASSERT_OK(mcomp_queue_open(grid, &queue, &fixture.error));
     ASSERT_OK(mcomp_queue_write(queue, AT, "1st", 4, 0, record_completion, &record, &fixture.error));
     run_all(queue);
-    unsigned connections = fake_server_connections(home(0)), asked = fake_server_connections(second(0));
+    unsigned connections = fake_server_connections(home(0)), attempts = fake_server_connections(second(0));
     fake_server_pause(home(0), true);
     ASSERT_OK(mcomp_queue_write(queue, AT, "2nd", 4, 0, record_completion, &record, &fixture.error));
-    while (fake_server_connections(second(0)) < asked + 3)
+    while (fake_server_connections(second(0)) < attempts + 3)
         assert_int_equal(mcomp_queue_run(queue, 10), 0);
     fake_server_pause(home(0), false);
     run_all(queue);
@@ -400,13 +400,13 @@ static void each_process_can_be_queried(void **state)
     struct mcomp_copy_state copy;
     (void)state;
     for (int which = 0; which < 2; which++) {
-        struct fake_server *asked = which ? second(1) : home(1);
+        struct fake_server *attempts = which ? second(1) : home(1);
         ASSERT_OK(mcomp_open_processes(&processes, config_path, which, &fixture_options, &fixture.error));
         ASSERT_OK(mcomp_node_status(processes, 1, &status, 0, &fixture.error));
         ASSERT_OK(mcomp_node_copy(processes, 1, &copy, 0, &fixture.error));
         assert_int_equal(status.node, 1);
         assert_int_equal(copy.role, MCOMP_COPY_ROLE_NONE);
-        assert_int_equal(fake_server_requests(asked), 2);
+        assert_int_equal(fake_server_requests(attempts), 2);
         mcomp_close(processes);
     }
     assert_int_equal(mcomp_open_processes(&processes, fixture.fake.config_path, 1, &fixture_options, &fixture.error), MCOMP_NOT_FOUND);

@@ -62,11 +62,11 @@ static void add_value(struct text *text, const char *value)
 }
 
 /** A setting with equivalent spellings of its value. */
-struct same {
+struct setting_spellings {
     const char *name, *values[3];
 };
 
-static void add_settings(struct text *text, const struct same *settings, size_t count)
+static void add_settings(struct text *text, const struct setting_spellings *settings, size_t count)
 {
     bool done[8] = {false};
     for (size_t left = count; left > 0; left--) {
@@ -83,7 +83,7 @@ static void add_settings(struct text *text, const struct same *settings, size_t 
     }
 }
 
-static void add_section(struct text *text, const char *name, const char *title, const struct same *settings, size_t count)
+static void add_section(struct text *text, const char *name, const char *title, const struct setting_spellings *settings, size_t count)
 {
     add_words(text, name);
     add_blank(text, true);
@@ -99,16 +99,16 @@ static void add_section(struct text *text, const char *name, const char *title, 
 
 static void generate_file(struct text *text)
 {
-    static const struct same top[] = {{"grid", {"g", "g", "g"}},
+    static const struct setting_spellings top[] = {{"grid", {"g", "g", "g"}},
                                       {"segment_size", {"64KiB", "65536", "0.0625 mib"}},
                                       {"nodes", {"2", "0x2", "002"}},
                                       {"state", {"/s", "/s", "/s"}}};
-    static const struct same node0[] = {{"address", {"a.example:1", "A.Example.:1", "a.example:001"}},
+    static const struct setting_spellings node0[] = {{"address", {"a.example:1", "A.Example.:1", "a.example:001"}},
                                         {"snapshot_address", {"[::1]:2", "[0:0::1]:2", "[::1]:2"}}};
-    static const struct same node1[] = {{"address", {"10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"}}};
-    static const struct same server[] = {{"workers", {"3", "0x3", "3"}},
+    static const struct setting_spellings node1[] = {{"address", {"10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"}}};
+    static const struct setting_spellings server[] = {{"workers", {"3", "0x3", "3"}},
                                          {"idle_timeout", {"90s", "1.5min", "90 S"}}, {"max_message", {"8KiB", "8192", "8k"}}};
-    static const struct same oplog[] = {{"reads", {"yes", "true", "ON"}}, {"file", {"a", "a", "a"}}};
+    static const struct setting_spellings oplog[] = {{"reads", {"yes", "true", "ON"}}, {"file", {"a", "a", "a"}}};
     *text = (struct text){0};
     add_words(text, random_below(4) ? "" : "\xef\xbb\xbf");
     add_blank(text, false);
@@ -182,7 +182,7 @@ static void corrupt_files_are_handled_safely(void **unused)
 }
 
 /** Every accepted file can be rewritten for version 0.1 with the same meaning. */
-static void written_for_an_earlier_version(void **unused)
+static void files_can_be_rewritten_for_version_0_1(void **unused)
 {
     (void)unused;
     char path[] = "/tmp/mcomp-test-config-XXXXXX";
@@ -214,7 +214,7 @@ static void written_for_an_earlier_version(void **unused)
 }
 
 /* A new key must be marked as new, or it would be passed to version 0.1 programs. */
-static void keys_of_the_first_version(void **unused)
+static void new_keys_are_marked_as_new(void **unused)
 {
     (void)unused;
     static const char first[] = " grid segment_size nodes node.address node.snapshot_address server.io_threads server.workers server.max_connections "
@@ -235,8 +235,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(layout_does_not_affect_meaning),
         cmocka_unit_test(corrupt_files_are_handled_safely),
-        cmocka_unit_test(written_for_an_earlier_version),
-        cmocka_unit_test(keys_of_the_first_version),
+        cmocka_unit_test(files_can_be_rewritten_for_version_0_1),
+        cmocka_unit_test(new_keys_are_marked_as_new),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

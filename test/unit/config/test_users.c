@@ -10,8 +10,8 @@
 
 #include "unit/config/parse.h"
 
-#define SOUND "grid = g segment_size = 64MiB nodes = 2\nnode 0 { address = \"a:1\" } node 1 { address = \"b:1\" }\n"
-#define SECURE SOUND "security { } "
+#define VALID "grid = g segment_size = 64MiB nodes = 2\nnode 0 { address = \"a:1\" } node 1 { address = \"b:1\" }\n"
+#define SECURE VALID "security { } "
 
 static struct parsed parse_good(const char *text)
 {
@@ -79,15 +79,15 @@ static void users_are_found_by_name(void **state)
     parsed_free(&parsed);
 }
 
-static void paths_of_certificates(void **state)
+static void certificate_paths_are_resolved(void **state)
 {
     (void)state;
     char folder[CONFIG_PATH_BYTES], expected[CONFIG_PATH_BYTES + 32], path[CONFIG_PATH_BYTES];
     assert_non_null(getcwd(folder, sizeof folder));
-    struct parsed parsed = parse_good(SOUND);
+    struct parsed parsed = parse_good(VALID);
     assert_false(parsed.config.security.on);
     parsed_free(&parsed);
-    parsed = parse_good(SOUND "security { key = \"/k/%n/%n%%n.key\" }");
+    parsed = parse_good(VALID "security { key = \"/k/%n/%n%%n.key\" }");
     assert_true(parsed.config.security.on);
     snprintf(expected, sizeof expected, "%s/tls/ca.crt", folder);
     assert_string_equal(parsed.config.security.ca, expected);
@@ -107,14 +107,14 @@ static void paths_of_certificates(void **state)
 }
 
 /* A revoked certificate is rejected however its serial number is written. */
-static void revoked_certificates(void **state)
+static void revoked_serials_are_normalized(void **state)
 {
     (void)state;
-    struct parsed parsed = parse_good(SOUND "security { revoked = \"00:0A:1b, FF,,7 \" records = openssl }");
+    struct parsed parsed = parse_good(VALID "security { revoked = \"00:0A:1b, FF,,7 \" records = openssl }");
     assert_string_equal(parsed.config.security.revoked, "a1b ff 7 ");
     assert_int_equal(parsed.config.security.records, CONFIG_RECORDS_OPENSSL);
     parsed_free(&parsed);
-    parsed = parse_good(SOUND "security { revoked = \"\" }");
+    parsed = parse_good(VALID "security { revoked = \"\" }");
     assert_string_equal(parsed.config.security.revoked, "");
     parsed_free(&parsed);
 }
@@ -131,17 +131,17 @@ static uint32_t hash_of(const char *text, bool start)
 static void hash_covers_rights(void **state)
 {
     (void)state;
-    static const char *const other[] = {SOUND, SECURE, SOUND "security { ca = x }", SECURE "user a { }", SECURE "user a { read = all }",
+    static const char *const other[] = {VALID, SECURE, VALID "security { ca = x }", SECURE "user a { }", SECURE "user a { read = all }",
                                         SECURE "user a { write = all }", SECURE "user a { snapshots = on }", SECURE "user a { serial = 1 }",
                                         SECURE "user b { }", SECURE "user a { read = 0..8 }", SECURE "user a { monitor = on }"};
     for (size_t i = 0; i < sizeof other / sizeof *other; i++) {
         for (size_t j = 0; j < i; j++)
             assert_int_not_equal(hash_of(other[i], false), hash_of(other[j], false));
-        assert_int_equal(hash_of(other[i], true), hash_of(SOUND, true));
+        assert_int_equal(hash_of(other[i], true), hash_of(VALID, true));
     }
     assert_int_equal(hash_of(SECURE "user a { read = \"8..16,0..8\" }\nuser b { }", false),
-                     hash_of(SOUND "security { ca = tls/ca.crt }\nuser b { write = none } user a { read = 0..0x10 }", false));
-    assert_int_not_equal(hash_of(SOUND "server { workers = 3 }", true), hash_of(SOUND, true));
+                     hash_of(VALID "security { ca = tls/ca.crt }\nuser b { write = none } user a { read = 0..0x10 }", false));
+    assert_int_not_equal(hash_of(VALID "server { workers = 3 }", true), hash_of(VALID, true));
 }
 
 static void programs_without_tls_are_given_no_file(void **state)
@@ -150,8 +150,8 @@ static void programs_without_tls_are_given_no_file(void **state)
     char path[] = "/tmp/mcomp-test-users-XXXXXX", text[1024] = {0};
     int fd = mkstemp(path);
     assert_true(fd >= 0);
-    static const char secure[] = SOUND "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,all\" }";
-    const char *good = SOUND "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,8..16\" serial = 0a:1 }";
+    static const char secure[] = VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,all\" }";
+    const char *good = VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,8..16\" serial = 0a:1 }";
     assert_int_equal(pwrite(fd, secure, strlen(secure), 0), (ssize_t)strlen(secure));
     struct err err;
     FILE *out = fmemopen(text, sizeof text, "w");
@@ -191,8 +191,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ranges_are_in_order),
         cmocka_unit_test(users_are_found_by_name),
-        cmocka_unit_test(paths_of_certificates),
-        cmocka_unit_test(revoked_certificates),
+        cmocka_unit_test(certificate_paths_are_resolved),
+        cmocka_unit_test(revoked_serials_are_normalized),
         cmocka_unit_test(hash_covers_rights),
         cmocka_unit_test(programs_without_tls_are_given_no_file),
         cmocka_unit_test(print_lists_permissions),

@@ -19,7 +19,7 @@
 struct handle {
     uint64_t grid;
     char name[100];
-    struct mcomp_dict *dict[2]; /* the dictionary, and the cache */
+    struct mcomp_dict *dict[2]; /* the dictionary at index 0, and the cache at index 1 */
     struct mcomp_jobs *jobs;
     struct mcomp_log *log;
     struct mcomp_job job; /* the job most recently taken from the queue */
@@ -49,7 +49,7 @@ static uint64_t option(const struct call *call, const char *name)
     return json_is_true(value) ? 1 : (uint64_t)json_integer_value(value);
 }
 
-/** The caller frees the value's data. */
+/** Decodes a tagged value. The caller frees the value's data. */
 static struct mcomp_value untag(const json_t *leaf)
 {
     const char *text = json_is_string(leaf) ? json_string_value(leaf) : "b:";

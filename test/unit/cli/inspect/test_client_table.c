@@ -26,7 +26,7 @@ static void connections_of_a_program_are_added_up(void **state)
         rows[i] = client_row_from_client(&clients[i], (uint32_t)i);
     assert_int_equal(client_rows_merge(rows, COUNT), 4);
     client_rows_sort(rows, 4);
-    assert_int_equal(rows[0].client->process_id, 7); /* first because it is writing now, if only one byte */
+    assert_int_equal(rows[0].client->process_id, 7); /* this client comes first because it is writing now, if only one byte */
     assert_int_equal(rows[0].connections, 2);
     assert_int_equal(rows[0].connected_ms, 9);
     assert_int_equal(rows[0].requests, 3);

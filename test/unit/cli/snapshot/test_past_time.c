@@ -53,7 +53,7 @@ static void times_default_to_the_local_zone(void **state)
     assert_int_equal(parse("2026-07-01T14:00", NOON), UINT64_C(1782907200) * S); /* summer time */
     assert_int_equal(parse("12:00Z", NOON), NOON);
     assert_int_equal(parse("2026-12-23T12:00:00Z", NOON), NOON);
-    assert_int_equal(parse("2026-12-23 12:00:00 UTC", NOON), NOON); /* as other commands print it */
+    assert_int_equal(parse("2026-12-23 12:00:00 UTC", NOON), NOON); /* the format in which other commands print times */
     assert_int_equal(parse("1798027199.5", NOON), NOON - S / 2);
     assert_int_equal(parse("-5min", NOON), NOON - 300 * S);
     assert_int_equal(parse("-1h 30s", NOON), NOON - 3630 * S);
@@ -93,7 +93,7 @@ static void output_of_other_programs_is_accepted(void **state)
         "Wed Dec 23 01:00:00 PM CET 2026",
         "Wed, 23 Dec 2026 13:00:00 +0100",     /* date -R */
         "Wed 2026-12-23 13:00:00 CET",         /* systemd */
-        "2026-12-23 12:00:00.000 UTC",         /* mcomp snapshot show */
+        "2026-12-23 12:00:00.000 UTC",         /* as printed by `mcomp snapshot show` */
         "20261223T120000Z",                    /* in a snapshot's name */
         "1798027200000000000",                 /* cut_utc_ns in JSON */
         "1798027200000",
@@ -119,7 +119,7 @@ static void time_without_date_is_the_most_recent(void **state)
     assert_int_equal(parse("12:00:01", NOON), NOON - 86399 * S); /* yesterday */
     assert_int_equal(parse("23:59", UINT64_C(1772323200) * S), UINT64_C(1772323140) * S); /* at the beginning of March 2026 */
     set_time_zone("FAR-13");
-    assert_int_equal(parse("00:30", NOON), NOON - 1800 * S); /* it is 1:00 of the next day there */
+    assert_int_equal(parse("00:30", NOON), NOON - 1800 * S); /* in that time zone, it is 1:00 of the next day */
 }
 
 static void handles_daylight_saving_changes(void **state)

@@ -7,7 +7,7 @@
 #include "unit/client/fixture.h"
 
 /** A queued transaction, with an operation supplied by the test. */
-struct waiting {
+struct queued_txn {
     struct mcomp_txn *txn;
     struct op op;
     struct txn_turn *turn;
@@ -33,10 +33,10 @@ static int teardown(void **state)
 }
 
 /** Begins a transfer between accounts on different nodes, or a read of both if `amount` is 0. */
-static void begin_transfer(struct waiting *waiting, struct mcomp_queue *of, uint64_t from, uint64_t to, uint64_t amount)
+static void begin_transfer(struct queued_txn *waiting, struct mcomp_queue *of, uint64_t from, uint64_t to, uint64_t amount)
 {
     static uint64_t seen[2];
-    *waiting = (struct waiting){.op = {.queue = of, .deadline_ns = NEVER}};
+    *waiting = (struct queued_txn){.op = {.queue = of, .deadline_ns = NEVER}};
     ASSERT_OK(mcomp_txn_begin(fixture.grid, &waiting->txn, &fixture.error));
     if (amount == 0) {
         ASSERT_OK(mcomp_txn_read(waiting->txn, from, &seen[0], 8, &fixture.error));
@@ -47,12 +47,12 @@ static void begin_transfer(struct waiting *waiting, struct mcomp_queue *of, uint
     ASSERT_OK(mcomp_txn_add(waiting->txn, K + to, amount, NULL, &fixture.error));
 }
 
-static void join_queue(struct waiting *waiting)
+static void join_queue(struct queued_txn *waiting)
 {
     waiting->turn = turn_enqueue(&fixture.grid->turns, waiting->txn, &waiting->op);
 }
 
-static void end_txn(struct waiting *waiting)
+static void end_txn(struct queued_txn *waiting)
 {
     if (waiting->turn)
         turn_end(&fixture.grid->turns, waiting->turn, waiting->op.queue);
@@ -60,7 +60,7 @@ static void end_txn(struct waiting *waiting)
 }
 
 /** Records a conflict for the transaction on both nodes. */
-static void record_conflict(const struct waiting *waiting)
+static void record_conflict(const struct queued_txn *waiting)
 {
     for (uint32_t node = 0; node < 2; node++)
         txn_queueing_record_conflict(&fixture.grid->turns, waiting->txn, node, clock_mono_ns());
@@ -69,7 +69,7 @@ static void record_conflict(const struct waiting *waiting)
 static void no_queueing_without_conflict(void **state)
 {
     (void)state;
-    struct waiting one, two;
+    struct queued_txn one, two;
     begin_transfer(&one, queue, 0, 0, 5);
     begin_transfer(&two, queue, 640, 640, 5);
     assert_false(txn_queueing_is_active(&fixture.grid->turns, clock_mono_ns()));
@@ -85,7 +85,7 @@ static void no_queueing_without_conflict(void **state)
 static void first_come_first_served(void **state)
 {
     (void)state;
-    struct waiting waiting[4];
+    struct queued_txn waiting[4];
     for (uint32_t i = 0; i < 4; i++)
         begin_transfer(&waiting[i], queue, 0, 64 * i, 5); /* all have the first word in common */
     for (uint32_t i = 0; i < 4; i++)
@@ -97,7 +97,7 @@ static void first_come_first_served(void **state)
     }
     for (uint32_t i = 0; i < 4; i++) {
         assert_true(waiting[i].turn->granted);
-        assert_int_equal(waiting[i].op.deadline_ns, 0); /* the next run of the queue tries it */
+        assert_int_equal(waiting[i].op.deadline_ns, 0); /* the transaction is retried on the queue's next run */
         assert_true(i == 3 || !waiting[i + 1].turn->granted);
         end_txn(&waiting[i]);
     }
@@ -106,7 +106,7 @@ static void first_come_first_served(void **state)
 static void readers_run_concurrently(void **state)
 {
     (void)state;
-    struct waiting writer, reader[2], last;
+    struct queued_txn writer, reader[2], last;
     begin_transfer(&writer, queue, 0, 0, 5);
     begin_transfer(&reader[0], queue, 0, 0, 0);
     begin_transfer(&reader[1], queue, 0, 0, 0);
@@ -129,7 +129,7 @@ static void readers_run_concurrently(void **state)
 static void another_queue_is_woken(void **state)
 {
     (void)state;
-    struct waiting one, two;
+    struct queued_txn one, two;
     begin_transfer(&one, queue, 0, 0, 5);
     begin_transfer(&two, other, 0, 0, 5);
     record_conflict(&one);

@@ -142,7 +142,7 @@ static void new_council_picks_newer_copy(void **state)
         assert_next(&council, COUNCIL_FOUND, primary);
         assert_next(&council, COUNCIL_START, COUNCIL_HOME);
         assert_int_equal(council.table.row[1].side, primary);
-        assert_true(council.table.row[1].had_backup); /* so a node that lost its data is never mistaken for a new one */
+        assert_true(council.table.row[1].had_backup); /* ensures that a node that lost its data is never mistaken for a new one */
         close_council(&council);
     }
 }
@@ -397,7 +397,7 @@ static void lost_proposal_is_retried(void **state)
     close_council(&council);
 }
 
-/** The leader itself may have been partitioned, so the first process to return must not get the other one removed. */
+/** The leader itself may have been partitioned, so when the first process returns, the timeout for the other one restarts. */
 static void timeout_restarts_after_both_were_unreachable(void **state)
 {
     (void)state;

@@ -19,7 +19,7 @@
 /** The results delivered to a waiting request. */
 struct reply {
     int count;
-    enum lockmgr_result says;
+    enum lockmgr_result result;
     struct lockmgr_grant taken;
     struct lockmgr_lock_info view;
     struct lockmgr_holder holders[LOCKMGR_REPLY_MAX > 32 ? 32 : LOCKMGR_REPLY_MAX];

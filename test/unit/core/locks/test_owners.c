@@ -10,22 +10,22 @@
 static struct node node;
 static struct lockmgr_conn contact[4];
 
-static void taken_cb(void *arg, void *request, enum lockmgr_result says, const struct lockmgr_grant *taken)
+static void taken_cb(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_grant *taken)
 {
     struct reply *reply = request;
     (void)arg;
     reply->count++;
-    reply->says = says;
+    reply->result = result;
     reply->taken = *taken;
 }
 
-static void seen_cb(void *arg, void *request, enum lockmgr_result says, const struct lockmgr_lock *lock)
+static void seen_cb(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_lock *lock)
 {
     struct reply *reply = request;
     static struct lockmgr_holder holders[LOCKMGR_REPLY_MAX];
     (void)arg;
     reply->count++;
-    reply->says = says;
+    reply->result = result;
     lockmgr_describe_lock(lock, &reply->view, holders);
     memcpy(reply->holders, holders, sizeof reply->holders);
 }
@@ -63,10 +63,10 @@ static enum lockmgr_result send_request(uint32_t on, const struct lockmgr_reques
 {
     struct lockmgr_ticket *ticket = NULL;
     *reply = (struct reply){0};
-    enum lockmgr_result says = lockmgr_acquire(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
-    if (says == LOCKMGR_WAITING)
+    enum lockmgr_result result = lockmgr_acquire(node.owners, &contact[on], request, node.now_ns, &reply->taken, &ticket);
+    if (result == LOCKMGR_WAITING)
         lockmgr_attach_request(ticket, reply);
-    return says;
+    return result;
 }
 
 static enum lockmgr_result acquire(uint32_t owner, uint64_t ticket, bool shared, uint32_t wait_ms, struct reply *reply)
@@ -313,7 +313,7 @@ static void restore_frees_all_locks_without_writing(void **state)
     memcpy(&node.word[1], "1000EURO", 8);
     node.changes = 0;
     lockmgr_on_restore(node.owners, ++node.memory, node.now_ns);
-    assert_true(waits.count == 1 && waits.says == LOCKMGR_REPLACED);
+    assert_true(waits.count == 1 && waits.result == LOCKMGR_REPLACED);
     node_advance(&node, 300 * MS);
     before.waited_ns = 301 * MS; /* the client was briefly disconnected */
     assert_int_equal(send_request(2, &before, &late), LOCKMGR_REPLACED);
@@ -368,7 +368,7 @@ static void overwritten_lock_word_frees_lock_and_fails_waiters(void **state)
     node.word[1] = UINT64_MAX; /* the lock's region was dropped and reused */
     node.changes = 0;
     assert_true(get_lost_tickets(2, lost) == 1 && lost[0] == 2);
-    assert_true(waits.count == 1 && waits.says == LOCKMGR_REPLACED);
+    assert_true(waits.count == 1 && waits.result == LOCKMGR_REPLACED);
     struct lockmgr_request again = build_request(3, 1, false, LOCKMGR_NO_LIMIT_MS);
     contact[3].number += 10;
     assert_int_equal(send_request(3, &again, &b), LOCKMGR_REPLACED);
@@ -448,11 +448,11 @@ static void waiters_keep_their_order_across_restart(void **state)
     assert_int_equal(send_request(0, &mine, &holder), LOCKMGR_DONE);
     assert_true(release(0, 1));
     for (uint32_t i = 0; i < WAITING; i++) {
-        uint32_t place = i * 37 % WAITING; /* the waiters reconnect in a different order */
-        struct lockmgr_request request = build_request(1, 1 + place, false, LOCKMGR_NO_LIMIT_MS);
-        request.waited_ns = (WAITING - place) * MS;
+        uint32_t position = i * 37 % WAITING; /* the waiters reconnect in a different order */
+        struct lockmgr_request request = build_request(1, 1 + position, false, LOCKMGR_NO_LIMIT_MS);
+        request.waited_ns = (WAITING - position) * MS;
         node.now_ns += 1000;
-        assert_int_equal(send_request(1, &request, &reply[place]), LOCKMGR_WAITING);
+        assert_int_equal(send_request(1, &request, &reply[position]), LOCKMGR_WAITING);
     }
     node_advance(&node, LOCKMGR_RECONNECT_NS);
     for (uint32_t i = 0; i < WAITING; i++) {
@@ -484,7 +484,7 @@ static void watcher_is_notified_of_each_holder(void **state)
     seen = (struct reply){0};
     assert_int_equal(lockmgr_watch(node.owners, &contact[3], 8, next.view.version, 60000, node.now_ns, &seen), LOCKMGR_WAITING);
     lockmgr_on_disconnect(node.owners, &contact[3], node.now_ns);
-    assert_true(seen.count == 1 && seen.says == LOCKMGR_DISCONNECTED);
+    assert_true(seen.count == 1 && seen.result == LOCKMGR_DISCONNECTED);
 }
 
 static void stopping_server_grants_no_locks(void **state)
@@ -495,7 +495,7 @@ static void stopping_server_grants_no_locks(void **state)
     acquire(1, 1, false, LOCKMGR_NO_LIMIT_MS, &b);
     lockmgr_watch(node.owners, &contact[1], 16, 1, 60000, node.now_ns, &seen);
     lockmgr_shut_down(node.owners);
-    assert_true(b.count == 1 && b.says == LOCKMGR_RETRY && seen.count == 1 && seen.says == LOCKMGR_RETRY);
+    assert_true(b.count == 1 && b.result == LOCKMGR_RETRY && seen.count == 1 && seen.result == LOCKMGR_RETRY);
     assert_int_equal(node.word[1], a.taken.value);
     assert_int_equal(acquire(1, 2, false, LOCKMGR_NO_LIMIT_MS, &b), LOCKMGR_RETRY);
     assert_int_equal(acquire(1, 1, false, LOCKMGR_NO_LIMIT_MS, &b), LOCKMGR_RETRY); /* the same request again */

@@ -12,13 +12,13 @@
 #define SEEDS 1000u
 #define STEPS 250u
 #define CLIENTS 4u
-#define TICKETS 64u /* maximum number outstanding at a time */
+#define TICKETS 64u /* maximum number of tickets outstanding at a time */
 #define GRACE ((uint64_t)LOCKMGR_LEASE_MS_MAX * MS)
 
 struct ticket {
     enum { NONE, WAITING, HELD } state;
     uint32_t client;
-    uint64_t number, order, value, memory, waits_until_ns, asked_ns;
+    uint64_t number, order, value, memory, waits_until_ns, requested_ns;
     uint32_t word;
     uint64_t connection; /* the connection on which the request was last sent */
     bool shared;
@@ -27,7 +27,7 @@ struct ticket {
 
 struct client {
     struct lockmgr_conn contact;
-    bool connected, claims; /* claims: the server has restarted since the client's last request */
+    bool connected, claims; /* `claims` is true if the server has restarted since the client's last request */
     uint64_t last_contact_ns, away_ns;
     uint32_t lease_ms;
 };
@@ -78,11 +78,11 @@ static void record_grant(struct ticket *t, uint64_t value, bool earlier)
     t->memory = node.memory;
 }
 
-static void taken_cb(void *arg, void *request, enum lockmgr_result says, const struct lockmgr_grant *taken)
+static void taken_cb(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_grant *taken)
 {
     struct ticket *t = request;
     (void)arg;
-    if (says == LOCKMGR_DISCONNECTED || says == LOCKMGR_RETRY)
+    if (result == LOCKMGR_DISCONNECTED || result == LOCKMGR_RETRY)
         return; /* the client will reconnect */
     if (taken->acquired)
         record_grant(t, taken->value, false);
@@ -100,7 +100,7 @@ static struct lockmgr_request build_request(const struct ticket *t)
         request.value = t->value;
         request.memory_id = t->memory;
     }
-    request.waited_ns = node.now_ns - t->asked_ns;
+    request.waited_ns = node.now_ns - t->requested_ns;
     if (t->waits_until_ns > node.now_ns)
         request.wait_ms = t->waits_until_ns == UINT64_MAX ? LOCKMGR_NO_LIMIT_MS : (uint32_t)((t->waits_until_ns - node.now_ns) / MS);
     return request;
@@ -114,21 +114,21 @@ static void send_request(struct ticket *t)
     struct lockmgr_ticket *waits;
     bool had = t->state == HELD, again = t->connection != 0;
     t->connection = c->contact.number;
-    enum lockmgr_result says = lockmgr_acquire(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
-    if (says == LOCKMGR_RETRY) { /* a real client would retry, or treat the lock as lost */
+    enum lockmgr_result result = lockmgr_acquire(node.owners, &c->contact, &request, node.now_ns, &taken, &waits);
+    if (result == LOCKMGR_RETRY) { /* a real client would retry, or treat the lock as lost */
         t->state = NONE;
         return;
     }
     c->last_contact_ns = node.now_ns;
-    if (!had && says != LOCKMGR_REPLACED)
+    if (!had && result != LOCKMGR_REPLACED)
         replacement[t->word] = 0;
-    if (says == LOCKMGR_WAITING) {
+    if (result == LOCKMGR_WAITING) {
         assert_false(had);
         lockmgr_attach_request(waits, t);
         return;
     }
-    assert_true(says == LOCKMGR_DONE || (says == LOCKMGR_REPLACED && !had));
-    if (says == LOCKMGR_REPLACED || !taken.acquired)
+    assert_true(result == LOCKMGR_DONE || (result == LOCKMGR_REPLACED && !had));
+    if (result == LOCKMGR_REPLACED || !taken.acquired)
         t->state = NONE;
     else if (had)
         assert_int_equal(taken.value >> LOCKMGR_HOLDERS_BITS, t->value >> LOCKMGR_HOLDERS_BITS);
@@ -144,8 +144,8 @@ static void acquire(struct rng *rng, uint32_t client_index)
     if (t == ticket + TICKETS)
         return;
     orders++;
-    *t = (struct ticket){.state = WAITING, .client = client_index, .number = orders, .order = orders, .asked_ns = node.now_ns, .word = rng_below(rng, WORDS),
-                         .shared = rng_chance(rng, 500)};
+    *t = (struct ticket){.state = WAITING, .client = client_index, .number = orders, .order = orders, .requested_ns = node.now_ns,
+                         .word = rng_below(rng, WORDS), .shared = rng_chance(rng, 500)};
     t->waits_until_ns = rng_chance(rng, 300) ? node.now_ns : rng_chance(rng, 500) ? UINT64_MAX : node.now_ns + rng_below(rng, 20000) * MS;
     send_request(t);
 }
@@ -159,8 +159,8 @@ static void release(struct rng *rng, uint32_t client_index)
     uint64_t memory = t->memory;
     bool held, believed = believes_it_holds(t);
     t->state = NONE; /* the release may grant the lock to others immediately */
-    enum lockmgr_result says = lockmgr_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
-    assert_int_equal(says, LOCKMGR_DONE);
+    enum lockmgr_result result = lockmgr_release(node.owners, &client[client_index].contact, &request, node.now_ns, &held);
+    assert_int_equal(result, LOCKMGR_DONE);
     assert_true(held || !believed || memory != node.memory);
     client[client_index].last_contact_ns = node.now_ns;
 }

@@ -95,7 +95,7 @@ static void regions_survive_reshaping(void **state)
     (void)state;
     check_shape(MIB, 2, 4 * MIB, 3, 200);        /* much larger */
     check_shape(MIB, 2, MIB, 3, 1);              /* one more node */
-    check_shape(MIB, 2, MIB + PAGE, 2, 240);     /* so little larger that the two directories overlap */
+    check_shape(MIB, 2, MIB + PAGE, 2, 240);     /* a slightly larger grid, in which the old and new directories overlap */
     check_shape(4 * MIB, 1, 4 * MIB + PAGE, 1, 1000);
     check_shape(4 * MIB, 2, MIB, 8, 700);        /* the same total size on smaller nodes */
     check_shape(4 * MIB, 2, 64 * 1024, 200, 100); /* too small for all slots, but enough for those in use */
@@ -210,9 +210,9 @@ static void structure_is_kept_on_one_node(void **state)
     assert_int_equal(reshape(regions, count, 16 * STRIPE, 5, &left), 0);
     assert_false(left);
     assert_int_equal(reshape(regions, count, 32 * STRIPE, 2, &left), 0);
-    assert_int_equal(reshape(regions, count, 8 * STRIPE, 8, &left), 1); /* log/c; dict/e ends exactly at a node boundary */
+    assert_int_equal(reshape(regions, count, 8 * STRIPE, 8, &left), 1); /* only log/c moves; dict/e ends exactly at a node boundary */
     assert_false(left);
-    assert_int_equal(reshape(regions, count, 12 * STRIPE, 7, &left), 2); /* jobs/b and log/c */
+    assert_int_equal(reshape(regions, count, 12 * STRIPE, 7, &left), 2); /* jobs/b and log/c move */
     assert_false(left);
     assert_true(reshape(regions, count, 5 * STRIPE, 13, &left) >= 2);
     assert_true(left);

@@ -10,10 +10,10 @@
 
 struct event_log {
     uint8_t *bytes;       /* Owned. */
-    uint64_t length, room; /* Current length of the region, and the length to which it can grow. */
+    uint64_t length, capacity; /* Current length of the region, and the length to which it can grow. */
     struct dict dict;
     uint64_t number;      /* Number of the last appended entry. */
-    uint32_t turns;       /* How often the log has advanced to another block. */
+    uint32_t block_switches;       /* How often the log has advanced to another block. */
 };
 
 /** Parses the log's header again. Returns false if it is damaged. */
@@ -23,9 +23,9 @@ static inline bool event_log_reload(struct event_log *log)
     return dict_parse_header(log->bytes, log->length, &log->dict, &err) == MCOMP_OK && log->dict.is_log;
 }
 
-static inline void event_log_open(struct event_log *log, uint64_t length, uint64_t room)
+static inline void event_log_open(struct event_log *log, uint64_t length, uint64_t capacity)
 {
-    *log = (struct event_log){.bytes = calloc(1, room), .length = length, .room = room};
+    *log = (struct event_log){.bytes = calloc(1, capacity), .length = length, .capacity = capacity};
     MC_ASSERT(log->bytes && dict_init_log_header(log->bytes, length, 0, 7) && event_log_reload(log));
 }
 
@@ -39,13 +39,13 @@ static inline enum dict_status event_log_next_block(struct event_log *log)
 {
     struct events_block_header closed, opened;
     const struct events_ring ring = events_next_block(&log->dict);
-    enum dict_status says = events_advance(event_log_block(log, log->dict.current), &closed, &opened);
-    if (says != DICT_DONE)
-        return says;
+    enum dict_status status = events_advance(event_log_block(log, log->dict.current), &closed, &opened);
+    if (status != DICT_DONE)
+        return status;
     memcpy(event_log_block(log, log->dict.current), &closed, sizeof closed);
     memcpy(event_log_block(log, ring.current), &opened, sizeof opened);
     memcpy(log->bytes + EVENTS_RING_AT, &ring, sizeof ring);
-    log->turns++;
+    log->block_switches++;
     return event_log_reload(log) ? DICT_DONE : DICT_DAMAGED;
 }
 
@@ -54,23 +54,23 @@ static inline enum dict_status event_log_append(struct event_log *log, const str
 {
     struct events_change change;
     uint8_t *block = event_log_block(log, log->dict.current);
-    enum dict_status says = events_append(block, value, now_ms, &change);
-    if (says == DICT_NO_SPACE) {
-        says = event_log_next_block(log);
-        return says == DICT_DONE ? event_log_append(log, value, now_ms) : says;
+    enum dict_status status = events_append(block, value, now_ms, &change);
+    if (status == DICT_NO_SPACE) {
+        status = event_log_next_block(log);
+        return status == DICT_DONE ? event_log_append(log, value, now_ms) : status;
     }
-    for (uint32_t i = 0; says == DICT_DONE && i < EVENTS_STORES; i++) {
+    for (uint32_t i = 0; status == DICT_DONE && i < EVENTS_STORES; i++) {
         MC_ASSERT(change.store[i].at <= DICT_BLOCK_BYTES && change.store[i].bytes <= DICT_BLOCK_BYTES - change.store[i].at);
         if (change.store[i].bytes > 0)
             memcpy(block + change.store[i].at, change.store[i].data, change.store[i].bytes);
     }
-    log->number = says == DICT_DONE ? change.number : log->number;
-    return says;
+    log->number = status == DICT_DONE ? change.number : log->number;
+    return status;
 }
 
-static inline bool event_log_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
+static inline bool event_log_read_header(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_HEADER_BYTES])
 {
-    memcpy(head, event_log_block(arg, block), DICT_BLOCK_HEADER_BYTES);
+    memcpy(header, event_log_block(arg, block), DICT_BLOCK_HEADER_BYTES);
     return true;
 }
 

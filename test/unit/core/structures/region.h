@@ -9,21 +9,21 @@
 #include "core/structures/dict_long.h"
 #include "core/structures/dict_reads.h"
 
-#define ROOM_ATTEMPTS 16u
+#define COMPACTION_ATTEMPTS 16u
 
 struct region {
     uint8_t *bytes; /* Owned. */
     uint64_t length;
     struct dict dict;
-    struct dict_compaction *room;     /* Owned. */
+    struct dict_compaction *compaction; /* Owned. */
     struct dict_change change;      /* Changes of the last step. */
     struct dict_step_result answer;
     uint8_t value[DICT_STORED_BYTES_MAX]; /* Copy of the value in the last result. */
-    uint32_t rooms;                 /* How often space was freed. */
-    const uint64_t *gone;           /* Unreferenced long values, as in struct dict_full_block. */
-    uint32_t gone_count;
-    bool (*is_held)(uint64_t id); /* As in struct dict_full_block. */
-    struct dict_read_bitmap *reads; /* Owned. NULL if reads are not tracked. */
+    uint32_t compactions;                 /* How often space was freed. */
+    const uint64_t *unreferenced;           /* Unreferenced long values, as in struct dict_full_block. */
+    uint32_t unreferenced_count;
+    bool (*is_held)(uint64_t id); /* Reports whether a long value is in use, as in struct dict_full_block. */
+    struct dict_read_bitmap *reads; /* Per-block read tracking. Owned; NULL if reads are not tracked. */
 };
 
 static inline void region_reload(struct region *region)
@@ -34,8 +34,9 @@ static inline void region_reload(struct region *region)
 
 static inline void region_open(struct region *region, uint64_t length, bool cache)
 {
-    *region = (struct region){.bytes = calloc(1, length), .length = length, .room = malloc(sizeof *region->room)};
-    MC_ASSERT(region->bytes && region->room && dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){cache, 1}));
+    *region = (struct region){.bytes = calloc(1, length), .length = length, .compaction = malloc(sizeof *region->compaction)};
+    MC_ASSERT(region->bytes && region->compaction);
+    MC_ASSERT(dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){cache, 1}));
     region_reload(region);
 }
 
@@ -50,7 +51,7 @@ static inline void region_close(struct region *region)
 {
     free(region->reads);
     free(region->bytes);
-    free(region->room);
+    free(region->compaction);
 }
 
 static inline uint32_t region_find(const struct region *region, uint64_t hash)
@@ -66,9 +67,9 @@ static inline uint8_t *region_block(const struct region *region, uint32_t block)
     return region->bytes + dict_block_offset(&region->dict, block);
 }
 
-static inline bool region_read_header(void *arg, uint32_t block, uint8_t head[DICT_BLOCK_HEADER_BYTES])
+static inline bool region_read_header(void *arg, uint32_t block, uint8_t header[DICT_BLOCK_HEADER_BYTES])
 {
-    memcpy(head, region_block(arg, block), DICT_BLOCK_HEADER_BYTES);
+    memcpy(header, region_block(arg, block), DICT_BLOCK_HEADER_BYTES);
     return true;
 }
 
@@ -84,56 +85,56 @@ static inline uint64_t region_hash(const struct region *region, const struct dic
 static inline enum dict_status region_free_space(struct region *region, uint32_t from, const struct dict_step *step, uint64_t now_us)
 {
     struct dict *dict = &region->dict;
-    struct dict_compaction *room = region->room;
+    struct dict_compaction *compaction = region->compaction;
     uint32_t to = dict_choose_target_block(dict, from, step->hash, region_read_header, region);
     const struct dict_full_block full = {from, region_block(region, from), to, to == DICT_NO_BLOCK ? NULL : region_block(region, to),
-                                   region->bytes + DICT_TABLE_AT, dict_step_bytes(step), NULL, 0, region->gone, region->gone_count,
+                                   region->bytes + DICT_TABLE_AT, dict_step_bytes(step), NULL, 0, region->unreferenced, region->unreferenced_count,
                                    region->reads ? &region->reads[from] : NULL, region->is_held};
-    enum dict_status says = dict_free_space(dict, &full, now_us / 1000, room);
-    if (says != DICT_DONE || room->referenced_count > 0)
-        return says == DICT_DONE ? DICT_REFUSED : says;
-    region->rooms++;
+    enum dict_status status = dict_free_space(dict, &full, now_us / 1000, compaction);
+    if (status != DICT_DONE || compaction->referenced_count > 0)
+        return status == DICT_DONE ? DICT_REFUSED : status;
+    region->compactions++;
     if (region->reads)
-        dict_reads_replace(&region->reads[from], &room->reads);
-    memcpy(region_block(region, from), room->from, room->from_bytes);
-    if (room->to_bytes > 0) {
-        MC_ASSERT((uint64_t)room->slot + room->words <= dict->slots);
-        memcpy(region_block(region, to), room->to, room->to_bytes);
-        memcpy(region->bytes + dict_slot_offset(room->slot), room->word, room->words * sizeof *room->word);
+        dict_reads_replace(&region->reads[from], &compaction->reads);
+    memcpy(region_block(region, from), compaction->from, compaction->from_bytes);
+    if (compaction->to_bytes > 0) {
+        MC_ASSERT((uint64_t)compaction->slot + compaction->words <= dict->slots);
+        memcpy(region_block(region, to), compaction->to, compaction->to_bytes);
+        memcpy(region->bytes + dict_slot_offset(compaction->slot), compaction->word, compaction->words * sizeof *compaction->word);
         dict_set_used(region->bytes, to);
     }
     region_reload(region);
-    return says;
+    return status;
 }
 
 /** Executes a step, freeing space if necessary. Refuses it with DICT_FULL if no space can be freed. */
 static inline enum dict_status region_execute(struct region *region, struct dict_step *step, uint64_t now_us)
 {
-    enum dict_status says = DICT_NO_SPACE;
+    enum dict_status status = DICT_NO_SPACE;
     step->hash = region_hash(region, step);
-    for (uint32_t i = 0; i < ROOM_ATTEMPTS && says == DICT_NO_SPACE; i++) {
+    for (uint32_t i = 0; i < COMPACTION_ATTEMPTS && status == DICT_NO_SPACE; i++) {
         uint32_t number = region_find(region, step->hash);
         if (number >= region->dict.used)
             return DICT_DAMAGED;
         uint8_t *block = region_block(region, number);
-        says = dict_eval_step(block, step, now_us, &region->change, &region->answer);
+        status = dict_eval_step(block, step, now_us, &region->change, &region->answer);
         if (region->answer.has_value)
             memcpy(region->value, region->answer.value.data, region->answer.value.bytes);
-        for (uint32_t j = 0; says == DICT_DONE && j < region->change.store_count; j++) {
+        for (uint32_t j = 0; status == DICT_DONE && j < region->change.store_count; j++) {
             const struct dict_block_write *store = &region->change.store[j];
             MC_ASSERT(store->at <= DICT_BLOCK_BYTES && store->bytes <= DICT_BLOCK_BYTES - store->at);
             memcpy(block + store->at, store->data, store->bytes);
         }
-        if (says == DICT_NO_SPACE) {
-            enum dict_status made = region_free_space(region, number, step, now_us);
-            if (made == DICT_DAMAGED)
-                return made;
-            if (made != DICT_DONE)
+        if (status == DICT_NO_SPACE) {
+            enum dict_status freed = region_free_space(region, number, step, now_us);
+            if (freed == DICT_DAMAGED)
+                return freed;
+            if (freed != DICT_DONE)
                 break;
         }
     }
-    if (says != DICT_NO_SPACE)
-        return says;
+    if (status != DICT_NO_SPACE)
+        return status;
     region->change.refusal = DICT_FULL;
     return DICT_REFUSED;
 }
@@ -144,10 +145,10 @@ static inline enum dict_status region_get(const struct region *region, const voi
     uint32_t block = region_find(region, hash);
     if (block >= region->dict.used)
         return DICT_DAMAGED;
-    enum dict_status says = dict_get(region_block(region, block), hash, key, key_bytes, now_us / 1000, entry);
-    if (says == DICT_DONE && region->reads)
+    enum dict_status status = dict_get(region_block(region, block), hash, key, key_bytes, now_us / 1000, entry);
+    if (status == DICT_DONE && region->reads)
         dict_reads_mark(&region->reads[block], region_block(region, block), entry->key);
-    return says;
+    return status;
 }
 
 #endif

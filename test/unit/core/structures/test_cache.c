@@ -57,7 +57,7 @@ static void test_keeps_entries_that_are_read(void **state)
         put(&region, FAVOURITES + i);
         assert_true(get(&region, i % FAVOURITES));
     }
-    assert_true(region.rooms > 100);
+    assert_true(region.compactions > 100);
     region_close(&region);
 }
 

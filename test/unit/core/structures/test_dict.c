@@ -207,7 +207,7 @@ static void test_allow_in_a_full_cache(void **state)
         step.period_ms = 1000000;
         assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     }
-    assert_true(region.rooms > 0);
+    assert_true(region.compactions > 0);
 }
 
 /** A grown region holds more entries, and clients that use the old length are told to look it up again. */
@@ -248,30 +248,30 @@ static void test_chain_with_a_cycle(void **state)
     uint16_t at;
     memcpy(&at, block + 64 + 2 * (hash % 1024), sizeof at);
     memcpy(block + at * 16, &at, sizeof at);
-    block[at * 16 + DICT_ENTRY_HEADER_BYTES] = 'b'; /* Otherwise the key would be found before the cycle. */
+    block[at * 16 + DICT_ENTRY_HEADER_BYTES] = 'b'; /* Changes the key, which would otherwise be found before the cycle. */
     assert_int_equal(region_get(&region, "ana", 3, NOW_US, &entry), DICT_DAMAGED);
     assert_int_equal(put("ana", "2", 0, NOW_US), DICT_DAMAGED);
 }
 
 static void test_headers(void **state)
 {
-    uint8_t head[DICT_HEADER_BYTES] = {0};
+    uint8_t header[DICT_HEADER_BYTES] = {0};
     struct dict dict;
     struct err err;
     (void)state;
-    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
-    memcpy(head, region.bytes, sizeof head);
-    head[12] = 4; /* An unknown feature bit. */
-    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
-    memcpy(head, "something", 9);
-    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
-    memcpy(head, region.bytes, sizeof head);
-    head[36]++; /* The number of slots. */
-    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
-    assert_false(dict_init_header(head, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
+    assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
+    memcpy(header, region.bytes, sizeof header);
+    header[12] = 4; /* An unknown feature bit. */
+    assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
+    memcpy(header, "something", 9);
+    assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
+    memcpy(header, region.bytes, sizeof header);
+    header[36]++; /* The number of slots. */
+    assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
+    assert_false(dict_init_header(header, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
     /* Blocks are aligned to the segment's stripes, wherever the region starts. */
-    assert_true(dict_init_header(head, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
-    assert_int_equal(dict_parse_header(head, SMALL_REGION, &dict, &err), MCOMP_OK);
+    assert_true(dict_init_header(header, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
+    assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);
     assert_int_equal((12288 + dict_block_offset(&dict, 0)) % DICT_BLOCK_BYTES, 0);
 }

@@ -30,7 +30,7 @@ static int start(void **state)
     return 0;
 }
 
-static void pass(uint64_t us)
+static void advance_time(uint64_t us)
 {
     machine.uptime_us += us;
     machine.wall_us += us;
@@ -49,7 +49,7 @@ static uint64_t elapsed_us(void)
 static void steps_within_a_boot_have_no_effect(void **state)
 {
     (void)state;
-    pass(HOUR_US);
+    advance_time(HOUR_US);
     assert_false(dict_clock_is_out_of_sync(&region_clock, &machine));
     for (int hours = -30; hours <= 30; hours += 20) {
         machine.wall_us = START_US + (uint64_t)hours * HOUR_US;
@@ -67,7 +67,7 @@ static void a_reboot_counts_its_downtime_but_not_an_earlier_step(void **state)
     (void)state;
     machine.wall_us += 24 * HOUR_US;
     save();
-    pass(HOUR_US);
+    advance_time(HOUR_US);
     reboot(HOUR_US);
     assert_int_equal(elapsed_us(), 2 * HOUR_US);
 }
@@ -80,10 +80,10 @@ static void the_clock_runs_on_after_a_reboot_into_the_past(void **state)
     assert_int_equal(elapsed_us(), 0);
     assert_true(dict_clock_is_stale(&region_clock, &machine, START_US) && dict_clock_is_out_of_sync(&region_clock, &machine));
     save();
-    pass(SECOND_US / 2);
+    advance_time(SECOND_US / 2);
     assert_int_equal(elapsed_us(), SECOND_US / 2);
     assert_false(dict_clock_is_stale(&region_clock, &machine, START_US + SECOND_US / 2));
-    pass(SECOND_US / 2);
+    advance_time(SECOND_US / 2);
     assert_true(dict_clock_is_stale(&region_clock, &machine, START_US + SECOND_US));
 }
 
@@ -93,7 +93,7 @@ static void a_queue_of_an_earlier_version_runs_on_from_its_own_time(void **state
     region_clock = (struct dict_clock){.queue_time_us = START_US + 2 * HOUR_US};
     assert_false(dict_clock_is_unused(&region_clock));
     save();
-    pass(SECOND_US);
+    advance_time(SECOND_US);
     assert_int_equal(elapsed_us(), 2 * HOUR_US + SECOND_US);
 }
 

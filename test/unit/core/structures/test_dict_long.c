@@ -50,10 +50,10 @@ static bool has_piece(uint64_t id, uint32_t number, uint32_t bytes)
     const struct dict_piece piece = {.id = id, .number = number};
     uint64_t hash = dict_piece_hash(&region.dict, &piece);
     struct dict_value value;
-    enum dict_status says = dict_get_piece(region_block(&region, region_find(&region, hash)), hash, &piece, &value);
-    if (says == DICT_REFUSED)
+    enum dict_status status = dict_get_piece(region_block(&region, region_find(&region, hash)), hash, &piece, &value);
+    if (status == DICT_REFUSED)
         return false;
-    assert_int_equal(says, DICT_DONE);
+    assert_int_equal(status, DICT_DONE);
     assert_int_equal(value.bytes, bytes);
     for (uint32_t i = 0; i < bytes; i++)
         assert_int_equal(value.data[i], (uint8_t)(id + number));
@@ -110,15 +110,15 @@ static void test_unreferenced_pieces_are_discarded(void **state)
 {
     struct rng rng = {1};
     uint32_t bytes[VALUES] = {0};
-    uint64_t id[VALUES] = {0}, *gone = calloc(STEPS, sizeof *gone), stored = 0;
+    uint64_t id[VALUES] = {0}, *unreferenced = calloc(STEPS, sizeof *unreferenced), stored = 0;
     (void)state;
-    assert_non_null(gone);
-    region.gone = gone;
+    assert_non_null(unreferenced);
+    region.unreferenced = unreferenced;
     for (uint32_t step = 1; step < STEPS; step++) {
         uint32_t which = rng_below(&rng, VALUES), pieces;
         if (bytes[which])
-            gone[region.gone_count++] = id[which];
-        qsort(gone, region.gone_count, sizeof *gone, compare_ids);
+            unreferenced[region.unreferenced_count++] = id[which];
+        qsort(unreferenced, region.unreferenced_count, sizeof *unreferenced, compare_ids);
         id[which] = id_of(step);
         bytes[which] = 1 + rng_below(&rng, 100000);
         pieces = dict_piece_count(bytes[which]);
@@ -131,7 +131,7 @@ static void test_unreferenced_pieces_are_discarded(void **state)
     }
     assert_true(stored > 10 * REGION_BYTES);
     assert_int_equal(count_entries(), 0);
-    free(gone);
+    free(unreferenced);
 }
 
 /** A cache reports a referenced piece instead of evicting it, so that its entry can be evicted first. */
@@ -143,13 +143,13 @@ static void test_a_cache_drops_no_needed_piece(void **state)
     region_open(&region, 1u << 20, true);
     while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + stored) == DICT_DONE)
         stored++;
-    assert_true(stored > 100 && region.room->referenced_count > 0);
-    assert_int_equal(region.room->referenced[0].id, 1);
+    assert_true(stored > 100 && region.compaction->referenced_count > 0);
+    assert_int_equal(region.compaction->referenced[0].id, 1);
     for (uint32_t i = 0; i < stored; i++)
         assert_true(has_piece(1, i, DICT_PIECE_BYTES));
 }
 
-static bool is_two(uint64_t id)
+static bool holds_value_two(uint64_t id)
 {
     return id == 2;
 }
@@ -161,14 +161,14 @@ static void test_a_cache_keeps_claimed_pieces(void **state)
     (void)state;
     region_close(&region);
     region_open(&region, 1u << 20, true);
-    region.is_held = is_two;
+    region.is_held = holds_value_two;
     for (uint32_t i = 0; i < 50; i++)
         assert_int_equal(execute_piece_step(DICT_PUT, 2, i, DICT_PIECE_BYTES, NOW_US + i), DICT_DONE);
     while (execute_piece_step(DICT_PUT, 1, stored, DICT_PIECE_BYTES, NOW_US + 50 + stored) == DICT_DONE)
         stored++;
-    assert_true(stored > 50 && region.room->referenced_count > 0);
-    for (uint32_t i = 0; i < region.room->referenced_count; i++)
-        assert_int_equal(region.room->referenced[i].id, 1);
+    assert_true(stored > 50 && region.compaction->referenced_count > 0);
+    for (uint32_t i = 0; i < region.compaction->referenced_count; i++)
+        assert_int_equal(region.compaction->referenced[i].id, 1);
 }
 
 static void test_owning_entry(void **state)

@@ -71,12 +71,12 @@ static void check_key(struct model *model, uint64_t seed, uint32_t number)
     uint8_t key[DICT_KEY_BYTES_MAX];
     struct value *value = &model->value[number];
     struct dict_entry entry;
-    enum dict_status says = region_get(&model->region, key, make_key(number, key), model->now_us, &entry);
-    CHECK(says == DICT_DONE || says == DICT_REFUSED);
-    if (says == DICT_REFUSED && model->cache && model->region.rooms > 0)
+    enum dict_status status = region_get(&model->region, key, make_key(number, key), model->now_us, &entry);
+    CHECK(status == DICT_DONE || status == DICT_REFUSED);
+    if (status == DICT_REFUSED && model->cache && model->region.compactions > 0)
         value->there = false;
-    CHECK((says == DICT_DONE) == is_live(model, value));
-    CHECK(says != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.expiry_ms == value->end_ms));
+    CHECK((status == DICT_DONE) == is_live(model, value));
+    CHECK(status != DICT_DONE || (is_same(value, &entry.value) && entry.version == value->version && entry.expiry_ms == value->end_ms));
 }
 
 static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t long_values)
@@ -101,16 +101,16 @@ static void change(struct model *model, uint64_t seed, uint32_t number, uint32_t
     } else {
         next = (struct value){0};
     }
-    uint32_t rooms = model->region.rooms;
-    enum dict_status says = region_execute(&model->region, &step, model->now_us);
-    if (says == DICT_REFUSED) {
+    uint32_t compactions = model->region.compactions;
+    enum dict_status status = region_execute(&model->region, &step, model->now_us);
+    if (status == DICT_REFUSED) {
         enum dict_refusal refusal = model->region.change.refusal;
         CHECK(refusal == DICT_FULL ? !model->cache : refusal == DICT_TYPE && step.kind == DICT_ADD && there && value->type != DICT_INTEGER);
         model->refused += refusal == DICT_FULL;
         return;
     }
-    there &= !(model->cache && model->region.rooms > rooms && !model->region.answer.found); /* The cache has just evicted it. */
-    CHECK(says == DICT_DONE && model->region.answer.found == there);
+    there &= !(model->cache && model->region.compactions > compactions && !model->region.answer.found); /* The cache may have just evicted the key. */
+    CHECK(status == DICT_DONE && model->region.answer.found == there);
     if (step.kind == DICT_ADD && there) {
         next.number += value->number;
         next.end_ms = value->end_ms;

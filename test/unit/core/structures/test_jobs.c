@@ -38,8 +38,8 @@ static struct queue queue;
 static void open_queue(void)
 {
     queue = (struct queue){.now_us = BEGIN_US, .started_us = BEGIN_US};
-    queue.region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .room = malloc(sizeof *queue.region.room)};
-    assert_true(queue.region.bytes && queue.region.room && dict_init_queue_header(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
+    queue.region = (struct region){.bytes = calloc(1, REGION_BYTES), .length = REGION_BYTES, .compaction = malloc(sizeof *queue.region.compaction)};
+    assert_true(queue.region.bytes && queue.region.compaction && dict_init_queue_header(queue.region.bytes, REGION_BYTES, 0, 7, ATTEMPTS));
     region_reload(&queue.region);
 }
 
@@ -57,7 +57,7 @@ static void free_space(uint32_t block, uint64_t number, uint32_t bytes)
     uint32_t to = dict_choose_target_block(dict, block, step.hash, region_read_header, &queue.region);
     uint64_t here_us = le64_get(due_word(block));
     assert_int_equal(region_free_space(&queue.region, block, &step, queue.now_us), DICT_DONE);
-    if (queue.region.room->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
+    if (queue.region.compaction->to_bytes > 0 && here_us && (le64_get(due_word(to)) == 0 || here_us < le64_get(due_word(to))))
         le64_put(due_word(to), here_us);
 }
 
@@ -100,15 +100,15 @@ static enum dict_status step(const struct job_step *step)
         struct jobs_step_input view = load_view(block);
         if (step->kind == JOB_TAKE && (view.due_us == 0 || view.due_us > queue.now_us))
             return DICT_REFUSED;
-        enum dict_status says = jobs_eval_step(&view, step, &queue.change);
-        if (says == DICT_STALE_DUE_TIME)
+        enum dict_status status = jobs_eval_step(&view, step, &queue.change);
+        if (status == DICT_STALE_DUE_TIME)
             assert_int_equal(jobs_correct_due_time(&view, &queue.change), DICT_DONE);
-        if (says == DICT_DONE || says == DICT_STALE_DUE_TIME)
+        if (status == DICT_DONE || status == DICT_STALE_DUE_TIME)
             store(block);
-        else if (says == DICT_NO_SPACE)
+        else if (status == DICT_NO_SPACE)
             free_space(block, number, step->value.bytes);
-        if (says != DICT_STALE_DUE_TIME && says != DICT_NO_SPACE)
-            return says;
+        if (status != DICT_STALE_DUE_TIME && status != DICT_NO_SPACE)
+            return status;
     }
 }
 
@@ -175,14 +175,14 @@ static void random_change(struct rng *rng)
         change.token--; /* An outdated token. */
         is_right = false;
     }
-    enum dict_status says = step(&change);
+    enum dict_status status = step(&change);
     if (!is_right) {
-        assert_int_equal(says, DICT_REFUSED);
+        assert_int_equal(status, DICT_REFUSED);
         assert_int_equal(queue.change.block.refusal, DICT_JOB_LOST);
         queue.refused++;
         return;
     }
-    assert_int_equal(says, DICT_DONE);
+    assert_int_equal(status, DICT_DONE);
     job->due_us = queue.now_us + change.after_ms * 1000;
     if (change.kind == JOB_DONE) {
         job->phase = (enum job_phase)0;
@@ -210,7 +210,7 @@ static void test_matches_the_model(void **state)
             else
                 random_change(&rng);
         }
-        assert_true(queue.refused > 100 && queue.region.rooms > 10);
+        assert_true(queue.refused > 100 && queue.region.compactions > 10);
         region_close(&queue.region);
     }
 }
@@ -272,9 +272,9 @@ static void test_damage(void **state)
         view.now_us += rng_below(&rng, 2) * UINT64_C(10000000);
         const struct job_step any = {.kind = (enum job_step_kind)(JOB_PUT + rng_below(&rng, 5)), .number = 1 + rng_below(&rng, 300),
                                      .value = {DICT_DATA, 0, NULL}};
-        enum dict_status says = jobs_eval_step(&view, &any, &queue.change);
-        says = says == DICT_STALE_DUE_TIME ? jobs_correct_due_time(&view, &queue.change) : says;
-        for (uint32_t i = 0; says == DICT_DONE && i < queue.change.block.store_count; i++)
+        enum dict_status status = jobs_eval_step(&view, &any, &queue.change);
+        status = status == DICT_STALE_DUE_TIME ? jobs_correct_due_time(&view, &queue.change) : status;
+        for (uint32_t i = 0; status == DICT_DONE && i < queue.change.block.store_count; i++)
             assert_true(queue.change.block.store[i].at + queue.change.block.store[i].bytes <= DICT_BLOCK_BYTES);
     }
     free(block);

@@ -15,12 +15,12 @@
 
 #define SEED UINT64_C(20261221)
 #define ROUNDS 300u
-#define WORLD 64u /* size of the area that holds the ranges; the grid is larger */
+#define AREA_BYTES 64u /* size of the area that holds the ranges; the grid is larger */
 
 static uint64_t state = SEED;
 
 /** Returns a random number in [0, below), using xorshift64*. */
-static uint64_t pick(uint64_t below)
+static uint64_t random_below(uint64_t below)
 {
     state ^= state >> 12;
     state ^= state << 25;
@@ -28,7 +28,7 @@ static uint64_t pick(uint64_t below)
     return ((state * UINT64_C(2685821657736338717)) >> 33) % below;
 }
 
-static struct config load(const char *users)
+static struct config parse_users(const char *users)
 {
     struct config config;
     char text[4096];
@@ -39,7 +39,7 @@ static struct config load(const char *users)
     return config;
 }
 
-static struct rights *make(enum identity_role role, const char *name)
+static struct rights *create_rights(enum identity_role role, const char *name)
 {
     struct identity who = {.role = role, .grid = "g", .serial = "a1"};
     struct rights *rights;
@@ -54,25 +54,25 @@ static void range_checks_match_bytewise_model(void **unused)
 {
     (void)unused;
     for (unsigned round = 0; round < ROUNDS; round++) {
-        bool allowed[WORLD] = {false};
+        bool allowed[AREA_BYTES] = {false};
         char users[1024] = "user a { read = \"";
-        uint64_t count = 1 + pick(5);
+        uint64_t count = 1 + random_below(5);
         for (uint64_t i = 0; i < count; i++) {
-            uint64_t from = pick(WORLD - 1), to = from + 1 + pick(WORLD - from);
+            uint64_t from = random_below(AREA_BYTES - 1), to = from + 1 + random_below(AREA_BYTES - from);
             snprintf(users + strlen(users), sizeof users - strlen(users), "%s%" PRIu64 "..%" PRIu64, i ? "," : "", from, to);
-            for (uint64_t at = from; at < to && at < WORLD; at++)
+            for (uint64_t at = from; at < to && at < AREA_BYTES; at++)
                 allowed[at] = true;
         }
         snprintf(users + strlen(users), sizeof users - strlen(users), "\" }");
-        struct config config = load(users);
+        struct config config = parse_users(users);
         rights_init(&config);
-        struct rights *rights = make(IDENTITY_USER, "a");
-        for (uint64_t from = 0; from < WORLD; from++) {
-            bool whole = true;
-            for (uint64_t to = from; to < WORLD; to++) {
-                assert_int_equal(rights_check(rights, false, from, to, NULL), whole ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
+        struct rights *rights = create_rights(IDENTITY_USER, "a");
+        for (uint64_t from = 0; from < AREA_BYTES; from++) {
+            bool all_allowed = true;
+            for (uint64_t to = from; to < AREA_BYTES; to++) {
+                assert_int_equal(rights_check(rights, false, from, to, NULL), all_allowed ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
                 assert_int_equal(rights_check(rights, true, from, to, NULL), to == from ? MCOMP_OK : MCOMP_PERMISSION_DENIED);
-                whole = whole && allowed[to];
+                all_allowed = all_allowed && allowed[to];
             }
         }
         rights_free(rights);
@@ -80,15 +80,15 @@ static void range_checks_match_bytewise_model(void **unused)
     }
 }
 
-static void roles(void **unused)
+static void roles_grant_the_expected_rights(void **unused)
 {
     (void)unused;
-    struct config config = load("user a { serial = A1 }\nuser b { serial = a2 }\nuser c { write = all snapshots = yes }\nuser d { read = all }");
+    struct config config = parse_users("user a { serial = A1 }\nuser b { serial = a2 }\nuser c { write = all snapshots = yes }\nuser d { read = all }");
     struct rights *rights;
     struct err err;
     rights_init(&config);
-    struct rights *admin = make(IDENTITY_ADMIN, "b"), *node = make(IDENTITY_NODE, ""), *a = make(IDENTITY_USER, "a"), *c = make(IDENTITY_USER, "c"),
-                  *d = make(IDENTITY_USER, "d");
+    struct rights *admin = create_rights(IDENTITY_ADMIN, "b"), *node = create_rights(IDENTITY_NODE, ""), *a = create_rights(IDENTITY_USER, "a"),
+                  *c = create_rights(IDENTITY_USER, "c"), *d = create_rights(IDENTITY_USER, "d");
     assert_int_equal(rights_check(admin, true, 0, 8192, &err), MCOMP_OK);
     assert_int_equal(rights_check(admin, true, 0, 8193, &err), MCOMP_PERMISSION_DENIED);
     assert_int_equal(rights_check(node, false, 0, 1, &err), MCOMP_PERMISSION_DENIED);
@@ -121,9 +121,9 @@ static void refusals_suggest_a_fix(void **unused)
     for (unsigned i = 0; i < 100; i++)
         snprintf(users + strlen(users), sizeof users - strlen(users), "%s%u..%u", i ? "," : "", 16 * i, 16 * i + 8);
     snprintf(users + strlen(users), sizeof users - strlen(users), "\"\nwrite = 0..1KiB }");
-    struct config config = load(users);
+    struct config config = parse_users(users);
     rights_init(&config);
-    struct rights *a = make(IDENTITY_USER, "a");
+    struct rights *a = create_rights(IDENTITY_USER, "a");
     assert_int_equal(rights_check(a, false, 4, 12, &err), MCOMP_PERMISSION_DENIED);
     assert_string_equal(err.text, "user a may not read 0x8..0xc: it takes  read = \"..., 0x8..0xc\"  in the section  user \"a\"  (t.cfg:2)");
     assert_int_equal(rights_check(a, true, 1000, 1032, &err), MCOMP_PERMISSION_DENIED);
@@ -138,7 +138,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(range_checks_match_bytewise_model),
-        cmocka_unit_test(roles),
+        cmocka_unit_test(roles_grant_the_expected_rights),
         cmocka_unit_test(refusals_suggest_a_fix),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

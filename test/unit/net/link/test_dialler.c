@@ -20,19 +20,19 @@
 #include "net/wire/wire.h"
 
 #define LIMIT 4096u
-#define PLACES 3u
+#define PEERS 3u
 #define SECOND_PORT 2u
 #define LONG_TIMEOUT_S 240. /* does not expire even on a stalled machine */
 
 /** A fake peer. It sends its number in the handshake and in reply to every frame. */
-struct place {
+struct fake_peer {
     struct ev_loop *loop;
     int fd;
     uint16_t port;
     uint8_t number;
     bool silent;
     ev_io accepting;
-    struct stream stream; /* the most recent one received */
+    struct stream stream; /* the most recently accepted connection */
     uint32_t frames;
 };
 
@@ -41,17 +41,17 @@ struct fixture {
     struct config config;
     struct config_node node[1];
     struct dialler dialler;
-    struct place place[PLACES];
-    uint32_t losses, news, answers;
-    uint8_t heard; /* the last answer */
+    struct fake_peer peer[PEERS];
+    uint32_t losses, logged_losses, replies;
+    uint8_t last_reply; /* payload of the last reply */
     struct err err;
 };
 
 /** The peers that the name resolves to, in order. Read by the resolver thread. */
-static _Atomic uint32_t name_places; /* one byte per peer, lowest first: peer number plus one */
-static _Atomic uint32_t second_places; /* the peers that the name of the node's second process resolves to */
-static _Atomic uint32_t look_ups;
-static uint16_t ports[PLACES];
+static _Atomic uint32_t name_peers; /* one byte per peer, lowest first: peer number plus one */
+static _Atomic uint32_t second_peers; /* the peers that the name of the node's second process resolves to */
+static _Atomic uint32_t lookups;
+static uint16_t ports[PEERS];
 
 enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, bool passive, struct sockaddr_storage *out, socklen_t *out_len, size_t max,
                                         size_t *count, struct err *err);
@@ -59,10 +59,10 @@ enum mcomp_status __wrap_config_resolve(const struct config_endpoint *endpoint, 
                                         size_t *count, struct err *err)
 {
     (void)passive;
-    look_ups++;
+    lookups++;
     *count = 0;
-    for (uint32_t places = endpoint->port == SECOND_PORT ? second_places : name_places; places && *count < max; places >>= 8) {
-        struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = ports[(places & 0xff) - 1], .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    for (uint32_t peers = endpoint->port == SECOND_PORT ? second_peers : name_peers; peers && *count < max; peers >>= 8) {
+        struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = ports[(peers & 0xff) - 1], .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
         memset(&out[*count], 0, sizeof *out);
         memcpy(&out[*count], &address, sizeof address);
         out_len[(*count)++] = sizeof address;
@@ -82,104 +82,104 @@ static struct outgoing *byte_frame(uint8_t byte)
     return out;
 }
 
-static void place_frame(void *arg, const uint8_t *body, size_t bytes)
+static void peer_on_frame(void *arg, const uint8_t *body, size_t bytes)
 {
-    struct place *place = arg;
+    struct fake_peer *peer = arg;
     (void)body;
     (void)bytes;
-    place->frames++;
-    if (!place->silent)
-        stream_send(&place->stream, byte_frame(place->number));
+    peer->frames++;
+    if (!peer->silent)
+        stream_send(&peer->stream, byte_frame(peer->number));
 }
 
-static void place_ended(void *arg, const struct err *err)
+static void peer_on_close(void *arg, const struct err *err)
 {
     (void)arg;
     (void)err;
 }
 
-static const struct stream_calls place_calls = {.frame = place_frame, .ended = place_ended};
+static const struct stream_calls peer_callbacks = {.frame = peer_on_frame, .ended = peer_on_close};
 
-static void place_accept(struct ev_loop *loop, ev_io *watcher, int events)
+static void peer_accept(struct ev_loop *loop, ev_io *watcher, int events)
 {
-    struct place *place = watcher->data;
+    struct fake_peer *peer = watcher->data;
     (void)events;
-    int fd = accept4(place->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(peer->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0)
         return;
-    stream_close(&place->stream);
+    stream_close(&peer->stream);
     const struct channel channel = channel_plain(fd);
-    assert_true(stream_open(&place->stream, &place_calls, place, loop, &channel, LIMIT));
+    assert_true(stream_open(&peer->stream, &peer_callbacks, peer, loop, &channel, LIMIT));
 }
 
-static void place_open(struct place *place, struct ev_loop *loop, uint8_t number)
+static void peer_open(struct fake_peer *peer, struct ev_loop *loop, uint8_t number)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t bytes = sizeof address;
-    *place = (struct place){.loop = loop, .number = number, .stream.channel.fd = -1};
-    place->fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    assert_int_equal(bind(place->fd, (struct sockaddr *)&address, sizeof address), 0);
-    assert_int_equal(getsockname(place->fd, (struct sockaddr *)&address, &bytes), 0);
+    *peer = (struct fake_peer){.loop = loop, .number = number, .stream.channel.fd = -1};
+    peer->fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    assert_int_equal(bind(peer->fd, (struct sockaddr *)&address, sizeof address), 0);
+    assert_int_equal(getsockname(peer->fd, (struct sockaddr *)&address, &bytes), 0);
     ports[number] = address.sin_port;
-    assert_int_equal(listen(place->fd, 8), 0);
-    ev_io_init(&place->accepting, place_accept, place->fd, EV_READ);
-    place->accepting.data = place;
-    ev_io_start(loop, &place->accepting);
+    assert_int_equal(listen(peer->fd, 8), 0);
+    ev_io_init(&peer->accepting, peer_accept, peer->fd, EV_READ);
+    peer->accepting.data = peer;
+    ev_io_start(loop, &peer->accepting);
 }
 
-static void place_close(struct place *place)
+static void peer_close(struct fake_peer *peer)
 {
-    if (place->fd < 0)
+    if (peer->fd < 0)
         return;
-    ev_io_stop(place->loop, &place->accepting);
-    close(place->fd);
-    place->fd = -1;
-    stream_close(&place->stream);
+    ev_io_stop(peer->loop, &peer->accepting);
+    close(peer->fd);
+    peer->fd = -1;
+    stream_close(&peer->stream);
 }
 
 /* ---- the dialler under test, which expects peer 1 ---- */
 
-static struct outgoing *greet(void *arg, uint32_t node)
+static struct outgoing *build_handshake(void *arg, uint32_t node)
 {
     (void)arg;
     return byte_frame((uint8_t)node);
 }
 
-static void frame(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
+static void on_frame(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
     struct fixture *fixture = arg;
     struct err err;
     assert_int_equal(bytes, 1);
     if (!dialler_is_greeting(&fixture->dialler, node)) {
-        fixture->answers++;
-        fixture->heard = body[0];
+        fixture->replies++;
+        fixture->last_reply = body[0];
     } else if (body[0] == 1) {
         dialler_accept(&fixture->dialler, node);
     } else {
-        err_set(&err, MCOMP_UNAVAILABLE, "place %u answers", body[0]);
+        err_set(&err, MCOMP_UNAVAILABLE, "peer %u answers", body[0]);
         dialler_refuse(&fixture->dialler, node, &err);
     }
 }
 
-static void lost(void *arg, uint32_t node, const struct err *err)
+static void on_lost(void *arg, uint32_t node, const struct err *err)
 {
     struct fixture *fixture = arg;
     assert_int_equal(dialler_state(&fixture->dialler, node), DIAL_CLOSED);
     fixture->losses++;
-    fixture->news += dialler_should_log(&fixture->dialler, node, err);
+    fixture->logged_losses += dialler_should_log(&fixture->dialler, node, err);
     fixture->err = *err;
 }
 
 static int set_up(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct dialler_callbacks calls = {.build_greeting = greet, .frame = frame, .lost = lost, .arg = fixture};
+    const struct dialler_callbacks calls = {.build_greeting = build_handshake, .frame = on_frame, .lost = on_lost, .arg = fixture};
     struct err err;
     fixture->loop = ev_loop_new(0);
     fixture->config = (struct config){.nodes = 1, .node = fixture->node};
-    for (uint8_t i = 0; i < PLACES; i++)
-        place_open(&fixture->place[i], fixture->loop, i);
-    look_ups = 0;
+    for (uint8_t i = 0; i < PEERS; i++)
+        peer_open(&fixture->peer[i], fixture->loop, i);
+    lookups = 0;
     assert_int_equal(dialler_open(&fixture->dialler, &fixture->config, LOOKUP_SERVERS, fixture->loop, LIMIT, &calls, &err), MCOMP_OK);
     fixture->dialler.address_timeout_s = LONG_TIMEOUT_S;
     *state = fixture;
@@ -190,8 +190,8 @@ static int tear_down(void **state)
 {
     struct fixture *fixture = *state;
     dialler_close(&fixture->dialler);
-    for (uint8_t i = 0; i < PLACES; i++)
-        place_close(&fixture->place[i]);
+    for (uint8_t i = 0; i < PEERS; i++)
+        peer_close(&fixture->peer[i]);
     ev_loop_destroy(fixture->loop);
     free(fixture);
     return 0;
@@ -206,83 +206,83 @@ static void run_until(struct fixture *fixture, const uint32_t *count, uint32_t r
 static void name_is_looked_up_for_each_connection(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 2; /* peer 1 */
+    name_peers = 2; /* peer 1 */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 2);
-    assert_int_equal(look_ups, 1);
+    run_until(fixture, &fixture->replies, 2);
+    assert_int_equal(lookups, 1);
     /* Two peers swap addresses, as restarted containers do. A different node now answers at the old address. */
-    stream_close(&fixture->place[1].stream);
-    fixture->place[1].number = 2;
-    fixture->place[2].number = 1;
-    name_places = 3;
+    stream_close(&fixture->peer[1].stream);
+    fixture->peer[1].number = 2;
+    fixture->peer[2].number = 1;
+    name_peers = 3;
     run_until(fixture, &fixture->losses, 1);
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 3);
-    assert_int_equal(look_ups, 2);
-    assert_int_equal(fixture->heard, 1);
+    run_until(fixture, &fixture->replies, 3);
+    assert_int_equal(lookups, 2);
+    assert_int_equal(fixture->last_reply, 1);
     assert_int_equal(fixture->losses, 1);
 }
 
 static void wrong_node_receives_only_the_handshake(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 3; /* DNS has not been updated yet */
+    name_peers = 3; /* DNS has not been updated yet */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->losses, 1);
-    assert_string_equal(fixture->err.text, "place 2 answers");
-    assert_int_equal(fixture->place[2].frames, 1);
+    assert_string_equal(fixture->err.text, "peer 2 answers");
+    assert_int_equal(fixture->peer[2].frames, 1);
     assert_true(dialler_is_backing_off(&fixture->dialler, 0, 0));
-    name_places = 2;
+    name_peers = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(look_ups, 2);
+    run_until(fixture, &fixture->replies, 1);
+    assert_int_equal(lookups, 2);
 }
 
 static void every_address_of_a_name_is_tried(void **state)
 {
     struct fixture *fixture = *state;
-    place_close(&fixture->place[0]); /* refuses connections */
-    name_places = 1 | 3 << 8 | 2 << 16; /* peer 0, then 2, which is another node, then 1 */
+    peer_close(&fixture->peer[0]); /* refuses connections */
+    name_peers = 1 | 3 << 8 | 2 << 16; /* peer 0, then 2, which is another node, then 1 */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(fixture->heard, 1);
+    run_until(fixture, &fixture->replies, 1);
+    assert_int_equal(fixture->last_reply, 1);
     assert_int_equal(fixture->losses, 0);
-    assert_int_equal(look_ups, 1);
+    assert_int_equal(lookups, 1);
 }
 
 static void unresponsive_address_does_not_delay_the_next(void **state)
 {
     struct fixture *fixture = *state;
-    fixture->place[0].silent = true;
-    name_places = 1 | 2 << 8;
+    fixture->peer[0].silent = true;
+    name_peers = 1 | 2 << 8;
     fixture->dialler.address_timeout_s = 0; /* the default timeout, for the first address only */
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     while (dialler_state(&fixture->dialler, 0) == DIAL_LOOKING_UP)
         ev_run(fixture->loop, EVRUN_ONCE);
     fixture->dialler.address_timeout_s = LONG_TIMEOUT_S;
-    run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(fixture->heard, 1);
+    run_until(fixture, &fixture->replies, 1);
+    assert_int_equal(fixture->last_reply, 1);
     assert_int_equal(fixture->losses, 0);
 }
 
 static void discarded_frames_are_not_sent(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 2;
+    name_peers = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     dialler_discard_queued(&fixture->dialler, 0);
     while (dialler_state(&fixture->dialler, 0) != DIAL_OPEN)
         ev_run(fixture->loop, EVRUN_ONCE);
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(fixture->place[1].frames, 2); /* the handshake and the last frame */
+    run_until(fixture, &fixture->replies, 1);
+    assert_int_equal(fixture->peer[1].frames, 2); /* the handshake and the last frame */
 }
 
 static void unresolvable_name_is_reported(void **state)
 {
     struct fixture *fixture = *state;
-    name_places = 0;
+    name_peers = 0;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->losses, 1);
     assert_string_equal(fixture->err.text, "no address");
@@ -293,71 +293,71 @@ static void either_of_two_processes_may_serve(void **state)
 {
     struct fixture *fixture = *state;
     fixture->node[0].second_address.port = SECOND_PORT;
-    name_places = 1;
-    second_places = 2;
+    name_peers = 1;
+    second_peers = 2;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    assert_int_equal(look_ups, 2);
-    name_places = second_places = 0;
-    stream_close(&fixture->place[1].stream);
+    run_until(fixture, &fixture->replies, 1);
+    assert_int_equal(lookups, 2);
+    name_peers = second_peers = 0;
+    stream_close(&fixture->peer[1].stream);
     run_until(fixture, &fixture->losses, 1);
-    fixture->place[1].number = 0; /* the peers swap roles */
-    fixture->place[0].number = 1;
+    fixture->peer[1].number = 0; /* the peers swap roles */
+    fixture->peer[0].number = 1;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 2);
+    run_until(fixture, &fixture->replies, 2);
     assert_int_equal(fixture->losses, 1);
-    assert_int_equal(look_ups, 2);
+    assert_int_equal(lookups, 2);
 }
 
 /** Names are resolved again in case they changed. If that fails, the old addresses are used. */
-static void two_processes_that_are_gone_are_looked_up_again(void **state)
+static void unreachable_processes_are_resolved_again(void **state)
 {
     struct fixture *fixture = *state;
     fixture->node[0].second_address.port = SECOND_PORT;
-    name_places = 2;
-    second_places = 3;
+    name_peers = 2;
+    second_peers = 3;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    place_close(&fixture->place[1]);
-    place_close(&fixture->place[2]);
+    run_until(fixture, &fixture->replies, 1);
+    peer_close(&fixture->peer[1]);
+    peer_close(&fixture->peer[2]);
     run_until(fixture, &fixture->losses, 1);
-    name_places = second_places = 0;
+    name_peers = second_peers = 0;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->losses, 2);
-    assert_int_equal(look_ups, 2);
+    assert_int_equal(lookups, 2);
     dialler_send(&fixture->dialler, 0, byte_frame(7));
     run_until(fixture, &fixture->losses, 3);
-    assert_int_equal(look_ups, 4);
+    assert_int_equal(lookups, 4);
     assert_non_null(strstr(fixture->err.text, "connect"));
-    fixture->place[0].number = 1;
-    name_places = 1;
+    fixture->peer[0].number = 1;
+    name_peers = 1;
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 2);
-    assert_int_equal(look_ups, 6);
+    run_until(fixture, &fixture->replies, 2);
+    assert_int_equal(lookups, 6);
 }
 
 static void each_kind_of_failure_is_reported_once(void **state)
 {
     struct fixture *fixture = *state;
     struct err err;
-    name_places = 0;
+    name_peers = 0;
     for (uint32_t i = 1; i <= 3; i++) {
         dialler_send(&fixture->dialler, 0, byte_frame(7));
         run_until(fixture, &fixture->losses, i);
-        assert_int_equal(fixture->news, 1);
+        assert_int_equal(fixture->logged_losses, 1);
     }
-    name_places = 2; /* from here on, a dropped attempt leaves a lookup in flight, whose result the next attempt may get */
+    name_peers = 2; /* from here on, a dropped attempt leaves a lookup in flight, whose result the next attempt may get */
     for (uint32_t i = 0; i < 2; i++) {
         dialler_send(&fixture->dialler, 0, byte_frame(7));
         err_set(&err, MCOMP_UNAUTHENTICATED, "the certificate of another node answers there");
         dialler_drop(&fixture->dialler, 0, &err);
-        assert_int_equal(fixture->news, 2);
+        assert_int_equal(fixture->logged_losses, 2);
     }
     dialler_send(&fixture->dialler, 0, byte_frame(7));
-    run_until(fixture, &fixture->answers, 1);
-    stream_close(&fixture->place[1].stream);
+    run_until(fixture, &fixture->replies, 1);
+    stream_close(&fixture->peer[1].stream);
     run_until(fixture, &fixture->losses, 6);
-    assert_int_equal(fixture->news, 3);
+    assert_int_equal(fixture->logged_losses, 3);
 }
 
 int main(void)
@@ -372,7 +372,7 @@ int main(void)
         TEST(unresolvable_name_is_reported),
         TEST(each_kind_of_failure_is_reported_once),
         TEST(either_of_two_processes_may_serve),
-        TEST(two_processes_that_are_gone_are_looked_up_again),
+        TEST(unreachable_processes_are_resolved_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,11 +12,11 @@
 
 #include "net/tls/issue.h"
 
-struct folder {
+struct ca_files {
     char path[64], cert[96], key[96];
 };
 
-static void put(const char *path, const struct pem_buffer *pem)
+static void write_pem(const char *path, const struct pem_buffer *pem)
 {
     FILE *file = fopen(path, "w");
     assert_non_null(file);
@@ -25,16 +25,16 @@ static void put(const char *path, const struct pem_buffer *pem)
 }
 
 /** Creates a CA that is valid for the given number of days. */
-static void make_authority(struct folder *folder, uint32_t days)
+static void create_authority(struct ca_files *ca, uint32_t days)
 {
     struct pem_buffer cert, key;
-    snprintf(folder->path, sizeof folder->path, "/tmp/mcomp-test-issue-XXXXXX");
-    assert_non_null(mkdtemp(folder->path));
-    snprintf(folder->cert, sizeof folder->cert, "%s/ca.crt", folder->path);
-    snprintf(folder->key, sizeof folder->key, "%s/ca.key", folder->path);
+    snprintf(ca->path, sizeof ca->path, "/tmp/mcomp-test-issue-XXXXXX");
+    assert_non_null(mkdtemp(ca->path));
+    snprintf(ca->cert, sizeof ca->cert, "%s/ca.crt", ca->path);
+    snprintf(ca->key, sizeof ca->key, "%s/ca.key", ca->path);
     assert_int_equal(issue_ca_certificate("g", days, &cert, &key, NULL), MCOMP_OK);
-    put(folder->cert, &cert);
-    put(folder->key, &key);
+    write_pem(ca->cert, &cert);
+    write_pem(ca->key, &key);
     pem_buffer_free(&cert);
     pem_buffer_free(&key);
 }
@@ -42,26 +42,26 @@ static void make_authority(struct folder *folder, uint32_t days)
 static void expired_ca_can_only_renew_itself(void **state)
 {
     (void)state;
-    struct folder folder;
+    struct ca_files ca;
     struct issuer *issuer;
     struct pem_buffer cert, key;
     struct err err;
-    const struct certificate_spec wish = {.identity = {.role = IDENTITY_USER, .grid = "g", .name = "ana"}, .days = 1};
-    make_authority(&folder, 0);
-    assert_int_equal(issuer_open(&issuer, folder.cert, folder.key, &err), MCOMP_OK);
-    assert_int_equal(issue_certificate(issuer, &wish, &cert, &key, &err), MCOMP_FAILED_PRECONDITION);
-    assert_int_equal(issue_renewal(issuer, folder.cert, 1, &cert, &err), MCOMP_OK);
-    put(folder.cert, &cert);
+    const struct certificate_spec spec = {.identity = {.role = IDENTITY_USER, .grid = "g", .name = "ana"}, .days = 1};
+    create_authority(&ca, 0);
+    assert_int_equal(issuer_open(&issuer, ca.cert, ca.key, &err), MCOMP_OK);
+    assert_int_equal(issue_certificate(issuer, &spec, &cert, &key, &err), MCOMP_FAILED_PRECONDITION);
+    assert_int_equal(issue_renewal(issuer, ca.cert, 1, &cert, &err), MCOMP_OK);
+    write_pem(ca.cert, &cert);
     pem_buffer_free(&cert);
     issuer_close(issuer);
-    assert_int_equal(issuer_open(&issuer, folder.cert, folder.key, &err), MCOMP_OK);
-    assert_int_equal(issue_certificate(issuer, &wish, &cert, &key, &err), MCOMP_OK);
+    assert_int_equal(issuer_open(&issuer, ca.cert, ca.key, &err), MCOMP_OK);
+    assert_int_equal(issue_certificate(issuer, &spec, &cert, &key, &err), MCOMP_OK);
     pem_buffer_free(&cert);
     pem_buffer_free(&key);
     issuer_close(issuer);
-    unlink(folder.cert);
-    unlink(folder.key);
-    rmdir(folder.path);
+    unlink(ca.cert);
+    unlink(ca.key);
+    rmdir(ca.path);
 }
 
 int main(void)

@@ -13,10 +13,10 @@
 #include "lib/certificates.h"
 #include "net/tls/records.h"
 
-#define ROOM (RECORD_BYTES + 1024u)
+#define BUFFER_BYTES (RECORD_BYTES + 1024u)
 enum { ALERT = 21, HANDSHAKE = 22, DATA = 23 };
 
-static char folder[] = "/tmp/mcomp-records-XXXXXX";
+static char directory[] = "/tmp/mcomp-records-XXXXXX";
 static struct tls_context_files files;
 
 /* ---- shared keys without a handshake ---- */
@@ -43,13 +43,13 @@ static struct record_layer *open_echo(bool connected)
 }
 
 /** Encrypts arbitrary content as a record of any type. */
-static size_t say(struct record_layer *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
+static size_t seal_record(struct record_layer *records, uint8_t kind, const uint8_t *from, size_t bytes, uint8_t *to)
 {
     size_t sealed = bytes + 1 + KEYS_TAG_BYTES;
-    const uint8_t head[] = {DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
-    memcpy(to, head, sizeof head);
-    assert_true(keys_seal(&records->out, head, sizeof head, from, bytes, kind, to + sizeof head));
-    return sizeof head + sealed;
+    const uint8_t header[] = {DATA, 3, 3, (uint8_t)(sealed >> 8), (uint8_t)sealed};
+    memcpy(to, header, sizeof header);
+    assert_true(keys_seal(&records->out, header, sizeof header, from, bytes, kind, to + sizeof header));
+    return sizeof header + sealed;
 }
 
 static void matches_rfc_8448_example(void **state)
@@ -61,19 +61,19 @@ static void matches_rfc_8448_example(void **state)
                                      0x92, 0xa2, 0x97, 0x70, 0x14, 0xbd, 0x1e, 0x3d, 0xea, 0xe6, 0x3a, 0xee, 0xbb, 0x21, 0x69, 0x49, 0x15, 0xe4};
     static const uint8_t end[] = {0x17, 0x03, 0x03, 0x00, 0x13, 0xc9, 0x87, 0x27, 0x60, 0x65, 0x56, 0x66,
                                   0xb7, 0x4d, 0x7f, 0xf1, 0x15, 0x3e, 0xfd, 0x6d, 0xb6, 0xd0, 0xb0, 0xe3};
-    uint8_t said[50], sealed[200], heard[100];
+    uint8_t plaintext[50], sealed[200], received[100];
     size_t data;
     struct record_layer *records = open_echo(false);
-    for (size_t i = 0; i < sizeof said; i++)
-        said[i] = (uint8_t)i;
-    assert_int_equal(records_seal(records, said, sizeof said, sealed), sizeof record);
+    for (size_t i = 0; i < sizeof plaintext; i++)
+        plaintext[i] = (uint8_t)i;
+    assert_int_equal(records_seal(records, plaintext, sizeof plaintext, sealed), sizeof record);
     assert_memory_equal(sealed, record, sizeof record);
     assert_int_equal(records_seal_alert(records, SSL_AD_CLOSE_NOTIFY, sealed), sizeof end);
     assert_memory_equal(sealed, end, sizeof end);
-    assert_int_equal(records_unseal(records, record, sizeof record, heard, &data), RECORD_DATA);
-    assert_int_equal(data, sizeof said);
-    assert_memory_equal(heard, said, sizeof said);
-    assert_int_equal(records_unseal(records, end, sizeof end, heard, &data), RECORD_END);
+    assert_int_equal(records_unseal(records, record, sizeof record, received, &data), RECORD_DATA);
+    assert_int_equal(data, sizeof plaintext);
+    assert_memory_equal(received, plaintext, sizeof plaintext);
+    assert_int_equal(records_unseal(records, end, sizeof end, received, &data), RECORD_END);
     records_close(records);
 }
 
@@ -106,11 +106,11 @@ static void invalid_contents_are_rejected(void **state)
         {0, 5, {0}, RECORD_FAILED, SSL_AD_UNEXPECTED_MESSAGE},
     };
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
-        uint8_t record[64], heard[64];
+        uint8_t record[64], received[64];
         size_t data;
         struct record_layer *records = open_echo(false);
-        size_t bytes = say(records, table[i].kind, table[i].content, table[i].bytes, record);
-        if (records_unseal(records, record, bytes, heard, &data) != table[i].result || records->alert != table[i].alert)
+        size_t bytes = seal_record(records, table[i].kind, table[i].content, table[i].bytes, record);
+        if (records_unseal(records, record, bytes, received, &data) != table[i].result || records->alert != table[i].alert)
             fail_msg("row %zu: alert %d", i, records->alert);
         assert_int_equal(data, table[i].kind == DATA ? table[i].bytes : 0);
         records_close(records);
@@ -122,28 +122,28 @@ static void tickets_are_skipped(void **state)
 {
     (void)state;
     const uint8_t ticket[] = {4, 0, 0, 3, 7, 7, 7, 4, 0, 0, 0, 24, 0, 0, 1, 1};
-    uint8_t record[64], heard[64];
+    uint8_t record[64], received[64];
     size_t data;
     for (size_t cut = 1; cut < sizeof ticket; cut++) {
         struct record_layer *records = open_echo(true);
-        size_t first = say(records, HANDSHAKE, ticket, cut, record);
-        assert_int_equal(records_unseal(records, record, first, heard, &data), RECORD_CONTROL);
-        size_t second = say(records, HANDSHAKE, ticket + cut, sizeof ticket - cut, record);
-        assert_int_equal(records_unseal(records, record, second, heard, &data), RECORD_CONTROL);
+        size_t first = seal_record(records, HANDSHAKE, ticket, cut, record);
+        assert_int_equal(records_unseal(records, record, first, received, &data), RECORD_CONTROL);
+        size_t second = seal_record(records, HANDSHAKE, ticket + cut, sizeof ticket - cut, record);
+        assert_int_equal(records_unseal(records, record, second, received, &data), RECORD_CONTROL);
         assert_true(records->must_update_key);
         assert_int_equal(records->in.records, 0);
         records_close(records);
     }
     struct record_layer *records = open_echo(true);
-    size_t bytes = say(records, HANDSHAKE, ticket, 5, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_CONTROL);
-    bytes = say(records, DATA, ticket, 5, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
+    size_t bytes = seal_record(records, HANDSHAKE, ticket, 5, record);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_CONTROL);
+    bytes = seal_record(records, DATA, ticket, 5, record);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_FAILED);
     records_close(records);
     records = open_echo(true);
     for (unsigned i = 0; i <= RECORD_IDLE_MAX; i++) {
-        bytes = say(records, HANDSHAKE, ticket, 7, record);
-        assert_int_equal(records_unseal(records, record, bytes, heard, &data), i < RECORD_IDLE_MAX ? RECORD_CONTROL : RECORD_FAILED);
+        bytes = seal_record(records, HANDSHAKE, ticket, 7, record);
+        assert_int_equal(records_unseal(records, record, bytes, received, &data), i < RECORD_IDLE_MAX ? RECORD_CONTROL : RECORD_FAILED);
     }
     records_close(records);
 }
@@ -153,29 +153,29 @@ static void corruption_is_detected(void **state)
 {
     (void)state;
     static const uint8_t none[64] = {0};
-    uint8_t said[] = "all or nothing", record[64], heard[64];
+    uint8_t plaintext[] = "all or nothing", record[64], received[64];
     size_t data;
-    for (size_t bit = 0; bit < 8 * (TLS_HEADER_BYTES + sizeof said + 1 + KEYS_TAG_BYTES); bit++) {
+    for (size_t bit = 0; bit < 8 * (TLS_HEADER_BYTES + sizeof plaintext + 1 + KEYS_TAG_BYTES); bit++) {
         struct record_layer *records = open_echo(false);
-        size_t bytes = records_seal(records, said, sizeof said, record);
+        size_t bytes = records_seal(records, plaintext, sizeof plaintext, record);
         record[bit / 8] ^= (uint8_t)(1 << bit % 8);
-        memset(heard, 0, sizeof heard);
-        assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
+        memset(received, 0, sizeof received);
+        assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_FAILED);
         assert_int_equal(data, 0);
-        assert_memory_equal(heard, none, sizeof none);
+        assert_memory_equal(received, none, sizeof none);
         records_close(records);
     }
     struct record_layer *records = open_echo(false);
-    size_t bytes = records_seal(records, said, sizeof said, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_DATA);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
+    size_t bytes = records_seal(records, plaintext, sizeof plaintext, record);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_DATA);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_BAD_RECORD_MAC);
     records_close(records);
     for (uint8_t length = 0; length <= KEYS_TAG_BYTES; length++) {
         records = open_echo(false);
         const uint8_t tiny[TLS_HEADER_BYTES + KEYS_TAG_BYTES] = {DATA, 3, 3, 0, length};
         assert_int_equal(records_peek_length(tiny, sizeof tiny), TLS_HEADER_BYTES + length);
-        assert_int_equal(records_unseal(records, tiny, TLS_HEADER_BYTES + length, heard, &data), RECORD_FAILED);
+        assert_int_equal(records_unseal(records, tiny, TLS_HEADER_BYTES + length, received, &data), RECORD_FAILED);
         records_close(records);
     }
 }
@@ -183,26 +183,26 @@ static void corruption_is_detected(void **state)
 static void record_length_is_limited(void **state)
 {
     (void)state;
-    uint8_t *said = calloc(1, ROOM), *record = malloc(ROOM), *heard = malloc(ROOM);
+    uint8_t *plaintext = calloc(1, BUFFER_BYTES), *record = malloc(BUFFER_BYTES), *received = malloc(BUFFER_BYTES);
     size_t data;
-    const uint8_t none[] = {DATA, 3, 3, 0x41, 1}, most[] = {DATA, 3, 3, 0x41, 0};
+    const uint8_t none[] = {DATA, 3, 3, 0x41, 1}, longest[] = {DATA, 3, 3, 0x41, 0};
     struct record_layer *records = open_echo(false);
-    assert_int_equal(records_peek_length(most, 4), 0);
-    assert_int_equal(records_peek_length(most, 5), 0);
+    assert_int_equal(records_peek_length(longest, 4), 0);
+    assert_int_equal(records_peek_length(longest, 5), 0);
     assert_int_equal(records_peek_length(none, 5), 5 + RECORD_SEALED_BYTES + 1); /* rejected without waiting for the body */
-    assert_int_equal(records_unseal(records, none, 5 + RECORD_SEALED_BYTES + 1, heard, &data), RECORD_FAILED);
+    assert_int_equal(records_unseal(records, none, 5 + RECORD_SEALED_BYTES + 1, received, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_RECORD_OVERFLOW);
-    said[RECORD_BYTES] = 1;
-    size_t bytes = say(records, DATA, said, RECORD_BYTES, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_DATA);
+    plaintext[RECORD_BYTES] = 1;
+    size_t bytes = seal_record(records, DATA, plaintext, RECORD_BYTES, record);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_DATA);
     assert_int_equal(data, RECORD_BYTES);
-    bytes = say(records, DATA, said, RECORD_BYTES + 1, record);
-    assert_int_equal(records_unseal(records, record, bytes, heard, &data), RECORD_FAILED);
+    bytes = seal_record(records, DATA, plaintext, RECORD_BYTES + 1, record);
+    assert_int_equal(records_unseal(records, record, bytes, received, &data), RECORD_FAILED);
     assert_int_equal(records->alert, SSL_AD_RECORD_OVERFLOW);
     records_close(records);
-    free(said);
+    free(plaintext);
     free(record);
-    free(heard);
+    free(received);
 }
 
 /* ---- OpenSSL as the peer ---- */
@@ -210,16 +210,16 @@ static void record_length_is_limited(void **state)
 static struct traffic_secrets seen;
 static uint8_t fragment; /* the TLSEXT_max_fragment_length_* value that the peer requests as a client */
 
-static void see_keys(const SSL *session, const char *text)
+static void on_keylog_line(const SSL *session, const char *text)
 {
     (void)session;
     keys_parse_keylog_line(&seen, text);
 }
 
-static SSL *make_side(bool accepting, const char *suite)
+static SSL *create_session(bool accepting, const char *suite)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_method());
-    SSL_CTX_set_keylog_callback(context, see_keys);
+    SSL_CTX_set_keylog_callback(context, on_keylog_line);
     assert_int_equal(SSL_CTX_set_ciphersuites(context, suite), 1);
     assert_int_equal(SSL_CTX_use_certificate_file(context, files.cert, SSL_FILETYPE_PEM), 1);
     assert_int_equal(SSL_CTX_use_PrivateKey_file(context, files.key, SSL_FILETYPE_PEM), 1);
@@ -232,26 +232,26 @@ static SSL *make_side(bool accepting, const char *suite)
     return session;
 }
 
-/** Returns the peer's session. The peer writes to an output buffer that it does not read itself. */
-static SSL *meet(struct record_layer **records, bool accepting, const char *suite)
+/** Performs a handshake, sets up *records for our side, and returns the peer's session. The peer writes to an output buffer that it does not read itself. */
+static SSL *run_handshake(struct record_layer **records, bool accepting, const char *suite)
 {
-    SSL *own = make_side(accepting, suite), *other = make_side(!accepting, suite);
+    SSL *ours = create_session(accepting, suite), *other = create_session(!accepting, suite);
     BIO *there = BIO_new(BIO_s_mem()), *back = BIO_new(BIO_s_mem());
     BIO_up_ref(there);
     BIO_up_ref(back);
-    SSL_set_bio(own, back, there);
+    SSL_set_bio(ours, back, there);
     SSL_set_bio(other, there, back);
-    SSL_set_num_tickets(own, 0);
+    SSL_set_num_tickets(ours, 0);
     assert_int_equal(SSL_set_tlsext_max_fragment_length(other, fragment), 1);
     for (int done = 0; done < 2;)
-        done = (SSL_do_handshake(own) == 1) + (SSL_do_handshake(other) == 1);
-    *records = records_open(own, &seen, accepting);
-    SSL_free(own);
+        done = (SSL_do_handshake(ours) == 1) + (SSL_do_handshake(other) == 1);
+    *records = records_open(ours, &seen, accepting);
+    SSL_free(ours);
     return other;
 }
 
 /** Receives all that the peer has sent. Returns the number of data bytes. */
-static size_t hear(struct record_layer *records, SSL *other, uint8_t *heard)
+static size_t receive_from_peer(struct record_layer *records, SSL *other, uint8_t *received)
 {
     char *at;
     size_t left = (size_t)BIO_get_mem_data(SSL_get_wbio(other), &at), got = 0, data, bytes;
@@ -259,7 +259,7 @@ static size_t hear(struct record_layer *records, SSL *other, uint8_t *heard)
     memcpy(copy, at, left);
     (void)BIO_reset(SSL_get_wbio(other));
     for (; (bytes = records_peek_length(record, left)) > 0; record += bytes, left -= bytes) {
-        assert_in_range(records_unseal(records, record, bytes, heard + got, &data), RECORD_DATA, RECORD_CONTROL);
+        assert_in_range(records_unseal(records, record, bytes, received + got, &data), RECORD_DATA, RECORD_CONTROL);
         got += data;
     }
     assert_int_equal(left, 0);
@@ -267,21 +267,21 @@ static size_t hear(struct record_layer *records, SSL *other, uint8_t *heard)
     return got;
 }
 
-static void tell(struct record_layer *records, SSL *other, const uint8_t *said, size_t bytes, uint8_t *record)
+static void send_to_peer(struct record_layer *records, SSL *other, const uint8_t *plaintext, size_t bytes, uint8_t *record)
 {
     size_t renewed = records_need_key_update(records) ? records_update_key(records, record) : 0;
-    size_t sealed = records_seal(records, said, bytes, record + renewed);
+    size_t sealed = records_seal(records, plaintext, bytes, record + renewed);
     assert_in_range(sealed, bytes + 1, bytes + RECORD_OVERHEAD_BYTES - renewed);
     assert_int_equal(BIO_write(SSL_get_rbio(other), record, (int)(renewed + sealed)), renewed + sealed);
 }
 
-static void talk(bool accepting, const char *suite)
+static void exchange_with_openssl(bool accepting, const char *suite)
 {
     struct record_layer *records;
-    uint8_t *said = malloc(ROOM), *record = malloc(ROOM), *heard = malloc(4 * ROOM);
-    SSL *other = meet(&records, accepting, suite);
-    for (size_t i = 0; i < ROOM; i++)
-        said[i] = (uint8_t)(i * 2654435761u >> 11);
+    uint8_t *plaintext = malloc(BUFFER_BYTES), *record = malloc(BUFFER_BYTES), *received = malloc(4 * BUFFER_BYTES);
+    SSL *other = run_handshake(&records, accepting, suite);
+    for (size_t i = 0; i < BUFFER_BYTES; i++)
+        plaintext[i] = (uint8_t)(i * 2654435761u >> 11);
     assert_non_null(records);
     records->key_max = 3;
     for (size_t i = 0; i < 60; i++) {
@@ -289,24 +289,24 @@ static void talk(bool accepting, const char *suite)
         SSL_set_block_padding(other, i % 2 ? 512 : 0);
         if (i % 16 == 15)
             assert_int_equal(SSL_key_update(other, i % 32 == 15 ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED), 1);
-        tell(records, other, said, bytes, record);
-        assert_int_equal(SSL_read(other, heard, (int)ROOM), bytes);
-        assert_memory_equal(heard, said, bytes);
-        assert_int_equal(SSL_write(other, said, (int)bytes), bytes);
-        assert_int_equal(hear(records, other, heard), bytes);
-        assert_memory_equal(heard, said, bytes);
+        send_to_peer(records, other, plaintext, bytes, record);
+        assert_int_equal(SSL_read(other, received, (int)BUFFER_BYTES), bytes);
+        assert_memory_equal(received, plaintext, bytes);
+        assert_int_equal(SSL_write(other, plaintext, (int)bytes), bytes);
+        assert_int_equal(receive_from_peer(records, other, received), bytes);
+        assert_memory_equal(received, plaintext, bytes);
         assert_in_range(records->in.records, 0, 6); /* a key update was requested */
         assert_in_range(records->out.records, 1, 3);
     }
     size_t sealed = records_seal_alert(records, SSL_AD_CLOSE_NOTIFY, record);
     assert_int_equal(BIO_write(SSL_get_rbio(other), record, (int)sealed), sealed);
-    assert_int_equal(SSL_read(other, heard, 1), 0);
+    assert_int_equal(SSL_read(other, received, 1), 0);
     assert_int_equal(SSL_get_error(other, 0), SSL_ERROR_ZERO_RETURN);
     records_close(records);
     SSL_free(other);
-    free(said);
+    free(plaintext);
     free(record);
-    free(heard);
+    free(received);
 }
 
 static void interoperates_with_openssl(void **state)
@@ -314,9 +314,9 @@ static void interoperates_with_openssl(void **state)
     (void)state;
     struct record_layer *records;
     for (int accepting = 0; accepting < 2; accepting++) {
-        talk(accepting, "TLS_AES_128_GCM_SHA256");
-        talk(accepting, "TLS_AES_256_GCM_SHA384");
-        SSL_free(meet(&records, accepting, "TLS_CHACHA20_POLY1305_SHA256"));
+        exchange_with_openssl(accepting, "TLS_AES_128_GCM_SHA256");
+        exchange_with_openssl(accepting, "TLS_AES_256_GCM_SHA384");
+        SSL_free(run_handshake(&records, accepting, "TLS_CHACHA20_POLY1305_SHA256"));
         assert_null(records);
     }
 }
@@ -327,7 +327,7 @@ static void short_records_are_left_to_openssl(void **state)
     (void)state;
     struct record_layer *records;
     fragment = TLSEXT_max_fragment_length_512;
-    SSL_free(meet(&records, true, "TLS_AES_128_GCM_SHA256"));
+    SSL_free(run_handshake(&records, true, "TLS_AES_128_GCM_SHA256"));
     fragment = TLSEXT_max_fragment_length_DISABLED;
     assert_null(records);
 }
@@ -336,9 +336,9 @@ static int set_up(void **state)
 {
     (void)state;
     struct authority *authority = authority_create();
-    if (!mkdtemp(folder))
+    if (!mkdtemp(directory))
         return -1;
-    authority_issue(authority, folder, "node-0", "mcomp://main/node/0", NULL, &files);
+    authority_issue(authority, directory, "node-0", "mcomp://main/node/0", NULL, &files);
     authority_free(authority);
     return 0;
 }
@@ -347,7 +347,7 @@ static int tear_down(void **state)
 {
     (void)state;
     char command[64];
-    snprintf(command, sizeof command, "rm -r %s", folder);
+    snprintf(command, sizeof command, "rm -r %s", directory);
     return system(command);
 }
 

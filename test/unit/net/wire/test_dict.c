@@ -15,10 +15,10 @@ static const size_t sizes[] = {1, 100, 127, 128, 1024, 4000};
 #define SIZES (sizeof sizes / sizeof *sizes)
 
 static uint8_t data[4000];
-static bool was_short; /* true if wire_decode_key_request() recognized the layout of the last request */
+static bool used_fast_path; /* true if wire_decode_key_request() recognized the layout of the last request */
 static const struct lane_id lane = {.session = 300, .lane = 2, .generation = 5, .sequence = 1u << 20};
 
-/** Encodes the request in a frame. */
+/** Decodes a request frame with the generated code, and checks that the hand-written decoder agrees. */
 static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
 {
     size_t header;
@@ -30,14 +30,14 @@ static Mcomp__V1__Request *unpack(const uint8_t *frame, const uint8_t *end)
     wire_compare_request(frame + header, body, &arena);
     arena_close(&arena);
     struct wire_key_request key;
-    was_short = wire_decode_key_request(frame + header, end, &key);
+    used_fast_path = wire_decode_key_request(frame + header, end, &key);
     Mcomp__V1__Request *request = mcomp__v1__request__unpack(NULL, body, frame + header);
     assert_non_null(request);
     assert_int_equal(protobuf_c_message_get_packed_size(&request->base), body); /* the request has the usual layout and no unknown fields */
     return request;
 }
 
-static Mcomp__V1__Request *send_waiting(const struct wire_step *step, uint32_t wait_ms)
+static Mcomp__V1__Request *encode_waiting_step(const struct wire_step *step, uint32_t wait_ms)
 {
     uint8_t frame[FRAME_BYTES], message[FRAME_BYTES];
     assert_true(wire_step_max_bytes(step) <= sizeof message);
@@ -54,9 +54,9 @@ static Mcomp__V1__Request *send_waiting(const struct wire_step *step, uint32_t w
     return request;
 }
 
-static Mcomp__V1__Request *send_step(const struct wire_step *step)
+static Mcomp__V1__Request *encode_step(const struct wire_step *step)
 {
-    return send_waiting(step, 0);
+    return encode_waiting_step(step, 0);
 }
 
 static void assert_bytes(const ProtobufCBinaryData *found, const uint8_t *expected, size_t bytes)
@@ -70,7 +70,7 @@ static struct wire_step step_of(enum wire_step_kind kind, size_t key_bytes)
     return (struct wire_step){.kind = kind, .part = {(UINT64_C(1) << 56) - 1, 1 << 20, UINT64_MAX}, .key = data, .key_bytes = key_bytes};
 }
 
-static void puts_of_each_size(void **state)
+static void puts_of_any_size_match(void **state)
 {
     (void)state;
     for (size_t i = 0; i < SIZES; i++) {
@@ -80,48 +80,48 @@ static void puts_of_each_size(void **state)
             step.if_present = i % 2;
             step.want_before = j % 2;
             step.expire_ms = j;
-            Mcomp__V1__Request *request = send_step(&step);
+            Mcomp__V1__Request *request = encode_step(&step);
             const Mcomp__V1__DictPut *put = request->execute_steps->items->steps[0]->dict_put;
             assert_bytes(&put->key, data, step.key_bytes);
             assert_bytes(&put->value->text, data, sizes[j]);
             assert_int_equal(put->value->value_case, MCOMP__V1__VALUE__VALUE_TEXT);
             assert_true(put->expire_ms == j && (put->want_before != 0) == (j % 2 != 0));
             assert_true((put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT) == (i % 2 != 0));
-            assert_true(was_short == (i % 2 == 0 && j % 2 == 0));
+            assert_true(used_fast_path == (i % 2 == 0 && j % 2 == 0));
             mcomp__v1__request__free_unpacked(request, NULL);
         }
     }
 }
 
 /** The wait field follows the step, and may lengthen the preceding length prefixes. */
-static void steps_that_wait(void **state)
+static void waiting_steps_match(void **state)
 {
     (void)state;
     for (size_t bytes = 1; bytes < 200; bytes++) {
         struct wire_step step = step_of(WIRE_STEP_REMOVE, bytes);
         step.part.address = UINT64_MAX - 1;
-        Mcomp__V1__Request *request = send_waiting(&step, 60000);
+        Mcomp__V1__Request *request = encode_waiting_step(&step, 60000);
         assert_bytes(&request->execute_steps->items->steps[0]->dict_remove->key, data, bytes);
         mcomp__v1__request__free_unpacked(request, NULL);
     }
 }
 
-static void other_steps(void **state)
+static void other_steps_match(void **state)
 {
     (void)state;
     static const int64_t integers[] = {0, -1, 63, INT64_MIN, INT64_MAX};
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
         struct wire_step step = step_of(WIRE_STEP_ADD, 3);
         step.value = (struct wire_value){.type = WIRE_VALUE_INTEGER, .integer = integers[i]};
-        Mcomp__V1__Request *request = send_step(&step);
+        Mcomp__V1__Request *request = encode_step(&step);
         const Mcomp__V1__DictAdd *add = request->execute_steps->items->steps[0]->dict_add;
         assert_true(add->delta_case == MCOMP__V1__DICT_ADD__DELTA_INTEGER && add->integer == integers[i]);
-        assert_true(was_short || integers[i] == INT64_MIN || integers[i] == INT64_MAX); /* up to eight bytes */
+        assert_true(used_fast_path || integers[i] == INT64_MIN || integers[i] == INT64_MAX); /* the fast path handles varints of up to eight bytes */
         mcomp__v1__request__free_unpacked(request, NULL);
     }
     struct wire_step step = step_of(WIRE_STEP_ADD, 3);
     step.value = (struct wire_value){.type = WIRE_VALUE_REAL, .real = -0.5};
-    Mcomp__V1__Request *request = send_step(&step);
+    Mcomp__V1__Request *request = encode_step(&step);
     const Mcomp__V1__DictAdd *add = request->execute_steps->items->steps[0]->dict_add;
     assert_true(add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL && add->real == step.value.real);
     mcomp__v1__request__free_unpacked(request, NULL);
@@ -130,41 +130,41 @@ static void other_steps(void **state)
     step.count = 1;
     step.limit = 300;
     step.period_ms = 60000;
-    request = send_step(&step);
+    request = encode_step(&step);
     const Mcomp__V1__DictAllow *allow = request->execute_steps->items->steps[0]->dict_allow;
     assert_true(allow->count == 1 && allow->limit == 300 && allow->period_ms == 60000);
     mcomp__v1__request__free_unpacked(request, NULL);
 
     step = step_of(WIRE_STEP_RENEW, 3);
     step.expire_ms = 5000;
-    request = send_step(&step);
+    request = encode_step(&step);
     assert_int_equal(request->execute_steps->items->steps[0]->dict_renew->expire_ms, 5000);
     mcomp__v1__request__free_unpacked(request, NULL);
 
     step = step_of(WIRE_STEP_REMOVE, 3);
     step.want_before = true;
-    request = send_step(&step);
+    request = encode_step(&step);
     assert_true(request->execute_steps->items->steps[0]->dict_remove->want_before);
     mcomp__v1__request__free_unpacked(request, NULL);
 }
 
-static void appends_of_each_size(void **state)
+static void appends_of_any_size_match(void **state)
 {
     (void)state;
     for (size_t i = 0; i < SIZES; i++) {
         struct wire_step step = step_of(WIRE_STEP_APPEND, 0);
         step.value = (struct wire_value){.type = WIRE_VALUE_JSON, .data = data, .bytes = sizes[i]};
-        Mcomp__V1__Request *request = send_step(&step);
+        Mcomp__V1__Request *request = encode_step(&step);
         const Mcomp__V1__Value *value = request->execute_steps->items->steps[0]->log_append->value;
         assert_int_equal(value->value_case, MCOMP__V1__VALUE__VALUE_JSON);
         assert_bytes(&value->json, data, sizes[i]);
-        assert_true(was_short);
+        assert_true(used_fast_path);
         mcomp__v1__request__free_unpacked(request, NULL);
     }
     struct wire_step step = step_of(WIRE_STEP_APPEND, 0);
     step.value = (struct wire_value){.type = WIRE_VALUE_INTEGER, .integer = -7};
-    Mcomp__V1__Request *request = send_step(&step);
-    assert_true(request->execute_steps->items->steps[0]->log_append->value->integer == -7 && was_short);
+    Mcomp__V1__Request *request = encode_step(&step);
+    assert_true(request->execute_steps->items->steps[0]->log_append->value->integer == -7 && used_fast_path);
     mcomp__v1__request__free_unpacked(request, NULL);
 }
 
@@ -186,7 +186,7 @@ static void append_responses_match(void **state)
     }
 }
 
-static void gets_of_each_size(void **state)
+static void gets_of_any_size_match(void **state)
 {
     (void)state;
     const struct wire_part part = {1 << 16, 1 << 20, 99};
@@ -197,13 +197,13 @@ static void gets_of_each_size(void **state)
         assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_DICT_GET);
         assert_bytes(&request->dict_get->key, data, sizes[i]);
         assert_int_equal(request->dict_get->part->id, 99);
-        assert_true(was_short);
+        assert_true(used_fast_path);
         mcomp__v1__request__free_unpacked(request, NULL);
     }
 }
 
-/** Decode a response both ways, and compare them. */
-static void pass(Mcomp__V1__Response *full, struct wire_response *response, struct arena *arena)
+/** Encodes and decodes a response with both the hand-written and the generated code, and compares the results. */
+static void check_response(Mcomp__V1__Response *full, struct wire_response *response, struct arena *arena)
 {
     static uint8_t body[FRAME_BYTES + WIRE_SHORT_REQUEST_BYTES], frame[FRAME_BYTES + WIRE_HEADER_BYTES];
     full->id = 7;
@@ -251,7 +251,7 @@ static void step_responses_match(void **state)
             assert_int_equal(found[0], bytes);
             assert_memory_equal(found + 1, wanted, bytes);
             uint8_t record[WIRE_KEY_RECORD_BYTES], usual[128], quick[128];
-            static const uint8_t id[16] = {8, 7}; /* the field */
+            static const uint8_t id[16] = {8, 7}; /* the encoded request id field */
             wire_put_key_record(record, result.found, result.version, (enum wire_value_type)value.value_case, k > 0 ? (const uint8_t *)&value.integer : NULL);
             assert_memory_equal(record, found, 1 + bytes);
             for (size_t at = 1 + bytes; at < sizeof record; at++)
@@ -263,7 +263,7 @@ static void step_responses_match(void **state)
     }
 }
 
-static void results(void **state)
+static void results_match(void **state)
 {
     (void)state;
     struct arena arena;
@@ -276,7 +276,7 @@ static void results(void **state)
     arena_init(&arena);
     full.result_case = MCOMP__V1__RESPONSE__RESULT_DICT_GET;
     full.dict_get = &got;
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     assert_int_equal(response.result, WIRE_OP_DICT_GET);
     assert_true(wire_decode_dict_get_result(response.data, response.data_bytes, &answer) && !answer.found);
     got.entry = &entry;
@@ -284,19 +284,19 @@ static void results(void **state)
     entry.version = UINT64_MAX;
     value.value_case = MCOMP__V1__VALUE__VALUE_JSON;
     value.json = (ProtobufCBinaryData){4000, data};
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     assert_true(wire_decode_dict_get_result(response.data, response.data_bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_JSON && answer.value.bytes == 4000 && memcmp(answer.value.data, data, 4000) == 0);
     assert_false(wire_decode_dict_get_result(response.data, response.data_bytes - 1, &answer));
     value.value_case = MCOMP__V1__VALUE__VALUE_REAL;
     value.real = -1.5;
     entry.left_ms = 300;
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     for (int64_t integer = -1000; integer < 1000; integer += 62) {
         value.value_case = MCOMP__V1__VALUE__VALUE_INTEGER;
         value.integer = integer;
         entry.version = (uint64_t)(integer + 2000);
-        pass(&full, &response, &arena);
+        check_response(&full, &response, &arena);
     }
 
     Mcomp__V1__TransactionResult result = MCOMP__V1__TRANSACTION_RESULT__INIT;
@@ -307,7 +307,7 @@ static void results(void **state)
     result.outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_COMMITTED;
     result.n_steps = 1;
     result.steps = &steps;
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     assert_true(response.txn->step.data && response.txn->step.bytes == 0);
     value.value_case = MCOMP__V1__VALUE__VALUE_INTEGER;
     value.integer = INT64_MIN;
@@ -315,13 +315,13 @@ static void results(void **state)
     step.sum = &value;
     step.allowance = &allowance;
     allowance = (Mcomp__V1__Allowance){.base = allowance.base, .allowed = true, .left = 300, .retry_after_ms = 70000};
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     assert_true(wire_decode_step_result(response.txn->step.data, response.txn->step.bytes, &answer) && answer.found);
     assert_true(answer.value.type == WIRE_VALUE_INTEGER && answer.value.integer == INT64_MIN);
     assert_true(answer.allowed && answer.remaining == 300 && answer.retry_after_ms == 70000);
     result = (Mcomp__V1__TransactionResult){.base = result.base, .outcome = MCOMP__V1__TRANSACTION_RESULT__OUTCOME__OUTCOME_ABORTED, .reason = 2,
                                             .refusal = MCOMP__V1__REFUSAL__REFUSAL_FULL};
-    pass(&full, &response, &arena);
+    check_response(&full, &response, &arena);
     assert_true(!response.txn->step.data && response.txn->refusal == MCOMP__V1__REFUSAL__REFUSAL_FULL);
     arena_close(&arena);
 }
@@ -337,12 +337,12 @@ static int setup(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(puts_of_each_size),
-        cmocka_unit_test(steps_that_wait), cmocka_unit_test(other_steps),
-        cmocka_unit_test(appends_of_each_size), cmocka_unit_test(append_responses_match),
-        cmocka_unit_test(gets_of_each_size),
+        cmocka_unit_test(puts_of_any_size_match),
+        cmocka_unit_test(waiting_steps_match), cmocka_unit_test(other_steps_match),
+        cmocka_unit_test(appends_of_any_size_match), cmocka_unit_test(append_responses_match),
+        cmocka_unit_test(gets_of_any_size_match),
         cmocka_unit_test(step_responses_match),
-        cmocka_unit_test(results),
+        cmocka_unit_test(results_match),
     };
     return cmocka_run_group_tests_name("wire dict", tests, setup, NULL);
 }

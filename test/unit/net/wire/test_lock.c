@@ -20,7 +20,7 @@ static struct arena arena;
 static uint8_t owner[16] = "0123456789abcde";
 
 /** Decodes the request intact, truncated at every length, and with a byte changed. Returns the decoded request. */
-static struct wire_request read_alike(const Mcomp__V1__Request *message, uint8_t *frame)
+static struct wire_request check_decoding(const Mcomp__V1__Request *message, uint8_t *frame)
 {
     size_t header;
     uint64_t bytes;
@@ -56,7 +56,7 @@ static void take_requests_are_decoded(void **state)
         take.shared = i % 2;
         take.wait_ms = take.lease_ms = (uint32_t)edges[i];
         take.name = i % 3 ? (char *)"worker 7" : (char *)"";
-        struct wire_request request = read_alike(&message, frame);
+        struct wire_request request = check_decoding(&message, frame);
         assert_int_equal(request.op, WIRE_OP_TAKE);
         assert_int_equal(request.address, edges[i]);
         assert_string_equal(request.full->take->name, take.name);
@@ -78,7 +78,7 @@ static void release_requests_are_decoded(void **state)
         release.address = release.memory = edges[i];
         release.owner = (ProtobufCBinaryData){sizeof owner, owner};
         release.ticket = release.value = edges[EDGES - 1 - i];
-        struct wire_request request = read_alike(&message, frame);
+        struct wire_request request = check_decoding(&message, frame);
         assert_int_equal(request.op, WIRE_OP_RELEASE);
         assert_in_range(request.full->release->owner.data, frame, frame + FRAME_BYTES);
         arena_reset(&arena);

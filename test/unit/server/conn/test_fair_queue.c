@@ -22,7 +22,7 @@ static void lines_are_served_round_robin(void **state)
     assert_ptr_equal(fair_queue_pop(&queue), &many[0]);
     assert_ptr_equal(fair_queue_pop(&queue), &few[0]);
     assert_ptr_equal(fair_queue_pop(&queue), &many[1]);
-    fair_queue_push(&queue, &light, &few[1]); /* its line had become empty */
+    fair_queue_push(&queue, &light, &few[1]); /* this client's queue had become empty */
     assert_ptr_equal(fair_queue_pop(&queue), &many[2]);
     assert_ptr_equal(fair_queue_pop(&queue), &few[1]);
     assert_ptr_equal(fair_queue_pop(&queue), &many[3]);

@@ -23,7 +23,7 @@
 #define SEEDS 30000u
 #define NODES 4u
 #define FILES 3u
-#define FAULTS 6u        /* maximum per run */
+#define FAULTS 6u        /* maximum number of faults per run */
 #define STEPS 400u       /* steps with faults */
 #define QUIET_STEPS 3000u /* steps without faults */
 #define LIVE 1u          /* version of the data that was served before any loss */
@@ -31,11 +31,11 @@
 #define FIRST_ROUND 10u  /* versions from here on are snapshot rounds */
 
 /** State of a node's recovery thread. */
-struct driver {
+struct recovery_thread {
     enum { POLLING, FINDING, BEGINNING, CHECKING, STORING, COMPLETING, SERVING } phase;
     bool is_partial;     /* other nodes are serving: restore just those in `only`, provided that the rest are unchanged */
     bool only[NODES];
-    uint32_t at; /* the node being processed */
+    uint32_t at; /* index of the node being processed */
     uint64_t id;
     uint32_t version;
     struct decide_node seen[NODES];
@@ -53,7 +53,7 @@ struct node {
     uint32_t client;           /* node whose thread owns the session, or NODES if it has disconnected */
     uint32_t rounds[FILES];    /* snapshots on the node's disk; 0 is an empty slot */
     bool damaged[FILES], found_damaged[FILES];
-    struct driver driver;
+    struct recovery_thread driver;
 };
 
 struct grid {
@@ -86,7 +86,7 @@ static void disconnect_client(struct grid *grid, uint32_t client)
 static void restart_driver(struct grid *grid, uint32_t node)
 {
     disconnect_client(grid, node);
-    grid->nodes[node].driver = (struct driver){0};
+    grid->nodes[node].driver = (struct recovery_thread){0};
 }
 
 static bool begin_restore(struct node *node, uint64_t id, uint32_t client)
@@ -164,13 +164,13 @@ static void request_partial_restore(struct grid *grid, const struct decide_node 
     struct node *node = &grid->nodes[holder];
     if (!node->up || node->driver.phase != POLLING || newest_snapshot(node, &problem) != seen[holder].snapshot_round)
         return;
-    node->driver = (struct driver){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].snapshot_round};
+    node->driver = (struct recovery_thread){.phase = FINDING, .is_partial = true, .id = ++grid->ids, .version = seen[holder].snapshot_round};
     TRACE(grid, "node %u: to bring %u, as restore %u\n", holder, node->driver.version, (unsigned)node->driver.id);
 }
 
 static void poll_next_node(struct grid *grid, uint32_t self)
 {
-    struct driver *driver = &grid->nodes[self].driver;
+    struct recovery_thread *driver = &grid->nodes[self].driver;
     const struct node *node = &grid->nodes[driver->at];
     bool problem = false;
     driver->seen[driver->at] = (struct decide_node){.answered = node->up,
@@ -185,14 +185,14 @@ static void poll_next_node(struct grid *grid, uint32_t self)
         return;
     struct decision decision = decide(driver->seen, grid->count, self);
     uint64_t id = driver->seen[self].restore_id;
-    struct driver before = *driver;
-    *driver = (struct driver){0};
+    struct recovery_thread before = *driver;
+    *driver = (struct recovery_thread){0};
     if (decision.step == DECIDE_ASK_OPERATOR)
         request_partial_restore(grid, before.seen);
     if (decision.step == DECIDE_FINISH)
-        *driver = (struct driver){.phase = SERVING, .id = id};
+        *driver = (struct recovery_thread){.phase = SERVING, .id = id};
     if (decision.step == DECIDE_RESTORE || decision.step == DECIDE_START_EMPTY)
-        *driver = (struct driver){
+        *driver = (struct recovery_thread){
             .phase = BEGINNING, .id = ++grid->ids, .version = decision.step == DECIDE_START_EMPTY ? ZEROS : newest_snapshot(&grid->nodes[self], &problem)};
     if (driver->phase != POLLING)
         TRACE(grid, "node %u: step %d, restore %u of moment %u\n", self, (int)decision.step, (unsigned)driver->id, driver->version);
@@ -221,7 +221,7 @@ static bool is_unchanged(const struct node *node, uint32_t version)
 /** Performs the current restore phase on the current node. Returns false if it fails. */
 static bool run_restore_step(struct grid *grid, uint32_t self)
 {
-    struct driver *driver = &grid->nodes[self].driver;
+    struct recovery_thread *driver = &grid->nodes[self].driver;
     struct node *node = &grid->nodes[driver->at];
     bool ok = true;
     if (driver->phase == FINDING) {
@@ -253,7 +253,7 @@ static bool run_restore_step(struct grid *grid, uint32_t self)
 
 static void step_driver(struct grid *grid, uint32_t self)
 {
-    struct driver *driver = &grid->nodes[self].driver;
+    struct recovery_thread *driver = &grid->nodes[self].driver;
     if (driver->phase == POLLING) {
         poll_next_node(grid, self);
         return;

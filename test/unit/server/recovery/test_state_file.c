@@ -56,20 +56,20 @@ static size_t read_file(const char *path, char *text, size_t capacity)
 static void state_file_round_trips(void **state)
 {
     char directory[128];
-    struct state_file note;
+    struct state_file contents;
     struct err err;
     snprintf(directory, sizeof directory, "%s/a/b", (char *)*state); /* neither directory exists yet */
-    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "demo", 3, &contents, &err), STATE_FILE_NONE);
     assert_int_equal(state_file_write(directory, "demo", 3, &written, &err), MCOMP_OK);
-    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_VALID);
-    assert_memory_equal(&note, &written, sizeof note);
-    assert_int_equal(state_file_read(directory, "demo", 2, &note, &err), STATE_FILE_NONE);
-    assert_int_equal(state_file_read(directory, "other", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "demo", 3, &contents, &err), STATE_FILE_VALID);
+    assert_memory_equal(&contents, &written, sizeof contents);
+    assert_int_equal(state_file_read(directory, "demo", 2, &contents, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "other", 3, &contents, &err), STATE_FILE_NONE);
     assert_int_equal(state_file_write(directory, "demo", 3, &(struct state_file){.segment_id = 1}, &err), MCOMP_OK);
-    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_VALID);
-    assert_true(note.segment_id == 1 && note.start[0].file == 0);
+    assert_int_equal(state_file_read(directory, "demo", 3, &contents, &err), STATE_FILE_VALID);
+    assert_true(contents.segment_id == 1 && contents.start[0].file == 0);
     assert_int_equal(state_file_remove(directory, "demo", 3, &err), MCOMP_OK);
-    assert_int_equal(state_file_read(directory, "demo", 3, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "demo", 3, &contents, &err), STATE_FILE_NONE);
     assert_int_equal(state_file_remove(directory, "demo", 3, &err), MCOMP_OK);
 }
 
@@ -77,31 +77,31 @@ static void state_file_round_trips(void **state)
 static void damage_is_detected(void **state)
 {
     char path[STATE_PATH_BYTES], text[512];
-    struct state_file note;
+    struct state_file contents;
     struct err err;
     assert_int_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
     size_t bytes = read_file(state_file_path(path, *state, "demo", 0), text, sizeof text);
     for (size_t i = 0; i < bytes; i++) {
         text[i] ^= 1;
         write_file(path, text, bytes);
-        assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
-        assert_true(note.segment_id == 0 && note.start[0].file == 0);
+        assert_int_equal(state_file_read(*state, "demo", 0, &contents, &err), STATE_FILE_DAMAGED);
+        assert_true(contents.segment_id == 0 && contents.start[0].file == 0);
         text[i] ^= 1;
         write_file(path, text, i);
-        assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
+        assert_int_equal(state_file_read(*state, "demo", 0, &contents, &err), STATE_FILE_DAMAGED);
     }
     write_file(path, text, bytes);
-    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_VALID);
+    assert_int_equal(state_file_read(*state, "demo", 0, &contents, &err), STATE_FILE_VALID);
 }
 
 /* A directory at the file's path counts as a damaged state file, not as a missing one. */
 static void directory_in_place_of_file_is_damage(void **state)
 {
     char path[STATE_PATH_BYTES];
-    struct state_file note;
+    struct state_file contents;
     struct err err;
     assert_int_equal(mkdir(state_file_path(path, *state, "demo", 0), 0700), 0);
-    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_DAMAGED);
+    assert_int_equal(state_file_read(*state, "demo", 0, &contents, &err), STATE_FILE_DAMAGED);
     assert_int_not_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
     assert_non_null(strstr(err.text, path));
 }
@@ -109,11 +109,11 @@ static void directory_in_place_of_file_is_damage(void **state)
 static void file_in_place_of_directory_fails_writes(void **state)
 {
     char directory[128];
-    struct state_file note;
+    struct state_file contents;
     struct err err;
     snprintf(directory, sizeof directory, "%s/file", (char *)*state);
     write_file(directory, "x", 1);
-    assert_int_equal(state_file_read(directory, "demo", 0, &note, &err), STATE_FILE_NONE);
+    assert_int_equal(state_file_read(directory, "demo", 0, &contents, &err), STATE_FILE_NONE);
     assert_int_not_equal(state_file_write(directory, "demo", 0, &written, &err), MCOMP_OK);
     assert_int_equal(state_file_remove(directory, "demo", 0, &err), MCOMP_OK);
 }
@@ -122,14 +122,14 @@ static void file_in_place_of_directory_fails_writes(void **state)
 static void failed_write_keeps_previous_file(void **state)
 {
     char path[STATE_PATH_BYTES], temporary[STATE_PATH_BYTES + 8];
-    struct state_file note;
+    struct state_file contents;
     struct err err;
     assert_int_equal(state_file_write(*state, "demo", 0, &written, &err), MCOMP_OK);
     snprintf(temporary, sizeof temporary, "%s.tmp", state_file_path(path, *state, "demo", 0));
     assert_int_equal(mkdir(temporary, 0700), 0); /* makes writing the temporary file fail */
     assert_int_not_equal(state_file_write(*state, "demo", 0, &(struct state_file){.segment_id = 1}, &err), MCOMP_OK);
-    assert_int_equal(state_file_read(*state, "demo", 0, &note, &err), STATE_FILE_VALID);
-    assert_memory_equal(&note, &written, sizeof note);
+    assert_int_equal(state_file_read(*state, "demo", 0, &contents, &err), STATE_FILE_VALID);
+    assert_memory_equal(&contents, &written, sizeof contents);
 }
 
 int main(void)

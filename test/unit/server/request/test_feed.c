@@ -28,7 +28,7 @@ static void preemption_point(void);
 #define atomic_load(object) atomic_load_explicit(object, memory_order_seq_cst)
 #define atomic_store(object, value) atomic_store_explicit(object, value, memory_order_seq_cst)
 
-#define POINTS_MAX 40u /* more than any feed function passes */
+#define POINTS_MAX 40u /* more preemption points than any feed function passes */
 
 struct env {
     struct receiver partner; /* must be first: callbacks cast it to struct env */
@@ -181,7 +181,7 @@ static void race_request_with_await(struct env *env, uint32_t first, uint32_t se
         assert_true(in_sync_at >= position);
     if (env->wakeups > 0)
         acknowledge_all(env);
-    assert_true(feed_has_confirmed(env->feed, &ticket)); /* otherwise the reply would wait forever */
+    assert_true(feed_has_confirmed(env->feed, &ticket)); /* the request must be confirmed, or the reply would wait forever */
     feed_stop_awaiting(&env->partner);
 }
 

@@ -29,7 +29,7 @@ static pthread_cond_t woken;
 
 /** A request, and whether a worker has run it. Tests declare these static, because some still wait at teardown. */
 struct test_request {
-    struct retained_request kept; /* must be first: run() casts the task to this struct */
+    struct retained_request retained; /* must be first: run() casts the task to this struct */
     bool is_woken;
 };
 
@@ -92,10 +92,10 @@ static int teardown(void **state)
 
 static void enqueue(struct test_request *request, struct wait_condition wait, struct waiting_share *share)
 {
-    request->kept.task.run = run;
-    request->kept.waiter.wait = wait;
-    request->kept.waiter.share = share;
-    waiting_add(&env->waiting, &request->kept);
+    request->retained.task.run = run;
+    request->retained.waiter.wait = wait;
+    request->retained.waiter.share = share;
+    waiting_add(&env->waiting, &request->retained);
 }
 
 /** Returns the number of requests that wait for a line lock or a thaw. count_pages() counts those that wait for a page. */
@@ -202,14 +202,14 @@ static void deadline_or_timeout_wakes_waiter(void **state)
     static struct test_request late, impatient, patient;
     struct wait_condition wait = for_page(PAGE);
     (void)state;
-    late.kept.deadline_ns = clock_mono_ns() + 2000000;
+    late.retained.deadline_ns = clock_mono_ns() + 2000000;
     enqueue(&patient, wait, &env->share);
     enqueue(&late, wait, &env->share);
     wait.until_ns = clock_mono_ns() + 2000000;
     enqueue(&impatient, wait, &env->share);
     expect_woken(&late);
     expect_woken(&impatient);
-    assert_int_equal(late.kept.refusal | impatient.kept.refusal, MCOMP_OK); /* execute() chooses the status */
+    assert_int_equal(late.retained.refusal | impatient.retained.refusal, MCOMP_OK); /* execute() chooses the status */
     assert_false(is_woken(&patient));
 }
 
@@ -266,7 +266,7 @@ static int setup_small(void **state)
 static void enqueue_for_line(struct test_request *request, uint32_t count, struct waiting_share *share)
 {
     for (uint32_t i = 0; i < count; i++) {
-        request[i].kept.bytes = 100;
+        request[i].retained.bytes = 100;
         enqueue(&request[i], for_line(0, true), share);
     }
 }
@@ -274,7 +274,7 @@ static void enqueue_for_line(struct test_request *request, uint32_t count, struc
 static void user_cannot_evict_other_users(void **state)
 {
     struct segment *segment = env->fixture->segment;
-    static struct test_request greedy[9], modest[2], large = {.kept.bytes = 5000};
+    static struct test_request greedy[9], modest[2], large = {.retained.bytes = 5000};
     static struct waiting_share second, third;
     struct lane_id id = txn_open(segment, 1);
     (void)state;
@@ -284,12 +284,12 @@ static void user_cannot_evict_other_users(void **state)
     enqueue_for_line(greedy + 6, 3, &env->share);
     for (uint32_t i = 0; i < 3; i++) { /* the same user's oldest requests were evicted */
         expect_woken(&greedy[i]);
-        assert_int_equal(greedy[i].kept.refusal, MCOMP_RESOURCE_EXHAUSTED);
+        assert_int_equal(greedy[i].retained.refusal, MCOMP_RESOURCE_EXHAUSTED);
     }
     assert_int_equal(count_lines(), 6);
     enqueue_for_line(modest, 2, &second);
     assert_int_equal(count_lines(), 8);
-    enqueue(&large, for_line(0, true), &third); /* a user's only request may exceed the limit, or it could never wait */
+    enqueue(&large, for_line(0, true), &third); /* a user's only request may exceed the limit, or that user could never wait */
     assert_int_equal(count_lines(), 9);
     assert_int_equal(second.bytes, 200);
 }
@@ -299,12 +299,12 @@ static void evicted_page_waiter_times_out_early(void **state)
     static struct test_request request[7];
     (void)state;
     for (uint32_t i = 0; i < 7; i++) {
-        request[i].kept.bytes = 100;
+        request[i].retained.bytes = 100;
         enqueue(&request[i], for_page(PAGE), &env->share);
     }
     expect_woken(&request[0]);
-    assert_int_equal(request[0].kept.refusal, MCOMP_OK);
-    assert_int_equal(request[0].kept.waiter.wait.until_ns, 1);
+    assert_int_equal(request[0].retained.refusal, MCOMP_OK);
+    assert_int_equal(request[0].retained.waiter.wait.until_ns, 1);
     assert_int_equal(count_pages(), 6);
 }
 
@@ -315,11 +315,11 @@ static void lock_requests_are_never_evicted(void **state)
     static struct waiting_share other;
     (void)state;
     for (uint32_t i = 0; i < 7; i++) {
-        locks[i].kept.bytes = 100;
-        locks[i].kept.waiter.share = &env->share;
-        assert_int_equal(waiting_add_lock_waiter(&env->waiting, &locks[i].kept), i < 6);
+        locks[i].retained.bytes = 100;
+        locks[i].retained.waiter.share = &env->share;
+        assert_int_equal(waiting_add_lock_waiter(&env->waiting, &locks[i].retained), i < 6);
     }
-    page.kept.bytes = 100;
+    page.retained.bytes = 100;
     enqueue(&page, for_page(PAGE), &other);
     assert_int_equal(count_pages(), 1);
     enqueue(&locks[6], for_page(PAGE), &env->share); /* this user's only request that can be evicted */
@@ -327,14 +327,14 @@ static void lock_requests_are_never_evicted(void **state)
     waiting_refuse_all(&env->waiting);
     for (uint32_t i = 0; i < 6; i++) {
         assert_false(is_woken(&locks[i]));
-        waiting_remove_lock_waiter(&env->waiting, &locks[i].kept);
+        waiting_remove_lock_waiter(&env->waiting, &locks[i].retained);
     }
     assert_int_equal(env->share.bytes, 0);
 }
 
 /* ---- the alarm ---- */
 
-static struct alarm ringing;
+static struct alarm test_alarm;
 static uint32_t rings;
 
 static void count_ring(struct task *task, const struct executor *with)
@@ -360,21 +360,21 @@ static void alarm_fires_once_until_its_task_has_run(void **state)
 {
     static struct test_request late;
     (void)state;
-    ringing.task.run = count_ring;
-    waiting_set_alarm(&env->waiting, &ringing, clock_mono_ns() + TIMEOUT_NS);
-    waiting_set_alarm(&env->waiting, &ringing, 1);
+    test_alarm.task.run = count_ring;
+    waiting_set_alarm(&env->waiting, &test_alarm, clock_mono_ns() + TIMEOUT_NS);
+    waiting_set_alarm(&env->waiting, &test_alarm, 1);
     expect_rings(1);
-    waiting_set_alarm(&env->waiting, &ringing, 1);
-    late.kept.deadline_ns = 2;
+    waiting_set_alarm(&env->waiting, &test_alarm, 1);
+    late.retained.deadline_ns = 2;
     enqueue(&late, for_page(PAGE), &env->share); /* would run after the alarm, if that fired again */
     expect_woken(&late);
     expect_rings(1);
-    atomic_store(&ringing.fired, false);
-    waiting_set_alarm(&env->waiting, &ringing, 1);
+    atomic_store(&test_alarm.fired, false);
+    waiting_set_alarm(&env->waiting, &test_alarm, 1);
     expect_rings(2);
-    atomic_store(&ringing.fired, false);
-    waiting_set_alarm(&env->waiting, &ringing, clock_mono_ns() + TIMEOUT_NS);
-    waiting_set_alarm(&env->waiting, &ringing, UINT64_MAX);
+    atomic_store(&test_alarm.fired, false);
+    waiting_set_alarm(&env->waiting, &test_alarm, clock_mono_ns() + TIMEOUT_NS);
+    waiting_set_alarm(&env->waiting, &test_alarm, UINT64_MAX);
 }
 
 /* ---- disconnects and shutdown ---- */
@@ -386,15 +386,15 @@ static void closing_connection_cancels_its_page_waits(void **state)
     static struct test_request page, line, other, last;
     struct lane_id id = txn_open(segment, 1);
     (void)state;
-    page.kept.conn = line.kept.conn = closed;
-    other.kept.conn = open;
+    page.retained.conn = line.retained.conn = closed;
+    other.retained.conn = open;
     txn_prepare_write(segment, &id, 0, 1, "", LANE_REASON_NONE);
     enqueue(&page, for_page(PAGE), &env->share);
     enqueue(&line, for_line(0, true), &env->share);
     enqueue(&other, for_page(PAGE), &env->share);
     waiting_disconnect(&env->waiting, closed, &env->share);
     expect_woken(&page);
-    assert_int_equal(page.kept.refusal, MCOMP_UNAVAILABLE);
+    assert_int_equal(page.retained.refusal, MCOMP_UNAVAILABLE);
     assert_int_equal(count_lines(), 1);
     assert_int_equal(count_pages(), 1);
     waiting_refuse_all(&env->waiting);
@@ -402,7 +402,7 @@ static void closing_connection_cancels_its_page_waits(void **state)
     expect_woken(&other);
     enqueue(&last, for_line(0, true), &env->share);
     expect_woken(&last);
-    assert_int_equal(last.kept.refusal, MCOMP_UNAVAILABLE);
+    assert_int_equal(last.retained.refusal, MCOMP_UNAVAILABLE);
 }
 
 /** Uses more requests than one scan handles at once, and more than a transaction has lines. */
@@ -444,9 +444,9 @@ static struct wait_condition for_job(uint64_t place, uint64_t due_ns)
 /** Completes a woken request. If `is_current` is false, the queue has changed since the request read it. */
 static void complete_request(struct test_request *request, bool is_current)
 {
-    request->kept.waiter.wait.page_writes = segment_page_writes(env->fixture->segment, request->kept.waiter.wait.location) - !is_current;
-    request->kept.waiter.wait.due_ns = 0;
-    waiting_job_done(&env->waiting, &request->kept);
+    request->retained.waiter.wait.page_writes = segment_page_writes(env->fixture->segment, request->retained.waiter.wait.location) - !is_current;
+    request->retained.waiter.wait.due_ns = 0;
+    waiting_job_done(&env->waiting, &request->retained);
 }
 
 static void one_job_wakes_one_waiter(void **state)
@@ -499,8 +499,8 @@ static void due_job_wakes_one_waiter(void **state)
     enqueue(&second, for_job(PAGE, 1), &env->share);
     expect_woken(&first);
     assert_int_equal(atomic_load(&env->waiting.count[WAIT_JOB]), 1);
-    first.kept.waiter.wait.due_ns = clock_mono_ns() + 1000000;
-    waiting_job_done(&env->waiting, &first.kept);
+    first.retained.waiter.wait.due_ns = clock_mono_ns() + 1000000;
+    waiting_job_done(&env->waiting, &first.retained);
     expect_woken(&second);
     complete_request(&second, true);
 }
@@ -514,7 +514,7 @@ static void timed_out_waiter_leaves_the_queue(void **state)
     enqueue(&first, wait, &env->share);
     enqueue(&second, for_job(PAGE, 0), &env->share);
     expect_woken(&first);
-    assert_null(first.kept.waiter.fifo);
+    assert_null(first.retained.waiter.fifo);
     write_word(PAGE, 1);
     expect_woken(&second);
     complete_request(&second, true);

@@ -20,7 +20,7 @@
 #define KEYS (BATCH * BATCHES) /* Per thread. */
 #define VALUE_BYTES 1000u
 #define REPLIES_BYTES (BATCH * 2 * VALUE_BYTES)
-#define MOVING_KEYS 2000u /* More than the initial blocks hold. */
+#define MOVING_KEYS 2000u /* More keys than the initial blocks hold. */
 
 static const struct structure_ref at = {.length = REGION_BYTES};
 static uint8_t value[VALUE_BYTES];

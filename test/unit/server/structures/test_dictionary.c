@@ -88,7 +88,7 @@ static void no_entry_is_lost(void **state)
 
 /* ---- gets concurrent with puts ---- */
 
-#define FEW_KEYS 3u /* Few, so that gets and puts conflict. */
+#define FEW_KEYS 3u /* Few keys, so that gets and puts conflict. */
 #define PUTS 50000u
 
 struct writer {

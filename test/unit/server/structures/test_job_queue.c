@@ -10,23 +10,23 @@
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)
 #define ROUNDS 10u
-#define JOBS 2000u /* Per producer thread. */
+#define JOBS 2000u /* Jobs per producer thread. */
 #define LEASE_MS 3600000u
 #define PUTTERS (FIXTURE_WRITERS / 2)
 #define WORKERS (FIXTURE_WRITERS - PUTTERS)
 
-struct shared {
+struct shared_state {
     struct node node;
     struct structure_ref at;
     _Atomic uint32_t put, done, taken[PUTTERS * JOBS + 1]; /* `taken` is indexed by job number. */
 };
 
 struct worker {
-    struct shared *shared;
+    struct shared_state *shared;
     uint32_t number; /* The thread's writer number. */
 };
 
-struct found {
+struct captured_step {
     struct step step; /* Must be first: encode() casts it to this struct. */
     struct step_txn txn;
     uint64_t number, token;
@@ -34,18 +34,18 @@ struct found {
 
 static void encode(const struct step *step, const struct dict_step_result *result UNUSED, const struct job *job)
 {
-    struct found *found = (struct found *)(uintptr_t)step;
+    struct captured_step *found = (struct captured_step *)(uintptr_t)step;
     found->number = job->number;
     found->token = job->token;
 }
 
 /** Executes a step. Returns true if it was committed. */
-static bool step(const struct worker *worker, struct job_step step, bool waits, struct found *found)
+static bool step(const struct worker *worker, struct job_step step, bool waits, struct captured_step *found)
 {
     const struct executor with = {.node = &worker->shared->node, .writer = worker->number, .may_sleep = true};
     uint8_t answer[8] = {0};
     struct err err;
-    *found = (struct found){.step = {.structure = worker->shared->at, .job = step, .encode = encode},
+    *found = (struct captured_step){.step = {.structure = worker->shared->at, .job = step, .encode = encode},
                             .txn = {.steps = &found->step, .step_count = 1, .answer = answer, .answer_bytes = sizeof answer, .may_wait = waits}};
     enum segment_outcome outcome = job_queue_execute(&with, &found->txn, &err);
     MC_ASSERT(outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && found->txn.must_wait));
@@ -56,7 +56,7 @@ static void *put_jobs(void *arg)
 {
     static const uint8_t value[100];
     const struct worker *worker = arg;
-    struct found found;
+    struct captured_step found;
     for (uint32_t i = 0; i < JOBS; i++) {
         while (i < JOBS / 20 && atomic_load(&worker->shared->put) > atomic_load(&worker->shared->done)) /* Keep the queue nearly empty. */
             sched_yield();
@@ -69,15 +69,16 @@ static void *put_jobs(void *arg)
 static void *work(void *arg)
 {
     const struct worker *worker = arg;
-    struct shared *shared = worker->shared;
+    struct shared_state *shared = worker->shared;
     const struct job_step take = {.kind = JOB_TAKE, .after_ms = LEASE_MS};
-    struct found found, end;
+    struct captured_step found, end;
     while (atomic_load(&shared->done) < PUTTERS * JOBS) {
         if (!step(worker, take, true, &found)) {
             uint64_t seen = found.txn.wakeup.page_writes;
             if (!step(worker, take, false, &found))
                 continue;
-            MC_ASSERT(segment_page_writes(shared->node.segment, job_queue_header_offset(&shared->at)) != seen); /* Otherwise it would miss the job. */
+            /* Otherwise a waiting worker would miss the job. */
+            MC_ASSERT(segment_page_writes(shared->node.segment, job_queue_header_offset(&shared->at)) != seen);
         }
         MC_ASSERT(atomic_fetch_add(&shared->taken[found.number], 1) == 0);
         MC_ASSERT(step(worker, (struct job_step){.kind = JOB_DONE, .number = found.number, .token = found.token}, false, &end));
@@ -89,7 +90,7 @@ static void *work(void *arg)
 
 static void each_job_is_taken_once(void **state)
 {
-    static struct shared shared;
+    static struct shared_state shared;
     struct fixture *fixture = *state;
     struct worker worker[FIXTURE_WRITERS];
     pthread_t thread[FIXTURE_WRITERS];

@@ -13,12 +13,12 @@
 #define REGION_BYTES (UINT64_C(2) << 20)
 #define ROUNDS 5u
 #define MOVES 400u     /* Per thread. */
-#define ACCOUNTS 20u   /* Few, so that threads and steps conflict. */
+#define ACCOUNTS 20u   /* Few accounts, so that threads and steps conflict. */
 #define NOTES 3u       /* Extra entries stored by each transfer. */
 #define NOTE_BYTES 500u
 #define STEPS (2 + NOTES)
 
-struct mover {
+struct transfer_thread {
     struct node *node;
     uint32_t number;
     const struct structure_ref *at; /* The two dictionaries. */
@@ -29,10 +29,10 @@ static void encode_nothing(const struct step *step, const struct dict_step_resul
     step->answer[0] = 0; /* The result's length. */
 }
 
-static void *move(void *arg)
+static void *run_transfers(void *arg)
 {
     static const uint8_t note[NOTE_BYTES];
-    const struct mover *mover = arg;
+    const struct transfer_thread *mover = arg;
     struct arena arena;
     arena_init(&arena);
     const struct executor with = {.node = mover->node, .writer = mover->number, .may_sleep = true, .arena = &arena};
@@ -78,7 +78,7 @@ static uint64_t sum_of(const struct executor *with, const struct structure_ref *
 static void nothing_is_lost_between_dictionaries(void **state)
 {
     struct fixture *fixture = *state;
-    struct mover mover[FIXTURE_WRITERS];
+    struct transfer_thread mover[FIXTURE_WRITERS];
     pthread_t thread[FIXTURE_WRITERS];
     struct node node = {0};
     struct err err;
@@ -96,8 +96,8 @@ static void nothing_is_lost_between_dictionaries(void **state)
         for (uint32_t i = 0; i < 2; i++)
             DONE(dictionary_create(&with, &at[i], &(struct dict_options){false, 1}, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
-            mover[i] = (struct mover){&node, i, at};
-            assert_int_equal(pthread_create(&thread[i], NULL, move, &mover[i]), 0);
+            mover[i] = (struct transfer_thread){&node, i, at};
+            assert_int_equal(pthread_create(&thread[i], NULL, run_transfers, &mover[i]), 0);
         }
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++)
             assert_int_equal(pthread_join(thread[i], NULL), 0);

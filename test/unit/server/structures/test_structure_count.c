@@ -8,7 +8,7 @@
 
 #define SEGMENT_BYTES (UINT64_C(4) << 20)
 #define REGION_BYTES (UINT64_C(1) << 20)
-#define JOBS 1500u /* More than one block holds. */
+#define JOBS 1500u /* More jobs than one block holds. */
 
 static void encode_nothing(const struct step *step UNUSED, const struct dict_step_result *result UNUSED, const struct job *job UNUSED)
 {
@@ -100,7 +100,7 @@ static void counts_incrementally(void **state)
 static void the_table_keeps_the_newest_length(void **state)
 {
     struct structure_table *table = structure_table_open();
-    struct structure_record place;
+    struct structure_record record;
     uint32_t count = 0, at = 0;
     (void)state;
     assert_non_null(table);
@@ -110,21 +110,21 @@ static void the_table_keeps_the_newest_length(void **state)
     structure_table_count_refusal(table, 7, 65536);
     structure_table_count_refusal(table, 8, 65536);
     for (uint32_t i = 0; i < STRUCTURES_MAX; i++) {
-        if (structure_table_get(table, i, &place)) {
+        if (structure_table_get(table, i, &record)) {
             at = i;
             count++;
         }
     }
     assert_int_equal(count, 1);
-    assert_true(structure_table_get(table, at, &place));
-    assert_true(place.id == 7 && place.offset == 65536 && place.length == 2000 && place.refused == 1);
+    assert_true(structure_table_get(table, at, &record));
+    assert_true(record.id == 7 && record.offset == 65536 && record.length == 2000 && record.refused == 1);
     structure_table_confirm_length(table, 7, 65536, 1000, 5); /* The region was restored. */
     assert_true(structure_table_is_confirmed(table, 7, 65536, 5) && !structure_table_is_confirmed(table, 7, 65536, 6));
     assert_true(structure_table_register(table, 7, 65536, 1000));
     structure_table_remove(table, at, 8);
-    assert_true(structure_table_get(table, at, &place));
+    assert_true(structure_table_get(table, at, &record));
     structure_table_remove(table, at, 7);
-    assert_false(structure_table_get(table, at, &place));
+    assert_false(structure_table_get(table, at, &record));
     for (uint64_t i = 1; i <= 100; i++) /* All ids collide, so most are not registered. */
         assert_true(structure_table_register(table, i * STRUCTURES_MAX, 0, 1000));
     structure_table_close(table);

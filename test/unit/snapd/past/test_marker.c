@@ -76,7 +76,7 @@ static void answer(uint32_t node, bool done, uint64_t pause_ns, uint64_t now_ns)
     result.last_shift_ns = fake.last_shift_ns[node];
     const struct exchange_response response = {.status = MCOMP_OK, .result = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK, .data = data,
                                                .bytes = mcomp__snapshot__v1__mark_result__pack(&result, data)};
-    const struct peer_call call = fake.last; /* sending may change it */
+    const struct peer_call call = fake.last; /* copied, because sending may change fake.last */
     marker_on_response(&marker, node, &call, &response, now_ns);
 }
 
@@ -127,7 +127,7 @@ static void backs_off_after_wasted_holds(void **state)
         pause_ns = marker_next_ns(&marker, now_ns) - now_ns;
         now_ns += pause_ns;
     }
-    assert_int_equal(pause_ns, 10 * S); /* a hold of 100 ms is one percent of this */
+    assert_int_equal(pause_ns, 10 * S); /* the pause keeps a 100 ms hold to one percent of the time */
     assert_int_equal(NOTES, 0);
 }
 

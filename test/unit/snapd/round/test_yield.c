@@ -13,7 +13,7 @@
 #define SIZE (UINT64_C(1) << 30)
 
 /** Feeds two samples 100 ms apart, with the given server CPU time and number of idle ticks out of 20. */
-static struct yield_state looked(uint64_t server_ns, uint64_t idle)
+static struct yield_state sample_load(uint64_t server_ns, uint64_t idle)
 {
     struct yield_state yield = {0};
     yield_begin(&yield, 0);
@@ -34,7 +34,7 @@ static uint64_t rest(struct yield_state *yield, uint64_t elapsed_ns)
 static void backs_off_while_server_needs_cpu(void **state)
 {
     (void)state;
-    struct yield_state busy = looked(60 * MS, 1), quiet = looked(2 * MS, 0), roomy = looked(60 * MS, 10);
+    struct yield_state busy = sample_load(60 * MS, 1), quiet = sample_load(2 * MS, 0), roomy = sample_load(60 * MS, 10);
     assert_true(rest(&busy, 40 * MS) > 0);
     assert_int_equal(rest(&quiet, 40 * MS), 0);
     assert_int_equal(rest(&roomy, 40 * MS), 0);
@@ -43,7 +43,7 @@ static void backs_off_while_server_needs_cpu(void **state)
 static void another_server_is_not_compared(void **state)
 {
     (void)state;
-    struct yield_state yield = looked(60 * MS, 0);
+    struct yield_state yield = sample_load(60 * MS, 0);
     struct cpu_sample use = {.now_ns = 1200 * MS, .server_ns = 40 * MS, .idle = 70, .total = 1040};
     yield_add_sample(&yield, &use);
     assert_false(yield.busy);
@@ -65,7 +65,7 @@ static uint64_t capture_ns(struct yield_state *yield, uint64_t work_ns)
 static void back_off_is_bounded(void **state)
 {
     (void)state;
-    struct yield_state yield = looked(60 * MS, 0);
+    struct yield_state yield = sample_load(60 * MS, 0);
     for (int i = 0; i < 2; i++) {
         yield_begin(&yield, 0);
         assert_in_range(capture_ns(&yield, 1000 * MS), 3000 * MS - YIELD_PAUSE_NS_MIN, 3000 * MS);
@@ -79,7 +79,7 @@ static void back_off_is_bounded(void **state)
 static void no_back_off_near_preserve_limit(void **state)
 {
     (void)state;
-    struct yield_state yield = looked(60 * MS, 0);
+    struct yield_state yield = sample_load(60 * MS, 0);
     struct yield_progress progress = {.elapsed_ns = 100 * MS, .position = SIZE / 4, .size = SIZE, .preserved = SIZE / 8 + 4096, .limit = SIZE / 2};
     assert_int_equal(yield_pause_ns(&yield, &progress), 0);
     progress.preserved = SIZE / 8;
@@ -91,7 +91,7 @@ static void no_back_off_near_preserve_limit(void **state)
 }
 
 /** Returns true if a capture speeds up in time when `writes` random pages are written per captured page. `limit` is a fraction of SIZE. */
-static bool hurries(double writes, double limit)
+static bool speeds_up(double writes, double limit)
 {
     uint64_t pages = SIZE / 4096, preserved = 0;
     double whole = 1, untouched = 1; /* fraction of the uncaptured pages that are not preserved either */
@@ -111,11 +111,11 @@ static bool hurries(double writes, double limit)
 static void speeds_up_before_preserve_limit_runs_out(void **state)
 {
     (void)state;
-    assert_false(hurries(0.01, 0.5));
-    assert_false(hurries(0.8, 0.5));
-    for (unsigned tenths = 16; tenths < 1000; tenths = tenths * 6 / 5) /* from here on, half of the pages are not enough */
-        assert_true(hurries(tenths / 10., 0.5));
-    assert_false(hurries(100, 1));
+    assert_false(speeds_up(0.01, 0.5));
+    assert_false(speeds_up(0.8, 0.5));
+    for (unsigned tenths = 16; tenths < 1000; tenths = tenths * 6 / 5) /* from this write rate on, preserving half of the pages is not enough */
+        assert_true(speeds_up(tenths / 10., 0.5));
+    assert_false(speeds_up(100, 1));
 }
 
 int main(void)

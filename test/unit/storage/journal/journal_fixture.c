@@ -14,7 +14,7 @@
 int fixture_setup(void **state)
 {
     struct fixture *fixture = calloc(1, sizeof *fixture);
-    const struct journal_info facts = {.id = FIXTURE_ID, .bytes_id = 7, .redo_bytes = 4096, .segment = "the segment"};
+    const struct journal_info info = {.id = FIXTURE_ID, .bytes_id = 7, .redo_bytes = 4096, .segment = "the segment"};
     struct err err;
     *state = fixture;
     /* Power loss is simulated, so the file need not be on a real disk. */
@@ -22,7 +22,7 @@ int fixture_setup(void **state)
     if (!mkdtemp(fixture->directory))
         return -1;
     snprintf(fixture->path, sizeof fixture->path, "%s/%s", fixture->directory, FIXTURE_NAME);
-    if (journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err) != MCOMP_OK) {
+    if (journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &info, &err) != MCOMP_OK) {
         print_error("%s\n", err.text);
         return -1;
     }

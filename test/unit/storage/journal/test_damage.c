@@ -42,16 +42,16 @@ static void update_header(struct fixture *fixture)
 
 static void add_base(struct fixture *fixture, struct history *history, uint64_t *seed)
 {
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
     fixture_sync(fixture);
-    facts.base = *journal_next_location(fixture->journal);
+    info.base = *journal_next_location(fixture->journal);
     for (unsigned i = 0; i < 3; i++)
         append_random(fixture, history, 0, seed);
     fixture_sync(fixture);
-    facts.base_end = journal_next_location(fixture->journal)->position;
-    journal_info_add_base(&facts, &(struct journal_checkpoint){.base = facts.base, .end = facts.base_end, .since_ns = 1});
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    info.base_end = journal_next_location(fixture->journal)->position;
+    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = info.base_end, .since_ns = 1});
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
 }
 
 /** Writes bases, changes and gaps, and closes the journal as a server does. With enough bases, the ring wraps. */
@@ -198,14 +198,14 @@ static void damage_in_the_newest_base_is_salvaged_from_an_older_one(void **state
 static void lost_header_of_a_long_block_is_found_by_later_blocks(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct history history = {0};
     struct err err;
     uint64_t position;
     size_t bytes;
-    facts.redo_bytes = 6u << 20;
+    info.redo_bytes = 6u << 20;
     assert_ok(journal_resize(fixture->journal, 24 * JOURNAL_BYTES_MIN, &err), err);
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     for (unsigned i = 0; i < 3; i++) /* one sync covers all three, so none proves that another is durable */
         append(fixture, &history, 0, 6u << 20);
     fixture_sync(fixture);

@@ -86,11 +86,11 @@ int __wrap_posix_fallocate(int fd, off_t offset, off_t bytes)
 static void interrupted_calls_are_retried(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_info facts = {.id = 9};
+    const struct journal_info info = {.id = 9};
     struct err err;
     fault.seed = 5;
     fixture_close(fixture);
-    assert_ok(journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &facts, &err), err);
+    assert_ok(journal_create(&fixture->journal, fixture->directory, FIXTURE_NAME, JOURNAL_BYTES_MIN, &info, &err), err);
     for (unsigned i = 0; i < 50; i++)
         fixture_append(fixture, 0, i, 8 * i * i);
     fixture_sync(fixture);
@@ -139,16 +139,16 @@ static void records_are_written_again_after_an_error(void **state)
 static void header_is_intact_after_write_error(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
     for (int calls = 0; calls < 2; calls++) {
         fault.calls_left = calls;
         fault.reason = EIO;
-        facts.redo_bytes = 77;
-        assert_int_equal(journal_write_info(fixture->journal, &facts, &err), MCOMP_INTERNAL);
+        info.redo_bytes = 77;
+        assert_int_equal(journal_write_info(fixture->journal, &info, &err), MCOMP_INTERNAL);
         assert_int_equal(journal_get_info(fixture->journal)->redo_bytes, 4096);
     }
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     fixture_close(fixture);
     fixture_open(fixture);
     assert_int_equal(journal_get_info(fixture->journal)->redo_bytes, 77);
@@ -177,12 +177,12 @@ static void read_error_is_not_mistaken_for_the_end(void **state)
 static void disk_full_error_reports_required_size(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_info facts = {.id = 9};
+    const struct journal_info info = {.id = 9};
     struct journal *journal;
     struct err err;
     char name[300];
     fault.allocate_errno = ENOSPC;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", 5 * JOURNAL_BYTES_MIN, &info, &err), MCOMP_RESOURCE_EXHAUSTED);
     assert_non_null(strstr(err.text, "needs 5242880 bytes"));
     snprintf(name, sizeof name, "%s/other.new", fixture->directory);
     assert_int_not_equal(access(name, F_OK), 0);
@@ -195,11 +195,11 @@ static void disk_full_error_reports_required_size(void **state)
 static void free_space_is_checked_before_allocating(void **state)
 {
     struct fixture *fixture = *state;
-    const struct journal_info facts = {.id = 9};
+    const struct journal_info info = {.id = 9};
     struct journal *journal;
     struct err err;
     fault.allocate_errno = EIO;
-    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &facts, &err), MCOMP_RESOURCE_EXHAUSTED);
+    assert_int_equal(journal_create(&journal, fixture->directory, "other", UINT64_C(1) << 60, &info, &err), MCOMP_RESOURCE_EXHAUSTED);
     assert_int_equal(journal_resize(fixture->journal, UINT64_C(1) << 60, &err), MCOMP_RESOURCE_EXHAUSTED);
 }
 

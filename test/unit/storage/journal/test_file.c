@@ -49,14 +49,14 @@ static void wraparound_preserves_the_base(void **state)
     struct err err;
     uint64_t seed = 0, first = 0;
     for (unsigned lap = 0; lap < 20; lap++) {
-        struct journal_info facts = *journal_get_info(fixture->journal);
+        struct journal_info info = *journal_get_info(fixture->journal);
         fixture_sync(fixture);
-        facts.base = *journal_next_location(fixture->journal);
-        facts.base_end = facts.base.position + 50000;
+        info.base = *journal_next_location(fixture->journal);
+        info.base_end = info.base.position + 50000;
         first = seed;
         fixture_append(fixture, 0, seed++, 50000);
         fixture_sync(fixture);
-        assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+        assert_ok(journal_write_info(fixture->journal, &info, &err), err);
         while (journal_free_bytes(fixture->journal) > 150000) /* leave space for the next base */
             fixture_append(fixture, 0, seed++, 30000 + 8 * lap);
         fixture_sync(fixture);
@@ -109,17 +109,17 @@ static void replay_stops_before_incomplete_gap_fill(void **state)
 static void incomplete_base_is_data_loss(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct journal_block block;
     struct err err;
     bool end;
     fixture_append(fixture, 0, 1, 104);
     fixture_sync(fixture);
-    facts.base = *journal_next_location(fixture->journal);
-    facts.base_end = facts.base.position + 208;
+    info.base = *journal_next_location(fixture->journal);
+    info.base_end = info.base.position + 208;
     fixture_append(fixture, 0, 2, 104);
     fixture_sync(fixture);
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err); /* a real server does this only once the base is complete */
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err); /* a real server writes the header only once the base is complete */
     fixture_close(fixture);
     fixture_open(fixture);
     fixture_expect(fixture, 2, 104);
@@ -129,7 +129,7 @@ static void incomplete_base_is_data_loss(void **state)
 static void journal_can_be_resized(void **state)
 {
     struct fixture *fixture = *state;
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
     uint64_t seed = 0;
     while (journal_append(fixture->journal, 0, fixture_records(seed, 50000), 50000, &err) == MCOMP_OK)
@@ -145,18 +145,18 @@ static void journal_can_be_resized(void **state)
     for (unsigned i = 0; i < seed; i++)
         fixture_expect(fixture, i, 50000);
     fixture_expect_end(fixture);
-    facts.base = *journal_next_location(fixture->journal);
-    facts.base_end = facts.base.position;
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    info.base = *journal_next_location(fixture->journal);
+    info.base_end = info.base.position;
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     uint64_t first = seed;
     do
         fixture_append(fixture, 0, seed++, 50000);
-    while (journal_next_location(fixture->journal)->offset > facts.base.offset);
+    while (journal_next_location(fixture->journal)->offset > info.base.offset);
     fixture_sync(fixture);
-    facts.base = *journal_next_location(fixture->journal);
-    facts.base_end = facts.base.position;
+    info.base = *journal_next_location(fixture->journal);
+    info.base_end = info.base.position;
     assert_true(seed > first + 5);
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     assert_ok(journal_resize(fixture->journal, JOURNAL_BYTES_MIN, &err), err);
     assert_int_equal(journal_bytes(fixture->journal), JOURNAL_BYTES_MIN - JOURNAL_FIRST_BLOCK_AT);
     fixture_append(fixture, 0, 5, 50000);

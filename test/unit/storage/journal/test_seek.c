@@ -22,15 +22,15 @@ static uint64_t now(void)
 /** Writes a base that consists of one block. Returns the time at which it was complete. */
 static uint64_t write_base(struct fixture *fixture, uint64_t seed)
 {
-    struct journal_info facts = *journal_get_info(fixture->journal);
+    struct journal_info info = *journal_get_info(fixture->journal);
     struct err err;
-    facts.base = *journal_next_location(fixture->journal);
-    facts.base_end = facts.base.position + BASE;
+    info.base = *journal_next_location(fixture->journal);
+    info.base_end = info.base.position + BASE;
     fixture_append(fixture, 0, seed, BASE);
     fixture_sync(fixture);
-    const struct journal_checkpoint start = {.base = facts.base, .end = facts.base_end, .since_ns = now(), .served_ns = now()};
-    journal_info_add_base(&facts, &start);
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    const struct journal_checkpoint start = {.base = info.base, .end = info.base_end, .since_ns = now(), .served_ns = now()};
+    journal_info_add_base(&info, &start);
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     return start.served_ns;
 }
 
@@ -195,7 +195,7 @@ static void append_marked(struct fixture *fixture, uint64_t seed, struct journal
     fixture_append(fixture, 0, seed, 800);
 }
 
-static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64_t shown_ns, uint64_t base, size_t bytes)
+static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64_t expected_ns, uint64_t base, size_t bytes)
 {
     struct journal *past;
     struct journal_mark found;
@@ -204,7 +204,7 @@ static void expect_mark(const struct fixture *fixture, uint64_t until_ns, uint64
     size_t seen = 0;
     bool is_final;
     assert_ok(journal_open_at_last_mark(&past, fixture->directory, FIXTURE_NAME, until_ns, &found, &is_final, &err), err);
-    assert_int_equal(found.last_ns, shown_ns);
+    assert_int_equal(found.last_ns, expected_ns);
     expect_block(past, base, BASE);
     for (bool end = false; !end;) {
         assert_ok(journal_read(past, &block, &end, &err), err);
@@ -333,9 +333,9 @@ static void disabled_journal_rejects_later_times(void **state)
     uint64_t since_ns = write_base(fixture, 100);
     fixture_append(fixture, 0, 1, 800);
     fixture_sync(fixture);
-    struct journal_info facts = *journal_get_info(fixture->journal);
-    facts.outdated = true;
-    assert_ok(journal_write_info(fixture->journal, &facts, &err), err);
+    struct journal_info info = *journal_get_info(fixture->journal);
+    info.outdated = true;
+    assert_ok(journal_write_info(fixture->journal, &info, &err), err);
     struct journal *past = open_past(fixture, since_ns);
     expect_block(past, 100, BASE);
     expect_end(past);

@@ -17,7 +17,7 @@
 
 static struct err err;
 
-/** All arguments and the result are seconds after T0. */
+/** Resolves a wall-clock time to steady time. All times are seconds after T0. */
 static uint64_t resolve(const struct timeline *timeline, int64_t utc_s, bool relative, int64_t now_s)
 {
     const struct timeline_query query = {.utc_ns = T0 + (uint64_t)utc_s * S, .relative = relative};
@@ -82,16 +82,16 @@ static void random_clock_steps_never_resolve_wrongly(void **state)
     (void)state;
     for (unsigned run = 0, seed = 1; run < 200; run++) {
         struct timeline timeline = {0};
-        int64_t shown[SECONDS], ahead_s = 0;
+        int64_t wall_s[SECONDS], ahead_s = 0;
         for (uint64_t s = 0; s < SECONDS; s++) {
             ahead_s += (unsigned)rand_r(&seed) % (10 + run) == 0 ? rand_r(&seed) % 201 - 100 : 0;
             observe(&timeline, s ? s - 1 : 0, s, ahead_s, s > 0);
-            shown[s] = (int64_t)s + ahead_s;
+            wall_s[s] = (int64_t)s + ahead_s;
         }
-        int64_t now_s = shown[SECONDS - 1];
+        int64_t now_s = wall_s[SECONDS - 1];
         uint64_t since_ns = timeline_earliest_resolvable(&timeline, T0, T0 + (uint64_t)now_s * S);
         for (uint64_t s = timeline.span[TIMELINE_SPANS - 1].from_ns ? (timeline.span[TIMELINE_SPANS - 1].from_ns - T0) / S + 1 : 0; s < SECONDS; s++) {
-            uint64_t found = resolve(&timeline, shown[s], false, now_s);
+            uint64_t found = resolve(&timeline, wall_s[s], false, now_s);
             assert_true(found == s || found == REFUSED);
             assert_int_equal(resolve(&timeline, now_s - (SECONDS - 1 - (int64_t)s), true, now_s), s);
         }

@@ -105,7 +105,7 @@ void follower_corrupt(struct follower *follower, uint64_t random)
     for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++) {
         uint64_t bytes;
         uint8_t *start = section_start(follower->copy, kinds[i], &bytes);
-        for (uint32_t place = 0; place < 100; place++)
+        for (uint32_t slot = 0; slot < 100; slot++)
             start[fixture_random(&random) % bytes] ^= 1;
     }
     for (uint64_t at = 0; at < FIXTURE_BYTES; at += STRIPE_BYTES)
@@ -226,14 +226,14 @@ static void copy_object(int from, int to)
 }
 
 /* Saved contents of one of the copy's shared memory objects. */
-struct saved {
+struct saved_object {
     char path[160];
     int fd; /* -1 if the object did not exist */
 };
 
-static struct saved save_object(const struct follower *follower, const char *end)
+static struct saved_object save_object(const struct follower *follower, const char *end)
 {
-    struct saved saved = {.fd = -1};
+    struct saved_object saved = {.fd = -1};
     snprintf(saved.path, sizeof saved.path, "/dev/shm/mcomp.%s.1.second%s", follower->options.grid, end);
     int fd = open(saved.path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
@@ -245,7 +245,7 @@ static struct saved save_object(const struct follower *follower, const char *end
     return saved;
 }
 
-static void restore_object(const struct saved *saved)
+static void restore_object(const struct saved_object *saved)
 {
     if (saved->fd < 0) {
         unlink(saved->path);
@@ -272,7 +272,7 @@ void follower_assert_takeover_fails(struct follower *follower)
 uint32_t follower_check_takeover(struct follower *follower)
 {
     segment_close(follower->copy);
-    struct saved object = save_object(follower, ""), overflow = save_object(follower, OBJECT_RECORDS);
+    struct saved_object object = save_object(follower, ""), overflow = save_object(follower, OBJECT_RECORDS);
     follower->options.follow = false;
     open_copy(follower);
     uint32_t prepared = txn_prepared(follower->copy);

@@ -172,7 +172,7 @@ static uint64_t allocated_bytes(int fd)
     return (uint64_t)st.st_blocks * 512;
 }
 
-/* Otherwise a read would crash the process with SIGBUS when /dev/shm is full. */
+/* A reader must not touch a removed segment's pages, or a read would crash the process with SIGBUS when /dev/shm is full. */
 static void reader_allocates_no_pages_after_removal(void **state)
 {
     struct fixture *fixture = *state;

@@ -387,7 +387,7 @@ static void full_ring_blocks_only_writers(void **state)
         assert_true(segment_changes_end(segment) <= FOLLOWER_RING_BYTES);
     assert_int_equal(segment_write(segment, 0, 0, FIXTURE_REDO_BYTES, actor_data, false), SEGMENT_BUSY);
     DONE(segment_read(segment, 0, sizeof word, &word, false));
-    (void)txn_open(segment, 9); /* never waits behind long records */
+    (void)txn_open(segment, 9); /* a short record never waits for long ones */
     assert_true(follower_consume(follower, 1));
     assert_true(follower_consume(follower, FOLLOWER_RING_BYTES));
     DONE(segment_write(segment, 0, 0, FIXTURE_REDO_BYTES, actor_data, false));
@@ -415,10 +415,10 @@ static void borrowed_ring_is_zeroed_on_close(void **state)
     struct fixture *fixture = *state;
     struct changes_ring ring = {0};
     struct err err;
-    uint64_t room = changes_min_capacity(FIXTURE_REDO_BYTES);
-    assert_int_equal(changes_ring_open(&ring, room, &err), MCOMP_OK);
+    uint64_t capacity = changes_min_capacity(FIXTURE_REDO_BYTES);
+    assert_int_equal(changes_ring_open(&ring, capacity, &err), MCOMP_OK);
     for (uint32_t round = 0; round < 4; round++) {
-        assert_int_equal(segment_changes_open(fixture->segment, room, &ring, &err), MCOMP_OK);
+        assert_int_equal(segment_changes_open(fixture->segment, capacity, &ring, &err), MCOMP_OK);
         (void)segment_changes_start(fixture->segment, true);
         for (uint32_t i = 0; i < 100; i++) {
             if (i == 90 && round % 2)

@@ -48,8 +48,8 @@ static void fill_gap(struct tape *tape, uint64_t seed)
 /* Simulates a kill that loses some of the latest records, and reopens the segment. Returns the number of stripes missing from the journal. */
 static uint32_t kill_server(struct tape *tape, uint64_t *random)
 {
-    uint64_t behind = fixture_random(random) % (TAPE_ENDS - 1), count = tape->end_count;
-    uint64_t synced = tape->ends[(count - 1 - (behind < count ? behind : 0)) % TAPE_ENDS];
+    uint64_t lag = fixture_random(random) % (TAPE_ENDS - 1), count = tape->end_count;
+    uint64_t synced = tape->ends[(count - 1 - (lag < count ? lag : 0)) % TAPE_ENDS];
     tape->synced = synced > tape->synced ? synced : tape->synced;
     fixture_close(tape->fixture);
     return tape_open(tape);
@@ -62,7 +62,7 @@ static void replay_rebuilds_segment_after_random_workload(void **state)
     uint32_t lacked = 0;
     for (uint64_t round = 1; round <= fixture_rounds(12) || lacked == 0; round++) {
         run_actors(tape, round, write_bases);
-        tape_assert_replay(tape); /* starts at an old base and passes incomplete ones */
+        tape_assert_replay(tape); /* the replay starts at an old base and passes incomplete ones */
         if (round % 2)
             tape_discard_before(tape, base);
         tape_assert_replay(tape);
@@ -233,7 +233,7 @@ static void unfinished_replay_can_only_be_removed(void **state)
     assert_int_equal(segment_apply(fixture->segment, SEGMENT_REPLAY_REIGN, tape->first, tape->records, tape->end - tape->first, &err), MCOMP_OK);
     fixture_close(fixture);
     fixture->options.follow = fixture->options.replay = false;
-    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL); /* even though the header shows that all records were applied */
+    fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "not whole", NULL); /* opening fails even though the header shows that all records were applied */
     assert_int_equal(segment_find(fixture->grid, fixture->options.node, &found, &err), MCOMP_OK);
     assert_true(found.replaying);
 }
