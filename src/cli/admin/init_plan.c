@@ -188,8 +188,8 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
 {
     static const char *const durability_settings[] = {
         [INIT_SNAPSHOTS] = "journal      = \"off\"\n",
-        [INIT_JOURNAL_1S] = "journal      = \"1s\"\n"
-                            "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n",
+        [INIT_JOURNAL_1S] = ("journal      = \"1s\"\n"
+                             "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n"),
         [INIT_JOURNAL_ALWAYS] = "journal      = \"always\"\n",
         [INIT_TWO_COPIES] = "copies       = 2\n",
     };
