@@ -250,6 +250,9 @@ class Isolated(DevCase):
         self.assertEqual((first.ready["url"], second.ready["url"]), ("mcomp://127.0.0.1:7100", "mcomp://127.0.0.1:7110"))
         self.assertIn("MCOMP_URL=mcomp://127.0.0.1:7110", second.read_errors())
         self.output(first, "add", 0, 7)
+        if not os.path.exists("/etc/mcomp/mcomp.cfg"):  # the health check of the image
+            done = run("--timeout", PATIENCE, "status", "--node", "self", env={"MCOMP_CONFIG": None}, cwd=self.temporary)
+            self.assertIn("2 of 2 nodes up", done.stdout)
         self.assertEqual(self.output(second, "add", 0, 0), "0\n")
         first.stop(signal.SIGKILL)
         self.assertEqual(Dev(self, "--json", *SMALL).ready["url"], "mcomp://127.0.0.1:7100")

@@ -464,9 +464,11 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     uint32_t first = 0;
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
-    enum cli_exit code = settings->node ? snapshot_pick_node(cli, &config, settings->node, &first) : CLI_DONE;
+    /* "self" stands for all nodes of a local grid, so that the health check of the container image also works for `mcomp dev`. */
+    bool is_single = settings->node && !(cli->is_default_grid && strcmp(settings->node, "self") == 0);
+    enum cli_exit code = is_single ? snapshot_pick_node(cli, &config, settings->node, &first) : CLI_DONE;
     if (code == CLI_DONE)
-        code = show_status(cli, grid, &config, first, settings->node ? 1 : mcomp_nodes(grid));
+        code = show_status(cli, grid, &config, first, is_single ? 1 : mcomp_nodes(grid));
     config_free(&config);
     return code;
 }
