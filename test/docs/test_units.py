@@ -3,6 +3,7 @@
 """Checks that systemd understands every line of the service files and ignores none."""
 import configparser
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -24,6 +25,12 @@ class Units(unittest.TestCase):
             parser.optionxform = str
             parser.read_string(text_of(unit))
             self.assertEqual((parser["Unit"]["StartLimitIntervalSec"], parser["Service"]["Restart"]), ("0", "on-failure"))
+
+    def test_servers_get_enough_file_descriptors(self):
+        """The formula is that of docs/run/install.md, for the default max_connections, TLS, and 256 nodes with two copies."""
+        for unit in ("mcompd@", "mcompd-second@"):
+            limit = re.search(r"^LimitNOFILE=(\d+)$", text_of(unit), re.M).group(1)
+            self.assertGreaterEqual(int(limit), 4096 + 136 + 1024 + 2 * 256 + 8, unit)
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "needs systemd")
     def test_systemd_has_nothing_to_say_against_them(self):
