@@ -1,14 +1,18 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Tests documented recipes that could lose data by continuing after a failure. Rolling restarts must stop or retry."""
+"""Runs recipes of the manual. Those that could lose data by continuing after a failure, such as rolling restarts, must stop or retry."""
 import glob
 import os
+import pathlib
 import re
+import shutil
 import subprocess
 import tempfile
 import unittest
 
 from lib import case
+from lib.grid import program
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 DOCS = os.path.join(HERE, "..", "..", "docs")
@@ -64,6 +68,43 @@ class Recipes(unittest.TestCase):
         lines = [(page, line) for page, command in commands() for line in re.findall(r"tmpfs /dev/shm tmpfs [\w,=.]+ 0 0", command)]
         self.assertEqual(len(lines), 1, lines)
         self.assertIn("nosuid,nodev", lines[0][1])
+
+
+class Sessions(unittest.TestCase):
+    """Commands that run against the real programs."""
+
+    def setUp(self):
+        self.folder = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
+        self.environment = dict(os.environ, PATH=f"{os.path.dirname(program('mcomp'))}:{os.environ['PATH']}")
+
+    def shell(self, script):
+        done = subprocess.run(["bash", "-ec", script], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                              timeout=2 * PATIENCE_S, check=False)
+        self.assertEqual(done.returncode, 0, script + done.stdout + done.stderr)
+        return done.stdout
+
+    def test_init_prints_the_services_that_the_pages_start(self):
+        for page in ("install.md", "two-copies.md"):
+            shown = [command.strip().removeprefix("sudo ") for name, command in commands() if name == page]
+            (init,) = [command for command in shown if command.startswith("mcomp init ")]
+            steps = self.shell(f"rm -f mcomp.cfg; {init}; mcomp config check mcomp.cfg")
+            starts = [command for command in shown if command.startswith("systemctl enable ")]
+            self.assertTrue(starts, page)
+            for command in starts:
+                self.assertIn(command, steps)
+
+    @unittest.skipUnless(shutil.which("jq"), "needs jq")
+    def test_failover_on_one_machine(self):
+        page = pathlib.Path(DOCS, "run", "two-copies.md").read_text(encoding="utf-8")
+        start, *steps = re.findall(r"^\$ (.*)", re.search(r"^## Trying it on one machine$(.*?)^## ", page, re.S | re.M).group(1), re.M)
+        ready = pathlib.Path(self.folder, "grid.json")
+        with subprocess.Popen(["bash", "-c", f"exec {start} --free-ports --size 8MiB"], cwd=self.folder, env=self.environment) as grid:
+            try:
+                wait_until(lambda: ready.exists() and ready.read_text(encoding="utf-8").endswith("\n"), what="the grid's description")
+                prelude = ["trap 'kill -CONT $pid' EXIT", f'mcomp() {{ command mcomp --timeout {PATIENCE} "$@"; }}']
+                self.assertRegex(self.shell("\n".join(prelude + steps)), r"hello\Z")
+            finally:
+                grid.terminate()
 
 
 if __name__ == "__main__":
