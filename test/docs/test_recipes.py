@@ -76,6 +76,7 @@ class Sessions(unittest.TestCase):
     def setUp(self):
         self.folder = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-"))
         self.environment = dict(os.environ, PATH=f"{os.path.dirname(program('mcomp'))}:{os.environ['PATH']}")
+        self.environment.pop("MCOMP_URL", None)
 
     def shell(self, script):
         done = subprocess.run(["bash", "-ec", script], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
