@@ -160,7 +160,7 @@ class Cable:
             try:
                 near, _ = self.listener.accept()
                 far = socket.create_connection(("127.0.0.1", self.target))
-            except ConnectionRefusedError:
+            except ConnectionError:  # refused, or reset because the target was killed before connect() returned
                 near.close()
                 continue
             except OSError:

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Runs council voters as processes. Under any fault, all must converge on the same log and no committed entry may be lost."""
+import collections
 import contextlib
+import itertools
 import os
 import random
 import shutil
@@ -84,6 +86,7 @@ class Council:
         self.cables = {(a, b): Cable(self.ports[b].number) for a in range(voters) for b in range(voters) if a != b}
         self.voters: dict[int, Voter] = {}
         self.count = 0
+        self.requests: collections.Counter[str] = collections.Counter()  # how often a leader accepted each text
         self.tls = tls
         if tls:
             self.authority = Authority(self.path("tls"), "council")
@@ -139,6 +142,12 @@ class Council:
             return [name for name in reported if len(reported) == 1 and name not in (None, "none") and int(name) in (among or self.voters)]
         return int(wait_until(agreed, what="a leader")[0])
 
+    def request(self, node: int, text: str) -> bool:
+        """Return whether the voter accepts the entry. An accepted entry is lost if the voter stops leading before it is replicated."""
+        accepted = self.voters[node].ask(f"request {text}") == "requested"
+        self.requests[text] += accepted
+        return accepted
+
     def add(self, count: int, *among: int) -> list[str]:
         """Submit the entries one at a time, retrying each until it is in the leader's log."""
         appended = []
@@ -147,12 +156,12 @@ class Council:
             text = f"e{self.count}"
 
             def adopted(text: str = text) -> bool:
-                leader = self.voters[self.leader(*among)]
-                if leader.ask(f"request {text}") == "refused":
+                leader = self.leader(*among)
+                if not self.request(leader, text):
                     return False
                 deadline = time.monotonic() + 2
                 while time.monotonic() < deadline:
-                    if text in leader.entries():
+                    if text in self.voters[leader].entries():
                         return True
                 return False
             wait_until(adopted, what=text)
@@ -160,7 +169,7 @@ class Council:
         return appended
 
     def check_converged(self, *expected: str) -> list[str]:
-        """Wait until all voters have the same log, with these entries in order. Retried requests may appear twice."""
+        """Wait until all voters have the same log, with these entries in order. No entry may appear more often than it was requested."""
         def same() -> list[list[str]]:
             lists = [voter.entries() for voter in self.voters.values()]
             return lists[:1] if all(entries == lists[0] for entries in lists) and set(expected) <= set(lists[0]) else []
@@ -168,6 +177,8 @@ class Council:
         first = [entries.index(text) for text in expected]
         if first != sorted(first):
             raise AssertionError(f"{expected} are in another order: {entries}")
+        if extra := collections.Counter(entries) - self.requests:
+            raise AssertionError(f"entries without a request: {extra}")
         return entries
 
     def log(self) -> str:
@@ -246,7 +257,7 @@ class Bootstrap(unittest.TestCase):
                 council.kill(0)
                 council.start(0)
                 appended += council.add(5)
-                self.assertEqual(council.check_converged(*appended), appended)
+                council.check_converged(*appended)
 
     def test_bootstrap_needs_all_voters(self) -> None:
         with Council(3, start=False) as council:
@@ -255,8 +266,8 @@ class Bootstrap(unittest.TestCase):
             self.assertEqual(council.voters[0].ask("request early"), "refused")
             council.start(2)
             appended = council.add(3)
-            self.assertEqual(council.check_converged(*appended), appended)
-            self.assertEqual(council.voters[1].ask("waits"), "formed")
+            council.check_converged(*appended)
+            wait_until(lambda: council.voters[1].ask("waits") == "formed", what="a formed council")
 
     def test_killed_during_bootstrap(self) -> None:
         """Node 0 has written the initial membership but not replicated it. One more voter is enough to proceed."""
@@ -317,9 +328,9 @@ class Failures(unittest.TestCase):
             appended = council.add(3)
             council.kill(0)
             council.kill(1)
+            wait_until(lambda: "no majority; missing: the servers of the nodes 0, 1" in council.voters[2].ask("waits"), what="the reason")
             wait_until(lambda: council.voters[2].leader == "none", what="the loss of the leader")
             self.assertEqual(council.voters[2].ask("request never"), "refused")
-            self.assertIn("no majority; missing: the servers of the nodes 0, 1", council.voters[2].ask("waits"))
             council.start(1)
             appended += council.add(1)
             council.start(0)
@@ -340,10 +351,15 @@ class Failures(unittest.TestCase):
         with Council(3) as council:
             late = next(node for node in range(3) if node != council.leader())
             council.kill(late)
-            leader = council.voters[council.leader(*council.voters)]
-            requested = [f"x{i}" for i in range(1500)]
-            for text in requested:
-                self.assertEqual(leader.ask(f"request {text}"), "requested")
+            numbers = itertools.count()
+            requested = []
+            while len(requested) < 1500:  # an election drops the requests that are in flight
+                leader = council.leader()
+                batch = [f"x{next(numbers)}" for _ in range(1500 - len(requested))]
+                for text in batch:
+                    council.request(leader, text)
+                committed = set(council.check_converged(*requested, *council.add(1)))
+                requested += [text for text in batch if text in committed]
             council.check_converged(*requested)
             council.start(late)
             council.check_converged(*requested)
@@ -443,7 +459,14 @@ class Disks(unittest.TestCase):
             with self.assertRaises(OSError), open(filler, "wb", buffering=0) as file:
                 while True:
                     file.write(bytes(4096))
-            wait_until(lambda: council.voters[full].ask("request " + "x" * 400) == "refused", what="a full disk")
+
+            def grow_log() -> bool:
+                for node in range(3):  # the leader may have changed
+                    council.request(node, "x" * 400)
+                return "No space left on device" in council.voters[full].ask("waits")
+            wait_until(grow_log, what="a full disk")
+            wait_until(lambda: council.voters[full].leader == "none", what="the loss of the leader")
+            self.assertFalse(council.request(full, "never"))
             appended += council.add(20, *others)
             self.assertIn("log: No space left on device", council.voters[full].ask("waits"))
             os.unlink(filler)
@@ -514,9 +537,13 @@ class Authentication(unittest.TestCase):
                 with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
                     stranger.raw(request("join", 1, **join))
                     self.assertIn(says, stranger.receive()["message"])
-            with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
-                stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
-                self.assertIn("another server speaks for node 1", stranger.receive()["message"])
+
+            def is_refused() -> bool:
+                """Node 1 is protected only while it is connected. After a stall of two seconds, it has to connect again."""
+                with Connection(council.ports[0].number, hello=False, tls=False) as stranger:
+                    stranger.raw(request("join", 1, sender=sender, id=5, state=b"\0"))
+                    return "another server speaks for node 1" in stranger.receive().get("message", "")
+            wait_until(is_refused, what="a refusal")
             council.kill(1)
             for message in (b"\xff\xff", b"", os.urandom(300), b"\x10\x01\x2a\x02\x08\x01"):
                 def joined(message: bytes = message) -> bool:

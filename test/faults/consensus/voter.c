@@ -25,6 +25,7 @@
 #include "net/wire/wire.h"
 
 #define FRAME_MAX 4096u
+#define FIRST_MESSAGE_TIMEOUT_MS 120000 /* the test may be stalled between connecting and sending */
 
 static struct {
     pthread_mutex_t lock; /* guards list */
@@ -103,7 +104,7 @@ static void on_leader(void *arg, uint32_t node)
 static bool wait_for(int fd, short events)
 {
     struct pollfd one = {.fd = fd, .events = events};
-    return poll(&one, 1, 3000) > 0;
+    return poll(&one, 1, FIRST_MESSAGE_TIMEOUT_MS) > 0;
 }
 
 static bool run_handshake(struct channel *channel)
