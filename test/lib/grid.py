@@ -73,10 +73,10 @@ def neighbours(count):
             for i in range(1, count):
                 port = Port.__new__(Port)
                 port.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-                port.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 held.append(port)
                 port.number = first.number + i
-                port.socket.bind(("127.0.0.1", port.number))
+                port.socket.bind(("127.0.0.1", port.number))  # with SO_REUSEADDR, this would succeed on a Port of another test
+                port.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             return held
         except (OSError, OverflowError):
             for port in held:
