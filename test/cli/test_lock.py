@@ -3,6 +3,7 @@
 """mcomp lock: mutual exclusion, waiting, and exit status."""
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import signal
@@ -101,9 +102,9 @@ class Termination(LockTestCase):
         assert process.stdout
         return process, [int(pid) for pid in process.stdout.readline().split()]
 
-    def assert_exited(self, pids: list[int]) -> None:
+    def assert_exited(self, pids: list[int], location: str = "end") -> None:
         """Asserts that the command and its child have exited by the time that the lock is free."""
-        self.assertEqual(self.lock("end", "--", "true").returncode, 0)
+        self.assertEqual(self.lock(location, "--", "true").returncode, 0)
         for pid in pids[1:]:
             self.assertFalse(os.path.exists(f"/proc/{pid}"), pid)
 
@@ -126,15 +127,21 @@ class Termination(LockTestCase):
         self.assert_exited(pids)
 
     def test_stopped_for_longer_than_its_lease(self) -> None:
-        process, pids = self.start_with_child("end", "true", "--lease", "1s")
-        for pid in process.pid, pids[0]:
-            for number in signal.SIGTSTP, signal.SIGSTOP:
-                os.kill(pid, number)
-                self.assertEqual(self.lock("end", "--wait", "2s", "--", "true").returncode, 4, "it is free, and the command goes on")
-                os.kill(pid, signal.SIGCONT)
-        process.send_signal(signal.SIGTERM)
-        self.assertEqual(process.wait(), 128 + signal.SIGTERM)
-        self.assert_exited(pids)
+        """The lease is long enough to survive a stall of the machine, so all cases run at the same time."""
+        cases = []
+        for target, number in itertools.product(("supervisor", "holder"), (signal.SIGTSTP, signal.SIGSTOP)):
+            location = f"{target}-{number.name}"
+            process, pids = self.start_with_child(location, "true", "--lease", "9s")
+            pid = process.pid if target == "supervisor" else pids[0]
+            os.kill(pid, number)
+            cases.append((location, process, pids, pid, start("lock", location, "--wait", "11s", "--", "true", config=self.grid.config)))
+        for location, process, pids, pid, rival in cases:
+            rival.communicate()
+            self.assertEqual(rival.returncode, 4, f"{location} is free, and the command goes on")
+            os.kill(pid, signal.SIGCONT)
+            process.send_signal(signal.SIGTERM)
+            self.assertEqual(process.wait(), 128 + signal.SIGTERM)
+            self.assert_exited(pids, location)
 
     def test_lock_survives_the_loss_of_its_idle_connection(self) -> None:
         cable = Cable(self.grid.port())

@@ -3,6 +3,7 @@
 """Job queues at the protocol level: every step, refusals, the order of waiting workers, and server kills."""
 from __future__ import annotations
 
+import time
 import unittest
 from typing import Any
 
@@ -132,7 +133,9 @@ class Steps(JobQueueTestCase):
         self.open(attempts=1)
         for text in "retry", "remove", "finish late", "retry later":
             self.put(text)
-        taken = [self.take(lease_ms=1000) for _ in range(4)]
+        taken = [self.take(lease_ms=HOUR_MS) for _ in range(4)]
+        for job in taken:  # shortened only now, because a take would record the failure of an earlier job
+            self.commit("job_keep", **self.job_ref(job), lease_ms=1000)
         wait_until(lambda: self.counts()[2] == 0)
         failed = self.scan()
         self.assertEqual((self.counts(), [job["phase"] for job in failed]), ((0, 0, 0, 4), [FAILED] * 4))
@@ -228,9 +231,10 @@ class Waiting(JobQueueTestCase):
 
     def test_waiting_worker_wakes_when_a_delay_or_a_lease_expires(self) -> None:
         self.open()
+        before_put = time.monotonic()
         self.put("x", delay_ms=300)
-        self.assertEqual(self.refusal("job_take"), NO_JOB)
         taken = self.step("job_take", wait_ms=LONG_MS, lease_ms=1000)["steps"][0]["jobs"][0]
+        self.assertGreater(time.monotonic() - before_put, 0.25, "the job was taken during its delay")
         again = self.step("job_take", wait_ms=LONG_MS)["steps"][0]["jobs"][0]
         self.assertEqual((taken["attempts"], again["number"], again["attempts"]), (1, taken["number"], 2))
         self.assertEqual(self.refusal("job_done", **self.job_ref(taken)), JOB_LOST)
