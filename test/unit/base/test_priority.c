@@ -105,10 +105,11 @@ static int try_renice(void)
     if (!priority_probe())
         return 77;
     priority_background(true);
-    if (setpriority(PRIO_PROCESS, 0, 15) != 0)
+    int other = nice_now() == 15 ? 16 : 15; /* must differ from the background value, which depends on how the test was started */
+    if (setpriority(PRIO_PROCESS, 0, other) != 0)
         return 1;
     priority_background(false);
-    return nice_now() == 15 ? 0 : 2;
+    return nice_now() == other ? 0 : 2;
 }
 
 static void what_somebody_else_has_set_stays(void **state)
