@@ -8,7 +8,7 @@
 #include "cli/dev/child.h"
 #include "cli/output/output.h"
 
-#define URL_BYTES (CONFIG_HOST_BYTES + WEB_TOKEN_TEXT_BYTES + 32u)
+#define URL_BYTES (2 * CONFIG_HOST_BYTES + WEB_TOKEN_TEXT_BYTES + 32u)
 
 static bool print_json(const struct local_grid *grid, const char *url, const char *web_url, const pid_t *pids)
 {
@@ -61,7 +61,10 @@ bool banner_print(const struct local_grid *grid, const pid_t *pids)
 {
     const struct plan *plan = &grid->plan;
     char url[URL_BYTES], web_url[URL_BYTES];
-    snprintf(url, sizeof url, URL_SCHEME "%s:%u", plan->host, plan->port[0]);
+    if (plan->copies > 1) /* The grid survives the loss of a process, so a new client must not depend on one either. */
+        snprintf(url, sizeof url, URL_SCHEME "%s:%u,%s:%u", plan->host, plan->port[0], plan->host, plan->port[1]);
+    else
+        snprintf(url, sizeof url, URL_SCHEME "%s:%u", plan->host, plan->port[0]);
     snprintf(web_url, sizeof web_url, "http://%s:%u/#token=%s", plan->host, plan->port[plan_count_processes(plan) - 1], grid->web_token);
     print_notices(grid, url);
     if (!grid->cli->json)
