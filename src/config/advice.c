@@ -143,7 +143,7 @@ static void advise_on_snapshot_processes(const struct config *config, struct adv
 
 /* ---- copies ---- */
 
-static void advise_on_one_copy(const struct config *config, struct advice_collector *advice)
+static void advise_on_single_copy(const struct config *config, struct advice_collector *advice)
 {
     uint32_t i = 0;
     while (i < config->nodes && !config->node[i].second_address.host[0])
@@ -175,6 +175,6 @@ bool config_advice(const struct config *config, size_t index, char text[ERR_TEXT
     if (config->copies > 1)
         advise_on_two_copies(config, &advice);
     else
-        advise_on_one_copy(config, &advice);
+        advise_on_single_copy(config, &advice);
     return advice.count > index;
 }

@@ -96,7 +96,7 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     /* Behind the bytes: if this ends in between, the next server finds bytes lost, which is the safe mistake. */
     if (state_file_remove(config->state, config->grid, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         return err_wrap(err, err->code, "the %s is deleted, but not the record that the node had data: the next server will report lost memory", which);
-    if (state_file_set_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
+    if (state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         log_line(LOG_WARN, "main", "reset", "", "%s: if there are snapshots of the grid, the next server will report lost memory", err->text);
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);
     return MCOMP_OK;

@@ -384,7 +384,7 @@ void server_stop(struct server *server)
     restore_gate_close(server->node.gate);
     /* not before: all threads that change the segment have ended */
     server->primary_partner_is_identical = server->node.primary && primary_partner_is_identical(server->node.primary);
-    server->copies_ended = server->node.primary && primary_copies_disabled(server->node.primary);
+    server->copies_ended = server->node.primary && primary_replication_is_disabled(server->node.primary);
     primary_free(server->node.primary);
     node_journal_close(&server->journal);
     feed_close(server->node.feed);
@@ -542,7 +542,7 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->copy_role = MCOMP__V1__COPY_ROLE__COPY_ROLE_PRIMARY;
     result->second_process = server->side == COUNCIL_SECOND;
     result->copies = mode == PARTNER_PAIRED ? 2 : 1;
-    result->copy_text = primary_copies_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
+    result->copy_text = primary_replication_is_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
     result->copy_filled = primary_resynced_bytes(server->node.primary);
 }
 

@@ -15,7 +15,7 @@ class Hammer:
     """A `hammer records` process. Its writer threads know what the grid must contain."""
 
     def __init__(self, grid, base, threads, seed):
-        # A thread stops its round when a call times out after the server died. Slow builds need longer for calls that succeed.
+        # The timeout is short because it is how threads notice a dead server. Sanitized builds need longer even for calls that succeed.
         timeout_ms = 2000 if sanitized() else 200
         self.process = subprocess.Popen([program("hammer"), "records", grid.config, str(base), str(threads), str(seed), str(timeout_ms)],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -159,7 +159,7 @@ static _Noreturn void serve_web(const struct local_grid *grid, int socket_fd)
     const struct cli cli = {.command = "web", .config_path = grid->config_path, .timeout_ns = UINT64_MAX, .usual_timeout_ms = CLI_TIMEOUT_DEFAULT_MS};
     struct web_options options = {.write = true, .socket_fd = socket_fd, .token = grid->web_token};
     snprintf(options.listen.host, sizeof options.listen.host, "%.*s", (int)sizeof options.listen.host - 1, grid->plan.host);
-    /* The page's temporary files belong in the workspace. They include Unix sockets, whose paths must be short. */
+    /* The web server's temporary files belong in the workspace. They include Unix sockets, whose paths must be short. */
     if (setenv("TMPDIR", "/proc/self/cwd", 1) != 0)
         exit_with_errno("TMPDIR");
     _exit((int)web_serve_until_stopped(&cli, &options));

@@ -68,7 +68,7 @@ enum lockmgr_result {
 };
 
 struct lockmgr_grant {
-    uint64_t memory_id; /* ID of the memory that contains the lock. */
+    uint64_t memory_id; /* ID of the node's memory contents when the lock was granted. A restore changes it. */
     bool acquired;
     uint64_t value;
     uint32_t lease_ms;

@@ -95,8 +95,8 @@ void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block);
 /** Offset of the header's 4-byte mask of required features. A node refuses a region with bits that it does not know. */
 #define DICT_NEEDS_AT 12u
 #define DICT_ID_AT 16u /* Offset of the 8-byte id in the header. */
-#define DICT_NEEDS_PIECES 1u /* Set before the first piece is stored. */
-#define DICT_NEEDS_WINDOWS 2u /* Set before the first entry of a strict limiter is stored. */
+#define DICT_NEEDS_PIECES 1u /* The region may hold pieces of long values. Set before the first is stored. */
+#define DICT_NEEDS_WINDOWS 2u /* The region may hold sliding windows of strict rate limiters. Set before the first is stored. */
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */

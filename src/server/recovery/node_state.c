@@ -54,8 +54,8 @@ void node_state_save(struct persistent_state *state, uint64_t segment_id)
         write_locked(state);
 }
 
-/** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. */
-static bool has_file_locked(const struct persistent_state *state)
+/** Returns true if there is a valid file to update. Otherwise node_state_save() writes the first one. The caller holds state->lock. */
+static bool has_valid_file(const struct persistent_state *state)
 {
     return state->file_status == STATE_FILE_VALID || state->served;
 }
@@ -67,7 +67,7 @@ void node_state_set_journal(struct persistent_state *state, uint64_t journal)
         return;
     state->contents.journal = journal;
     state->contents.journal_position = 0;
-    if (has_file_locked(state))
+    if (has_valid_file(state))
         write_locked(state);
 }
 
@@ -77,7 +77,7 @@ void node_state_set_journal_position(struct persistent_state *state, uint64_t po
     if (position <= state->contents.journal_position)
         return;
     state->contents.journal_position = position;
-    if (has_file_locked(state) && state->written) /* after a failed write, do not retry and log on every call */
+    if (has_valid_file(state) && state->written) /* after a failed write, do not retry and log on every call */
         write_locked(state);
 }
 
@@ -173,7 +173,7 @@ bool node_state_had_snapshot(struct persistent_state *state, bool now)
     bool had = state->contents.snapshots || now;
     bool is_first = now && !state->contents.snapshots;
     state->contents.snapshots = had;
-    if (is_first && has_file_locked(state)) /* otherwise the write could replace a damaged file, or omit a journal that is being read */
+    if (is_first && has_valid_file(state)) /* otherwise the write could replace a damaged file, or omit a journal that is being read */
         write_locked(state);
     return had;
 }

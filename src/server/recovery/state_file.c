@@ -168,7 +168,7 @@ static size_t format_shape(char text[SHAPE_BYTES], const struct config *config)
     return (size_t)snprintf(text, SHAPE_BYTES, "segment_size %" PRIu64 "\nnodes %" PRIu32 "\n", config->segment_size, config->nodes);
 }
 
-enum mcomp_status state_file_set_reset(const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err)
 {
     char path[STATE_PATH_BYTES], text[SHAPE_BYTES];
     if (access(config->state, F_OK) != 0)

@@ -63,7 +63,7 @@ MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char
 
 /** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current shape. The next state file removes
  *  that marker. Does nothing if the directory is missing. Errors: see state_file_write(). */
-MUST_CHECK enum mcomp_status state_file_set_reset(const struct config *config, uint32_t node, struct err *err);
+MUST_CHECK enum mcomp_status state_file_record_reset(const struct config *config, uint32_t node, struct err *err);
 bool state_file_was_reset(const struct config *config, uint32_t node);
 
 /** Formats the state file's path into `path` and returns it. */

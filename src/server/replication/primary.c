@@ -128,13 +128,13 @@ enum primary_mode primary_mode(const struct primary *primary)
     return atomic_load(&primary->mode);
 }
 
-void primary_disable_copies(struct primary *primary)
+void primary_disable_replication(struct primary *primary)
 {
     atomic_store(&primary->disable_requested, true);
     ev_async_send(primary->loop, &primary->wake);
 }
 
-bool primary_copies_disabled(const struct primary *primary)
+bool primary_replication_is_disabled(const struct primary *primary)
 {
     return atomic_load(&primary->disabled);
 }

@@ -22,7 +22,7 @@ struct primary_options {
     enum council_side side;      /* Side of this process. */
     /** The newest row, which names this process as primary. All zero if it is serving before the council has answered. */
     struct council_row row;
-    bool copies_disabled;        /* primary_disable_copies() was called earlier in this process. */
+    bool copies_disabled;        /* primary_disable_replication() was called earlier in this process. */
     struct segment *segment;     /* borrowed; not in use yet */
     struct feed *feed;           /* borrowed; the segment's feed */
     /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `entry` is the entry that it is based on. Called
@@ -56,10 +56,10 @@ bool primary_partner_is_identical(const struct primary *primary);
 
 /** Disables replication: drops the partner, removing it from the council's table if it is the backup, and marks the segment as
  *  unreplicated. Home process only. Thread-safe and idempotent. */
-void primary_disable_copies(struct primary *primary);
+void primary_disable_replication(struct primary *primary);
 
-/** Returns true once primary_disable_copies() has completed. Thread-safe. */
-bool primary_copies_disabled(const struct primary *primary);
+/** Returns true once primary_disable_replication() has completed. Thread-safe. */
+bool primary_replication_is_disabled(const struct primary *primary);
 
 /** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);

@@ -153,8 +153,8 @@ enum execute_result run_end_copies(const struct executor *executor, const struct
     } else if (node->fail_back) {
         fail_back(node, text);
     } else {
-        primary_disable_copies(node->primary);
-        result.done = primary_copies_disabled(node->primary);
+        primary_disable_replication(node->primary);
+        result.done = primary_replication_is_disabled(node->primary);
         if (!result.done)
             snprintf(text, sizeof text, "the second process is being taken out, which takes a majority of the council");
     }

@@ -150,7 +150,7 @@ MUST_CHECK enum mcomp_status journal_get_history_start(const char *directory, co
 /** A wall time from a request, translated to the steady time of the journal. */
 struct journal_time {
     uint64_t steady_ns;
-    uint64_t shift_ns; /* subtract it from a steady time near this one to get the wall time */
+    uint64_t shift_ns; /* steady time minus wall time, valid around steady_ns */
     bool is_future;    /* the time is after now_utc_ns */
     bool has_steps;    /* the wall clock was stepped at some time */
     bool just_stepped; /* this machine's clock was stepped so recently that the marks may not show it yet */

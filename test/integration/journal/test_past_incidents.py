@@ -64,7 +64,7 @@ class ClockedGrid(Journaled):
         return self.now()
 
     def read(self, timestamp: float | str) -> str:
-        """Returns the text of that time, or the error message."""
+        """Returns the data that was stored at that time, or the error message."""
         done = subprocess.run([program("mcomp"), "-c", self.config, "--timeout", PATIENCE, "snapshot", "read",
                                timestamp if isinstance(timestamp, str) else f"@{timestamp:.6f}", str(self.address), "3", "--raw"],
                               env={**os.environ, **self.clocks[0].environment}, capture_output=True, text=True, check=False)

@@ -32,7 +32,7 @@ _VALIDITY = re.compile(_TIME + _TIME)  # matches notBefore and notAfter in DER
 _URI = re.compile(rb"\x86(?:\x81([\x80-\xff])|([\x08-\x7f]))mcomp://", re.DOTALL)  # matches the start of an mcomp:// URI in DER, and captures its length
 _UNKNOWN_ISSUER = (2, 7, 18, 19, 20, 21)  # X509_V_ERR_… codes for a chain that does not lead to the CA
 _EXPIRED, _NOT_YET_VALID, _INVALID_PURPOSE = 10, 9, 26
-_ALERTS = (  # explains a node's TLS alert about the client certificate, by a substring of OpenSSL's name for it
+_ALERTS = (  # pairs of (substring of OpenSSL's alert name, reason why a node rejected the client certificate)
     ("EXPIRED", "it has expired, or one of the two clocks is wrong"), ("UNKNOWN_CA", "it was not issued by this grid's authority"),
     ("REQUIRED", "none has arrived"), ("REVOKED", "it was revoked"), ("BAD_CERTIFICATE", "it is not valid there: compare the clocks of both machines"),
     ("CERTIFICATE", "it may not be used for this"), ("ACCESS_DENIED", "it is nobody's whom the node serves"))

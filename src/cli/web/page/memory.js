@@ -42,7 +42,7 @@ export const memory = {
   lit_until: 0,
 };
 
-/** Returns the colouring mode. A past moment is coloured by later writes, and a comparison by the differences. */
+/** Returns the colouring mode. Views of the past highlight later writes. Comparisons highlight the differences. */
 export const colouredBy = () => (grid.base ? "between" : grid.moment ? grid.moment.round ? "changed" : "time" : memory.requested.by);
 
 /** Returns the query parameters that select the colouring. @returns {Record<string, string>} */
