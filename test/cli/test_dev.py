@@ -87,6 +87,12 @@ class DevCase(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done)
         return done.stdout
 
+    def check_health(self, dev):
+        """Returns the report of `mcomp doctor`. A stall costs a node its second copy for a while, which the command reports as a problem."""
+        if dev.ready["copies"] == 1:
+            return self.output(dev, "doctor")
+        return wait_until(lambda: (done := dev.call("doctor")).returncode == 0 and done.stdout, what="a healthy grid")
+
     def assert_refused(self, code, text, *options):
         done = run("dev", *options, env={"TMPDIR": self.temporary})
         self.assertEqual(done.returncode, code, done)
@@ -98,7 +104,7 @@ class Running(DevCase):
         for options in (SMALL, ("--copies", 2, "--size", "4MiB")):
             with self.subTest(options=options):
                 dev = self.start(*options)
-                self.assertRegex(self.output(dev, "doctor"), r"snapshots +(node \d, the leader, has none|the last one is)")
+                self.assertRegex(self.check_health(dev), r"snapshots +(node \d, the leader, has none|the last one is)")
                 self.assertIn("nodes up", self.output(dev, "status"))
                 self.output(dev, "dict", "put", "greetings", "hello", "world")
                 self.assertEqual(self.output(dev, "dict", "get", "greetings", "hello"), "world\n")
@@ -274,7 +280,7 @@ class Isolated(DevCase):
             dev = self.start("--copies", copies, launcher=launcher)
             self.assertIn(f"each node has {size} MiB instead of 64 MiB", dev.read_errors())
             self.output(dev, "dict", "put", "greetings", "hello", "world")
-            self.output(dev, "doctor")
+            self.check_health(dev)
 
 
 NO_NETWORK = "run this file as a program"

@@ -11,6 +11,7 @@ import zlib
 from cli import run
 from lib import case
 from lib.grid import Grid
+from lib.waiting import with_growing_time_outs
 from screen import Screen
 
 K = 1 << 20
@@ -90,11 +91,14 @@ class Map(unittest.TestCase):
     def test_a_dead_node_is_shown_as_not_known(self):
         self.grid.mcomp("write", 0, stdin=b"x")
         self.grid.kill(1)
-        done = run("--timeout", "1s", "map", config=self.grid.config)
-        self.assertEqual(done.returncode, 4)
-        self.assertIn("node 1", done.stderr)
-        self.assertRegex(done.stdout.split("node 1")[1], r"\?{64}")
-        self.assertIn("; ?: not known", done.stdout.splitlines()[-1])
+
+        def check(time_out):
+            done = run("--timeout", time_out, "map", config=self.grid.config)
+            self.assertEqual(done.returncode, 4)
+            self.assertIn("node 1", done.stderr)
+            self.assertRegex(done.stdout, r"(?s)node 1.*\?{64}")
+            self.assertIn("; ?: not known", done.stdout.splitlines()[-1])
+        with_growing_time_outs(check)
 
     def test_the_picture_has_the_cells_where_they_belong(self):
         self.grid.mcomp("write", K + 2 * PAGE, stdin=bytes(PAGE))

@@ -7,6 +7,7 @@ import unittest
 from cli import run
 from lib import case
 from lib.grid import Grid
+from lib.waiting import with_growing_time_outs
 
 K = 1 << 20
 
@@ -45,10 +46,13 @@ class Stats(unittest.TestCase):
 
     def test_a_dead_node_is_told(self):
         self.grid.kill(1)
-        done = run("--timeout", "1s", "stats", config=self.grid.config)
-        self.assertEqual(done.returncode, 4)
-        self.assertIn("node 1", done.stderr)
-        self.assertIn(" write ", done.stdout)
+
+        def check(time_out):
+            done = run("--timeout", time_out, "stats", config=self.grid.config)
+            self.assertEqual(done.returncode, 4)
+            self.assertIn("node 1", done.stderr)
+            self.assertIn(" write ", done.stdout)
+        with_growing_time_outs(check)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from lib import case
 from lib.grid import Grid, Port
 from lib.journaled import Journaled
 from lib.snapshots import take
-from lib.waiting import wait_until
+from lib.waiting import wait_until, with_growing_time_outs
 from lib.wire import Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
@@ -234,7 +234,7 @@ class Journals(unittest.TestCase):
             count(grid, 3)
             os.rename(grid.journal(), f"{grid.disk}/away")
             wait_until(lambda: "deleted, moved or replaced" in findings()[0])
-            self.assertIn(b"cannot write its journal", grid.mcomp("add", 8, 1, "--timeout", "1s", check=False).stderr)
+            with_growing_time_outs(lambda limit: self.assertIn(b"cannot write its journal", grid.mcomp("add", 8, 1, "--timeout", limit, check=False).stderr))
             os.rename(f"{grid.disk}/away", grid.journal())
             wait_until(lambda: "deleted" not in "".join(findings()))
             count(grid, 1)

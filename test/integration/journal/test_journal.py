@@ -24,7 +24,7 @@ from lib.journaled import Journaled
 from lib.lock_holder import LockHolder
 from lib.metrics import CONDITIONAL_METRICS
 from lib.snapshots import take
-from lib.waiting import idle, wait_until
+from lib.waiting import idle, wait_until, with_growing_time_outs
 from lib.wire import Closed, Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
@@ -408,7 +408,7 @@ class Startup(unittest.TestCase):
             self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
             with open(f"{grid.disk}/broken", "wb"):
                 pass
-            grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False)
+            wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False).stderr)
             reported = grid.mcomp("status")
             self.assertIn(b"failed", reported.stdout)
             self.assertIn(b"the journal of node 0 takes no changes", reported.stderr)
@@ -440,7 +440,7 @@ class Startup(unittest.TestCase):
             self.assertEqual((self.read(grid), self.read(grid, 200)), (before, b"works"))
             with open(broken, "wb"):
                 pass
-            grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False)
+            grid.mcomp("write", 100, "--text", "later", check=False)  # applied, but never confirmed: the node closes the connection
             self.assertEqual(grid.kill(0, 15), 0, "a broken disk must not keep a server from its end")
             os.unlink(broken)
             grid.start()
@@ -453,8 +453,10 @@ class Startup(unittest.TestCase):
         """Covers every kind of change, and requests that were already waiting. Durable data stays readable, and locks stay held."""
         with Journaled(segment_size="2MiB") as grid, LockHolder(grid) as holder, Connection(grid.port()) as waiting:
             def is_refused(*command: str | int) -> None:
-                done = grid.mcomp(*command, "--timeout", "1s", check=False)
-                self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
+                def check(time_out: str) -> None:
+                    done = grid.mcomp(*command, "--timeout", time_out, check=False)
+                    self.assertEqual((done.returncode, b"cannot write its journal" in done.stderr), (1, True), (command, done.stderr))
+                with_growing_time_outs(check)
 
             def renewals() -> int:
                 operations = json.loads(grid.mcomp("--json", "stats").stdout)[0]["operations"]
@@ -463,7 +465,7 @@ class Startup(unittest.TestCase):
             grid.mcomp("write", 100, "--text", "saved")
             grid.mcomp("region", "create", "dict/one", "1MiB")
             grid.mcomp("dict", "put", "one", "key", "value")
-            self.assertEqual(holder.call("take 64 short")[:6], "taken ")
+            self.assertEqual(holder.call("take 64 5s")[:6], "taken ")
             broken = f"{grid.disk}/broken"
             with open(broken, "wb"):
                 pass

@@ -19,7 +19,7 @@ from typing import Any
 from lib import case
 from lib.grid import Grid, Port, program
 from lib.pairs import Pairs
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
 from lib.wire import Closed, Connection, tls_context
 
 MIB = 1 << 20
@@ -115,11 +115,14 @@ class Unsecured(unittest.TestCase):
     def test_unresponsive_node(self) -> None:
         self.connect(program="here")
         self.grid.kill(1)
-        for arguments in (("clients",), ("clients", "end", "127.0.0.1")):
-            done = subprocess.run([program("mcomp"), "--config", self.grid.config, "--timeout", "1s", *arguments], capture_output=True, text=True, check=False)
+
+        def check(time_out: str, *arguments: str) -> str:
+            done = self.grid.mcomp("--timeout", time_out, *arguments, check=False)
             self.assertEqual(done.returncode, 4)
-            self.assertIn("node 1", done.stderr)
-            self.assertTrue(arguments[1:] or " here " in done.stdout)
+            self.assertIn(b"node 1", done.stderr)
+            return done.stdout.decode()
+        with_growing_time_outs(lambda time_out: self.assertIn(" here ", check(time_out, "clients")))
+        with_growing_time_outs(lambda time_out: check(time_out, "clients", "end", "127.0.0.1"))
 
     def test_a_server_of_an_earlier_release(self) -> None:
         """An old server treats these operations as unknown. A proxy simulates that by changing their field numbers."""

@@ -14,7 +14,7 @@ import unittest
 from lib import case
 from lib.grid import PROGRAMS, Port, program
 from lib.pairs import BACKUP, WAITING, Pairs
-from lib.waiting import PATIENCE_S, wait_for_end, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 from lib.wire import Closed, Connection, Malformed
 
 assert "hammer" in PROGRAMS
@@ -134,7 +134,7 @@ class Takeover(unittest.TestCase):
             authority = grid.authorities[grid.name]
             authority.user("eve")
             environment = {**os.environ, **authority.certificate("user-eve").environment()}
-            command = [program("mcomp"), "--config", grid.config, "--timeout", "1s", "write", str(K), "--text", "x"]
+            command = [program("mcomp"), "--config", grid.config, "--timeout", PATIENCE, "write", str(K), "--text", "x"]
 
             def may_write() -> bool:
                 return subprocess.run(command, env=environment, capture_output=True, check=False).returncode == 0

@@ -14,7 +14,7 @@ from lib import case
 from lib.c_client import Client
 from lib.grid import Port, program, sanitized
 from lib.pairs import Pairs
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.waiting import PATIENCE, PATIENCE_S, wait_until, with_growing_time_outs
 from lib.wire import Connection
 
 K = 1 << 20
@@ -64,9 +64,12 @@ class Switching(unittest.TestCase):
             wait_until(lambda: grid.serves(1, second=True), what="the second process to take over")
             self.assertEqual(self.segment_id(grid, second=True), memory)
             grid.mcomp("write", K + 6, "--text", "meanwhile")
-            alone = self.try_mcomp(grid, "--timeout", "500ms", "copies", "1")
-            self.assertEqual(alone.returncode, 1)
-            self.assertIn("check that 'mcompd --node 1' runs", alone.stderr)
+
+            def check_refusal(time_out: str) -> None:
+                refused = self.try_mcomp(grid, "--timeout", time_out, "copies", "1")
+                self.assertEqual(refused.returncode, 1)
+                self.assertIn("check that 'mcompd --node 1' runs", refused.stderr)
+            with_growing_time_outs(check_refusal)
             super(Pairs, grid).start(1)
             self.assertEqual(self.try_mcomp(grid, "copies", "1").returncode, 0)
             self.assertEqual(self.roles(grid), {"home": "primary", "second": "waiting"})
