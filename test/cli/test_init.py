@@ -21,7 +21,7 @@ MACHINES = ("10.74.0.1", "10.74.0.2", "10.74.0.3")
 
 class InitCase(unittest.TestCase):
     def setUp(self):
-        self.directory = self.enterContext(tempfile.TemporaryDirectory())
+        self.directory = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-test-", dir="/var/tmp"))  # journals refuse a tmpfs
 
     def mcomp(self, *arguments, **env):
         return run(*arguments, cwd=self.directory, env=env)
