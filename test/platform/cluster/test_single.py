@@ -109,8 +109,8 @@ class Dev(unittest.TestCase):
     def test_a_local_grid_with_default_shared_memory_and_published_ports(self):
         ports = neighbours(7)
         first, last = ports[0].number, ports[-1].number
-        for port in ports:
-            port.close()
+        for port in ports:  # held until the end, or a connection of another test could take one. The engine binds them with SO_REUSEADDR.
+            self.addCleanup(port.close)
         network = f"mcomp-dev-{os.getpid()}"
         docker("network", "create", network)
         self.addCleanup(docker, "network", "rm", network, check=False)
