@@ -50,7 +50,7 @@ async function testMutualExclusion(servers: TestGrid, grids: readonly Grid[]): P
 
 const HOLDER_PROGRAM = `const {Grid} = require("mcomp");
 Grid.open({config: process.argv[1], timeoutMs: ${PATIENCE}}).then(async (grid) => {
-    const lock = await grid.election("leader", {name: "first", leaseMs: 1000});
+    const lock = await grid.election("leader", {name: "first", leaseMs: 9000}); // must not expire before the test stops this process
     lock.lost.addEventListener("abort", async () => {
         const came = await grid.transaction().fence(lock).add(${MIB + 8192}, 1).commit().catch((error) => error.status);
         console.log(JSON.stringify([came, lock.isHeld]));
