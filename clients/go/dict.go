@@ -317,7 +317,7 @@ func newDictBase(g *Grid, name string, cache bool, size uint64, options []DictOp
 
 func ttlMilliseconds(after time.Duration) (uint64, *Error) {
 	if after <= 0 {
-		return 0, failf(InvalidArgument, "%v is no time after which something can end", after)
+		return 0, failf(InvalidArgument, "%v is not a valid expiry duration", after)
 	}
 	return uint64((after-1)/time.Millisecond) + 1, nil
 }

@@ -219,7 +219,7 @@ func (d *directory) relocate(size, segment uint64) ([]patch, *Error) {
 		m.slots = fit
 	}
 	if m.slots < d.used {
-		return nil, failf(FailedPrecondition, "the directory of regions has %d entries, and a node of this grid has room for only %d", d.used, m.slots)
+		return nil, failf(FailedPrecondition, "the region directory has %d entries, and a node of this grid has space for only %d", d.used, m.slots)
 	}
 	if size == d.size && m.slots == d.slots {
 		return nil, nil
@@ -241,12 +241,12 @@ func decodeDirectory(size, segment uint64, header []byte) (*directory, *Error) {
 		return nil, failf(NotFound, "the grid has no regions yet")
 	}
 	if version := le.Uint32(header[8:]); version != dirVersion {
-		return nil, failf(FailedPrecondition, "the grid's directory of regions has format %d, and this package knows only format %d: update it", version, dirVersion)
+		return nil, failf(FailedPrecondition, "the grid's region directory has format %d, and this package knows only format %d: update it", version, dirVersion)
 	}
 	d := &directory{size: size, segment: segment, slots: le.Uint32(header[12:]), generation: le.Uint64(header[16:]), nextID: le.Uint64(header[24:]),
 		used: le.Uint32(header[32:]), header: header}
 	if d.slots == 0 || d.used > d.slots || d.nextID == 0 || uint64(d.slots)*dirEntry+dirPage > segment {
-		return nil, failf(DataLoss, "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid")
+		return nil, failf(DataLoss, "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid")
 	}
 	return d, nil
 }
@@ -269,7 +269,7 @@ func (d *directory) decode(data []byte) *Error {
 		at := len(data) - (int(place)+1)*dirEntry
 		e, valid := d.decodeEntry(data[at : at+dirEntry])
 		if !valid {
-			return failf(DataLoss, "entry %d of the directory of regions is damaged: a program wrote over it", place)
+			return failf(DataLoss, "entry %d of the region directory is damaged: a program wrote over it", place)
 		}
 		if e.slot = place; e.state != regionFree {
 			d.entries = append(d.entries, e)

@@ -119,7 +119,7 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 	if spec.InPlace {
 		other := d.firstOverlap(e.Address, e.end())
 		if e.Address >= d.start() || e.Length > d.start()-e.Address {
-			return false, failf(OutOfRange, "a region may take the bytes up to %#x: behind them is the directory", d.start()).of("create region", nil, nil)
+			return false, failf(OutOfRange, "a region may extend up to %#x: only the region directory follows", d.start()).of("create region", nil, nil)
 		}
 		if other != nil && other.state == regionInUse {
 			return false, failf(AlreadyExists, "region %s has bytes of this range", other.Name).of("create region", nil, nil)
@@ -261,7 +261,7 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 			}
 		}
 		if length > limit-e.Address {
-			return nil, failf(ResourceExhausted, "region %s cannot have more than %d bytes where it is, since those behind it are in use or on another node", name,
+			return nil, failf(ResourceExhausted, "region %s cannot have more than %d bytes where it is, since the bytes after it are in use or on another node", name,
 				limit-e.Address).of("grow region", nil, nil)
 		}
 		e.Length = length
@@ -330,7 +330,7 @@ func (d *directory) markDropped(name string) (all []*regionEntry, fail *Error) {
 // At returns the grid address of a range within the region, for calls that take addresses. A transaction that spans regions should include the Fence of each.
 func (r *Region) At(offset, length uint64) (uint64, error) {
 	if has := r.bytes.Load(); offset > has || length > has-offset {
-		return 0, failf(OutOfRange, "%d bytes from byte %d on do not lie in region %s, which has %d bytes", length, offset, r.Name, has).of("region", nil, nil)
+		return 0, failf(OutOfRange, "%d bytes from byte %d on are not within region %s, which has %d bytes", length, offset, r.Name, has).of("region", nil, nil)
 	}
 	return r.Address + offset, nil
 }
@@ -378,7 +378,7 @@ func (g *Grid) directory(ctx context.Context) (*directory, error) {
 		err := g.Read(ctx, address, into)
 		var denied *Error
 		if errors.As(err, &denied) && denied.Status == PermissionDenied {
-			denied.Text = "you may not read the directory of regions, which has the names: " + denied.Text
+			denied.Text = "you may not read the region directory, which has the names: " + denied.Text
 		}
 		return err
 	}
@@ -489,7 +489,7 @@ func (g *Grid) storeEntries(ctx context.Context, d *directory, entries ...*regio
 func (g *Grid) createDirectory(ctx context.Context) error {
 	places := initialSlots(g.config.SegmentSize)
 	if g.config.SegmentSize < uint64(places)*dirEntry+dirPage {
-		fail := failf(FailedPrecondition, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more")
+		fail := failf(FailedPrecondition, "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more")
 		return fail.of("create region", nil, nil)
 	}
 	d := &directory{size: g.Size(), slots: places, generation: 1, nextID: 1}
@@ -501,7 +501,7 @@ func (g *Grid) createDirectory(ctx context.Context) error {
 		if _, err = g.directory(ctx); !errors.Is(err, NotFound) {
 			return err
 		}
-		return failf(FailedPrecondition, "the directory of regions needs the grid from %#x on, and the byte at %#x there is not zero: move what is in use, "+
+		return failf(FailedPrecondition, "the region directory needs the grid from %#x on, and the byte at %#x there is not zero: move what is in use, "+
 			"and overwrite it with zeros", d.start(), used).of("create region", nil, nil)
 	}
 	_, err = g.commit(ctx, Compare(d.headerAddress(), make([]byte, dirHeader)), Write(d.headerAddress(), d.encodeHeader()))

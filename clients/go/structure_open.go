@@ -289,7 +289,7 @@ func (s *structure) checkKind(found *pbOpenPartResult) *Error {
 	is, spec := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
 	switch {
 	case s.jobs != nil && found.Jobs == nil:
-		return failf(FailedPrecondition, "the region %s holds no queue of jobs", s.region)
+		return failf(FailedPrecondition, "the region %s holds no job queue", s.region)
 	case s.log != nil && found.Log == nil:
 		return failf(FailedPrecondition, "the region %s holds no log", s.region)
 	case s.dict != nil && found.Dict == nil:

@@ -117,7 +117,7 @@ func (id *identity) load() (*credentials, *Error) {
 		}
 		loaded.authorities = x509.NewCertPool()
 		if !loaded.authorities.AppendCertsFromPEM(text) {
-			return nil, authErrorf("%s: no certificate of an authority in PEM form: copy ca.crt from a node", id.ca)
+			return nil, authErrorf("%s: no CA certificate in PEM form: copy ca.crt from a node", id.ca)
 		}
 	}
 	name := id.cert

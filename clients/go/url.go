@@ -88,7 +88,7 @@ func (c *Config) applyURL(text string) (problem string) {
 		return "write mcomp://HOST:PORT"
 	}
 	if scheme[0] > 0 {
-		return "remove what stands before mcomp://, such as a quote, a space or an invisible character"
+		return "remove the text before mcomp://, such as a quote, a space or an invisible character"
 	}
 	text = text[scheme[1]:]
 	if problem := checkURL(text); problem != "" {
@@ -136,7 +136,7 @@ func checkURL(text string) (problem string) {
 	}
 	for _, escape := range urlEscape.FindAllString(text, -1) {
 		if escape == "%" {
-			return "a % without two hexadecimal digits behind it: write % itself as %25"
+			return "a % without two hexadecimal digits after it: write % itself as %25"
 		}
 	}
 	plain := unescape(text)

@@ -138,7 +138,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} jobs of {{ $labels.name }} have failed"
-          description: "mcomp jobs list shows them, and mcomp jobs retry lets them begin anew."
+          description: "mcomp jobs list shows them, and mcomp jobs retry queues them again."
       - alert: McompDictionaryFull
         expr: |
           (rate(mcomp_structure_refused_total[5m]) > 0) * on (job, address) group_left (name) max by (job, address, name) (mcomp_region_info)

@@ -94,7 +94,7 @@ enum mcomp_status durable_file_write(const char *directory, const char *name, co
         return err_sys(err, ENAMETOOLONG, "cannot write %s in %s", name, directory);
     snprintf(temporary, sizeof temporary, "%s.tmp", path);
     if (!durable_file_create_directory(directory))
-        return err_path(err, errno, directory, "cannot make the folder %s", directory);
+        return err_path(err, errno, directory, "cannot create the directory %s", directory);
     if (write_file(temporary, content, bytes) && durable_file_publish(temporary, path, true) == DURABLE_OK)
         return MCOMP_OK;
     int reason = errno;

@@ -96,7 +96,7 @@ static void explain_missing(const char *given, char *text, size_t capacity)
         if (!can_access(path, F_OK) && errno == ENOENT) {
             if (strlen(path) > SHOWN_PATH_BYTES)
                 path[text_whole(path, SHOWN_PATH_BYTES)] = 0;
-            snprintf(text, capacity, "; there is no folder %.160s: make it, or correct the path", path);
+            snprintf(text, capacity, "; there is no directory %.160s: create it, or correct the path", path);
             return;
         }
         *slash = '/';
@@ -112,7 +112,7 @@ enum mcomp_status err_path(struct err *err, int sys_errno, const char *path, con
     va_end(args);
     enum mcomp_status code = err_sys(err, sys_errno, "%s", message);
     if (sys_errno == EROFS)
-        snprintf(hint, sizeof hint, "; take another folder, or allow it (systemd: ReadWritePaths=; a container: a volume)");
+        snprintf(hint, sizeof hint, "; choose another directory, or allow access (systemd: ReadWritePaths=; a container: a volume)");
     else if (sys_errno == EACCES || sys_errno == EPERM)
         explain_denied(path, hint, sizeof hint);
     else if (sys_errno == ENOENT)

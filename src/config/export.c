@@ -131,7 +131,7 @@ enum mcomp_status export_write(FILE *out, const struct config *config, const str
 {
     const struct setting *tab = minor == 1 ? find_path_with_tab(reading) : NULL;
     if (tab)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "line %u: version 0.1 takes no path with a tab in it: give %s another one", tab->line, tab->name);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "line %u: version 0.1 does not accept a path with a tab in it: give %s another one", tab->line, tab->name);
     if (minor == 1 && config->security.on)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "programs of version 0.1 have no TLS, and a grid with a section security accepts no connections without it: use later programs there");

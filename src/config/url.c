@@ -72,7 +72,7 @@ static const char *check_text(const char *text)
     }
     for (const char *at = text; (at = strchr(at, '%')); at += 3) {
         if (hex_value(at[1]) < 0 || hex_value(at[2]) < 0)
-            return "a % without two hexadecimal digits behind it: write % itself as %25";
+            return "a % without two hexadecimal digits after it: write % itself as %25";
     }
     return NULL;
 }
@@ -249,7 +249,7 @@ enum mcomp_status url_parse(struct url *url, const char *text, const char *name,
     if (!scheme)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: write mcomp://HOST:PORT", name);
     if (scheme != text)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: remove what stands before mcomp://, such as a quote, a space or an invisible character", name);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: remove the text before mcomp://, such as a quote, a space or an invisible character", name);
     url->text = strndup(text + strlen(URL_SCHEME), bytes - strlen(URL_SCHEME));
     if (!url->text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");

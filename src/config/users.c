@@ -28,7 +28,7 @@ static void add_user(struct users *users, const struct reading *reading, uint32_
     if (!section->title) {
         problems_add(problems, section->line, "a section user needs the user's name: write user \"ana\" { read = \"all\" }");
     } else if (problem) {
-        problems_add(problems, section->line, "user %s is no name for a user: %s, such as \"ana\"", text_quote(section->title, quoted), problem);
+        problems_add(problems, section->line, "user %s is not a valid user name: %s, such as \"ana\"", text_quote(section->title, quoted), problem);
     } else {
         struct config_user *user = &users->item[users->count];
         users->section[users->count++] = index;
@@ -129,7 +129,7 @@ static bool parse_range(char *text, uint64_t grid_bytes, struct config_range *ra
     struct err err;
     text_quote(text, quoted);
     if (!dots) {
-        snprintf(message, message_bytes, "%s is no range: write FROM..TO, as in 0..64MiB, or all or none", quoted);
+        snprintf(message, message_bytes, "%s is not a valid range: write FROM..TO, as in 0..64MiB, or all or none", quoted);
         return false;
     }
     *dots = 0;

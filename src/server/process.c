@@ -30,7 +30,7 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
     const struct process *process = watcher->data;
     char text[SERVER_STUCK_BYTES];
     if (process->server && server_is_stuck(process->server, text))
-        log_line(LOG_ERROR, "main", "watchdog", "", "%s: the service manager will end this process", text);
+        log_line(LOG_ERROR, "main", "watchdog", "", "%s: the service manager will stop this process", text);
     else
         notify_send("WATCHDOG=1");
 }

@@ -93,7 +93,7 @@ static void restart_cb(struct ev_loop *loop, ev_async *watcher UNUSED, int event
 {
     struct standalone *self = watcher->data;
     sigset_t before;
-    log_line(LOG_INFO, "main", "again", "", "it is decided what the node's data is: the server starts anew");
+    log_line(LOG_INFO, "main", "again", "", "recovery has chosen the node's data: the server restarts");
     signals_block(&before);
     notify_long_work(true);
     metrics_expect_long_work(self->listeners.metrics);
@@ -156,7 +156,7 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
     struct standalone self = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0),
                               .lock = PTHREAD_MUTEX_INITIALIZER, .err = err};
     if (!self.loop)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
     enum mcomp_status code = listeners_bind(&self.listeners, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;

@@ -52,7 +52,7 @@ class Check(unittest.TestCase):
         self.assertEqual(run("config", "check", "--for", "0.1", self.write("nodes = 0", "wrong.cfg")).returncode, 1)
         tab = self.write(GOOD + 'snapshot { directory = "a\tb" }', "tab.cfg")
         self.assertEqual(run("config", "check", "--for", "0.2", tab).returncode, 0)
-        self.assertIn("takes no path with a tab", run("config", "check", "--for", "0.1", tab).stderr)
+        self.assertIn("does not accept a path with a tab", run("config", "check", "--for", "0.1", tab).stderr)
         for version in ("", "1", "0.0", "0.99", "0.1x", "0.1.x", "new"):
             self.assertEqual(run("config", "check", "--for", version, path).returncode, 2, version)
 

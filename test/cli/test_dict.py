@@ -40,7 +40,7 @@ class Dict(unittest.TestCase):
         self.assertEqual([self.output("add", "one", "n"), self.output("add", "one", "n", "--", -5), self.output("add", "one", "r", 0.5)],
                          ["1\n", "-4\n", "0.5\n"])
         self.assert_fails(1, "not a number", "add", "one", "ana")
-        self.assert_fails(2, "is no number", "add", "one", "n", "many")
+        self.assert_fails(2, "is not a number", "add", "one", "n", "many")
         self.assert_fails(2, "64 bits", "add", "one", "large", 1 << 63)
         self.assert_fails(2, "--type", "put", "one", "n", "many", "--type", "integer")
         self.assert_fails(2, "--type", "put", "one", "n", "{", "--type", "json")

@@ -151,17 +151,17 @@ class Files(unittest.TestCase):
         self.assertEqual(self.dict("get", "few4", "type").stdout, '[1,[2,{"x y":null}]]\n')
         self.load("{}\n", 0, name="few4")
         self.load("{\n}\n", 0, name="few4")
-        for text, message in (("{\n", "a closing quote or brace is missing"), ('{"x": 1}}', "line 1: there is text behind the end"),
-                          ('{\n"x": 1 2}', 'line 2: key "x": it is no valid JSON: '), ('{"x": }', "no valid JSON"),
+        for text, message in (("{\n", "a closing quote or brace is missing"), ('{"x": 1}}', "line 1: there is text after the end"),
+                          ('{\n"x": 1 2}', 'line 2: key "x": it is not valid JSON: '), ('{"x": }', "not valid JSON"),
                           ('{"x": 1,\n}', "line 2: there is a comma"), ('{"x": [1\0]}', "it has a byte 0"),
                           ('{"x": "y', "a closing quote or brace is missing"), ('{x: 1}', "there is no key in quotes"), ('{"x" 1}', "there is no colon")):
             self.assert_load_fails(text, message)
 
     def test_error_names_the_invalid_line(self) -> None:
         good = '{"key": "a", "value": 1}\n'
-        self.assert_load_fails(good * 2 + '{"key": "b", "value": }', "line 3: it is no valid JSON at character")
-        self.assert_load_fails(good + "ana,5\n", "line 2: it does not begin with {\"key\": ...: if the file is a table, say so with --format")
-        self.assert_load_fails('{"key": 5, "value": 1}', 'line 1: "key" is no text')
+        self.assert_load_fails(good * 2 + '{"key": "b", "value": }', "line 3: it is not valid JSON at character")
+        self.assert_load_fails(good + "ana,5\n", "line 2: it does not begin with {\"key\": ...: if the file is a table, use --format")
+        self.assert_load_fails('{"key": 5, "value": 1}', 'line 1: "key" is not a string')
         self.assert_load_fails('{"id": 5, "value": 1}\n' * 2, 'line 1: an entry has no "id"')
         self.assert_load_fails('{"key": "a"}', '"value" is missing')
         self.assert_load_fails('{"key": "a", "value": 18446744073709551616}', "does not fit into 64 bits")
@@ -175,9 +175,9 @@ class Files(unittest.TestCase):
         self.assert_load_fails("a,5\0x\n", "is not of the type", "--format", "csv", "--type", "integer")
         self.assert_load_fails(good + '{"key": "", "value": 1}', "line 2: the key has 0 bytes: use 1 to 1024")
         self.assert_load_fails("a,b,c\n", "line 1: there are 3 columns", "--format", "csv")
-        self.assert_load_fails("a;b\n", "line 1: there is no value behind the key: if the columns have another separator", "--format", "csv")
+        self.assert_load_fails("a;b\n", "line 1: there is no value after the key: if the columns have another separator", "--format", "csv")
         self.assert_load_fails('a,b\nc,"d\ne\n', "line 2: the quote in line 2 is never closed", "--format", "csv")
-        self.assert_load_fails('a,"b"c\n', "line 1: there is text behind the closing quote", "--format", "csv")
+        self.assert_load_fails('a,"b"c\n', "line 1: there is text after the closing quote", "--format", "csv")
         self.assert_load_fails("a,b\ngrün,5\n".encode("latin-1"), "line 2: it is not in UTF-8: save the file as UTF-8", "--format", "csv")
         self.assert_load_fails("a,5\nb,many\n", 'line 2: the value "many" is not of the type', "--format", "csv", "--type", "integer")
         self.assert_load_fails("a,5\n".encode("utf-16"), "the file is in UTF-16: save it as UTF-8", "--format", "csv")

@@ -122,7 +122,7 @@ class Structures(unittest.TestCase):
             self.assertIn("'mcomp dict status one' shows the whole dictionary", run("region", "show", "dict/one", config=grid.config).stdout)
             self.assertIn("300 entries", run("dict", "status", "one", config=grid.config).stdout)
             found = [finding["text"] for finding in json.loads(run("--json", "doctor", config=grid.config).stdout) if finding["check"] == "dictionaries"]
-            self.assertEqual(found, ["1, undamaged and with room"])
+            self.assertEqual(found, ["1, undamaged and with free space"])
             self.assertIn("'mcomp dict save one FILE'", run("save", "dict/one", self.grid.path("one"), config=grid.config).stderr)
             self.assertIn("is a part of the dictionary in dict/one", run("region", "drop", "dict-1/one", config=grid.config).stderr)
             grid.mcomp("region", "drop", "dict/one")
@@ -133,7 +133,7 @@ class Structures(unittest.TestCase):
     def test_a_full_dictionary_that_cannot_grow(self) -> None:
         part = self.open("dict/full", 0, dict={})
         self.fill(part)
-        self.assertEqual(self.findings(), {"dictionaries": [("ok", "1, undamaged and with room")]})
+        self.assertEqual(self.findings(), {"dictionaries": [("ok", "1, undamaged and with free space")]})
         self.grid.mcomp("write", MIB + 100000, "--text", "in use")
         (state, text), = self.findings()["dictionaries"]
         self.assertIn(state, ("hint", "bad"))
@@ -151,7 +151,7 @@ class Structures(unittest.TestCase):
         self.assertEqual(run("doctor", config=self.grid.config).returncode, 1)
         self.grid.mcomp("write", "jobs/mails", "--text", "other")
         (state, text), = self.findings()["queues"]
-        self.assertEqual((state, "jobs/mails holds something else" in text), ("hint", True))
+        self.assertEqual((state, "jobs/mails holds something other" in text), ("hint", True))
 
     def test_failed_jobs(self) -> None:
         queue = self.open("jobs/mails", 0, jobs={"attempts": 1})

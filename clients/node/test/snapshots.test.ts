@@ -74,7 +74,7 @@ async function testRegionNames(grid: Grid, servers: TestGrid): Promise<void> {
     await servers.do("mcomp", "snapshot", "restore", "--yes", path);
     assert.equal(Buffer.compare(found, await grid.read(0, 2 * MIB)), 0);
     const file = await SnapshotFile.open(path);
-    assert.match((await restoreToFakeGrid(file, 1, 64)).regionsLost!, /room for only 0/);
+    assert.match((await restoreToFakeGrid(file, 1, 64)).regionsLost!, /space for only 0/);
     await file.close();
     await grid.write(0, Buffer.alloc(2 * MIB));
 }

@@ -112,7 +112,7 @@ class Snapshots(unittest.TestCase):
                 directory = _regions.read_directory(config.size, config.segment_size, lambda at, length, of=moved: bytes(of[at:at + length]))
                 self.assertEqual([info.name for info in directory.regions()], ["jobs", "prices", "last"])
                 self.assertEqual(moved[:directory.begin].count(b"mcompdir"), 0)
-            self.assertWarnsRegex(RuntimeWarning, "room for only 0", _restore.directory_patches, snapshot, mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64))
+            self.assertWarnsRegex(RuntimeWarning, "space for only 0", _restore.directory_patches, snapshot, mcomp.Config("other", 4096, ["127.0.0.1:1"] * 64))
 
     def test_interrupted_restore_is_finished_with_asyncio(self) -> None:
         """The first run fails after all nodes have their data, but before any serves it."""

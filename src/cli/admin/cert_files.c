@@ -63,7 +63,7 @@ enum mcomp_status cert_files_default_paths(const char *grid, struct cert_paths *
     const char *dir = getenv("XDG_CONFIG_HOME"), *home = getenv("HOME");
     bool given = dir && *dir;
     if (!given && !(home && *home))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "HOME is not set, so there is no place for a certificate of one's own: leave out --mine");
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "HOME is not set, so there is no directory for your own certificate: omit --mine");
     const char *base = given ? dir : home, *below = given ? "" : "/.config";
     int cert = snprintf(paths->cert, sizeof paths->cert, "%s%s/mcomp/%s.crt", base, below, grid);
     int key = snprintf(paths->key, sizeof paths->key, "%s%s/mcomp/%s.key", base, below, grid);
@@ -92,7 +92,7 @@ static enum mcomp_status create_parent_directories(const char *path, struct err 
     for (char *slash = strchr(dir + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
         *slash = 0;
         if (mkdir(dir, DIRECTORY_MODE) != 0 && errno != EEXIST)
-            return err_path(err, errno, dir, "cannot make the folder %s", dir);
+            return err_path(err, errno, dir, "cannot create the directory %s", dir);
         *slash = '/';
     }
     return MCOMP_OK;
@@ -117,7 +117,7 @@ static enum mcomp_status write_temp_file(struct temp_file *temp_file, const stru
     snprintf(temp_file->temporary, sizeof temp_file->temporary, "%s.XXXXXX", temp_file->path);
     int fd = mkostemp(temp_file->temporary, O_CLOEXEC); /* Created with mode 0600, so the key is never exposed. */
     if (fd < 0)
-        return err_path(err, errno, temp_file->path, "cannot make a file beside %s", temp_file->path);
+        return err_path(err, errno, temp_file->path, "cannot create a file next to %s", temp_file->path);
     temp_file->written = true;
     int reason = out_write_all(fd, pem->text, pem->bytes);
     if (reason == 0 && !(set_owner(fd, temp_file->path, owner) && fchmod(fd, mode) == 0 && fsync(fd) == 0))

@@ -34,11 +34,11 @@ struct cert_settings {
     {.name = "days", .kind = ARG_COUNT, .value = "N", .min = 1, .max = ISSUE_DAYS_MAX, .offset = offsetof(struct cert_settings, days), .help = (text)}
 #define REPLACE_OPTION                                                                                                       \
     {.name = "replace", .kind = ARG_FLAG, .offset = offsetof(struct cert_settings, replace),                                 \
-     .help = "make a new key and certificate in place of those\nthat are there"}
+     .help = "replace the existing key and certificate with\nnew ones"}
 
 #define OWNER_OPTION                                                                                                         \
     {.name = "owner", .kind = ARG_COUNT, .value = "UID", .min = 0, .max = UINT32_MAX - 1, .offset = offsetof(struct cert_settings, owner), \
-     .help = "number of the user who is to have the files, such as\n7100 for containers; only root may give them away"}
+     .help = "ID of the user who will own the files, such as\n7100 for containers; requires root"}
 
 /** State of a running cert command. */
 struct cert_context {
@@ -115,7 +115,7 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     char text[192];
     if (code != MCOMP_ALREADY_EXISTS)
         return code;
-    snprintf(text, sizeof text, ": 'mcomp cert renew %s' makes it valid for longer, --replace puts a new key and certificate in its place", name);
+    snprintf(text, sizeof text, ": 'mcomp cert renew %s' extends it, --replace creates a new key and certificate", name);
     err_append(err, text);
     return code;
 }
@@ -161,7 +161,7 @@ static enum mcomp_status run_init(struct cert_context *context, struct err *err)
         return add_remedy(code, "ca", err);
     report_issued(context, &context->authority, true);
     print_hint(context,
-               "Copy the first file to all machines of the grid and of its clients. The second makes certificates: keep it here, and copy it nowhere.\n"
+               "Copy the first file to all machines of the grid and of its clients. The second signs certificates: keep it here, and copy it nowhere.\n"
                  "Next: mcomp cert node\n");
     return MCOMP_OK;
 }
@@ -171,7 +171,7 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
     if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK || number >= context->config.nodes)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no node of the grid: write a number from 0 to %" PRIu32 ", or nothing for all nodes",
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a node of the grid: use a number from 0 to %" PRIu32 ", or nothing for all nodes",
                        text_quote(context->settings->subject, quoted), context->config.nodes - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
@@ -225,7 +225,7 @@ static enum mcomp_status run_user(struct cert_context *context, struct err *err)
     struct identity identity;
     int n = snprintf(uri, sizeof uri, "mcomp://%s/%s/%s", context->config.grid, context->settings->role, context->settings->subject);
     if ((size_t)n >= sizeof uri || identity_parse(&identity, uri, (size_t)n, NULL) != MCOMP_OK)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no name: write 1 to 64 letters, digits and . _ - without a dot in front, such as ana",
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a valid name: use 1 to 64 letters, digits and . _ - with no leading dot, such as ana",
                        text_quote(context->settings->subject, quoted));
     enum mcomp_status code = issue_and_write(context, &identity, err);
     if (code != MCOMP_OK)
@@ -295,7 +295,7 @@ static enum mcomp_status run_renew(struct cert_context *context, struct err *err
     if (subject && renewed == 0)
         return err_set(err, MCOMP_NOT_FOUND, "there is no certificate called %s: 'mcomp cert list' shows them all", text_quote(subject, quoted));
     if (renewed == 0)
-        print_hint(context, "Nothing ends within %d days.\n", RENEW_WITHIN_DAYS);
+        print_hint(context, "Nothing expires within %d days.\n", RENEW_WITHIN_DAYS);
     else
         print_hint(context, "The keys stay. Copy the new certificates to where the old ones are; servers take them on SIGHUP (systemctl reload), clients by\n"
                      "themselves.\n");
@@ -315,7 +315,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (code == MCOMP_OK && settings->action != run_init) {
         code = issuer_open(&context.issuer, context.authority.cert, context.authority.key, &err);
         if (code == MCOMP_NOT_FOUND)
-            err_append(&err, ". Run this where 'mcomp cert init' has made the authority, or run that first");
+            err_append(&err, ". Run this where 'mcomp cert init' created the CA, or run that first");
     }
     if (code == MCOMP_OK)
         code = settings->action(&context, &err);
@@ -334,17 +334,17 @@ static const struct cert_settings init_defaults = {.action = run_init, .days = I
                                   renew_defaults = {.action = run_renew};
 
 static const struct arg_spec init_options[] = {
-    DAYS_OPTION("how long the authority is valid; default 3650"),
+    DAYS_OPTION("how long the CA is valid; default 3650"),
     REPLACE_OPTION,
 };
 
 const struct command command_cert_init = {
     .name = "cert init",
     .wants_file = true,
-    .summary = "make the authority that issues a grid's certificates",
-    .description = "Make the authority of the grid: ca.crt, which everybody needs, and ca.key, which\n"
-                   "makes certificates and stays on this machine. They go where the configuration\n"
-                   "says (section security), by default to the folder tls beside it.",
+    .summary = "create a grid's certificate authority (CA)",
+    .description = "Create the grid's certificate authority: ca.crt, for everyone, and ca.key, which\n"
+                   "signs certificates and stays on this machine. They go where the configuration\n"
+                   "says (section security), by default to the directory tls next to it.",
     .examples = "  mcomp cert init\n"
                 "  mcomp cert node\n"
                 "  mcomp cert admin ana --mine",
@@ -369,7 +369,7 @@ static const struct arg_spec node_operands[] = {
 const struct command command_cert_node = {
     .name = "cert node",
     .wants_file = true,
-    .summary = "make the certificates of nodes",
+    .summary = "issue node certificates",
     .description = "Make a key and a certificate for a node, or for each node that has none. The\n"
                    "node's server and its snapshot process use them.",
     .examples = "  mcomp cert node\n"
@@ -396,8 +396,8 @@ static const struct arg_spec user_operands[] = {
 const struct command command_cert_user = {
     .name = "cert user",
     .wants_file = true,
-    .summary = "make the certificate of a user",
-    .description = "Make a key and a certificate for a person or program. The section user of that\n"
+    .summary = "issue a user certificate",
+    .description = "Create a key and certificate for a person or program. The user section of that\n"
                    "name in the configuration says what it may do.",
     .examples = "  mcomp cert user ana\n"
                 "  mcomp cert user backup --days 90",
@@ -411,8 +411,8 @@ const struct command command_cert_user = {
 const struct command command_cert_admin = {
     .name = "cert admin",
     .wants_file = true,
-    .summary = "make the certificate of an administrator",
-    .description = "Make a key and a certificate for an administrator, who may do everything.",
+    .summary = "issue an administrator certificate",
+    .description = "Create a key and certificate for an administrator, who may do everything.",
     .examples = "  mcomp cert admin ana --mine",
     .options = ARG_TABLE(user_options),
     .operands = ARG_TABLE(user_operands),
@@ -428,15 +428,15 @@ static const struct arg_spec renew_options[] = {
 
 static const struct arg_spec renew_operands[] = {
     {.name = "NAME", .kind = ARG_TEXT, .optional = true, .offset = offsetof(struct cert_settings, subject),
-     .help = "ca, node-0, user-ana ..., or a certificate's path;\ndefault: all that end soon"},
+     .help = "ca, node-0, user-ana ..., or a certificate's path;\ndefault: all that expire soon"},
 };
 
 const struct command command_cert_renew = {
     .name = "cert renew",
     .wants_file = true,
-    .summary = "make certificates valid for longer",
-    .description = "Replace certificates by new ones that say the same, for the same keys. The keys\n"
-                   "need not be on this machine. Without NAME, renew what ends within 60 days, and\n"
+    .summary = "extend the validity of certificates",
+    .description = "Replace certificates with new ones for the same names and keys. The keys\n"
+                   "need not be on this machine. Without NAME, renew what expires in 60 days, and\n"
                    "the authority in its last year.",
     .examples = "  mcomp cert renew\n"
                 "  mcomp cert renew user-ana",

@@ -109,7 +109,7 @@ static enum cli_exit run_list(const struct cli *cli, const void *unused UNUSED)
             json_array_append_new(array, certificate_json(cert_file[i].path, &cert_file[i].info));
         exit = cli_json_done(cli, output_json(array));
     } else if (count == 0) {
-        printf("There is no certificate beside %s: 'mcomp cert init' makes the first.\n", config.security.ca);
+        printf("There is no certificate next to %s: 'mcomp cert init' creates the first.\n", config.security.ca);
     } else {
         exit = print_table(cli, cert_file, count);
     }
@@ -122,8 +122,8 @@ const struct command command_cert_list = {
     .name = "cert list",
     .wants_file = true,
     .summary = "list certificates with their expiry dates and serial numbers",
-    .description = "List the certificates beside the authority's, those of the nodes, and one's own,\n"
-                   "as far as they are on this machine.",
+    .description = "List the certificates in the CA's directory, those of the nodes, and your own,\n"
+                   "if they are on this machine.",
     .examples = "  mcomp cert list\n"
                 "  mcomp cert list --json | jq -r '.[] | select(.sound | not) | .problem'",
     .run = run_list,
@@ -172,7 +172,7 @@ const struct command command_cert_show = {
     .name = "cert show",
     .wants_file = true,
     .summary = "show what a certificate is valid for",
-    .description = "Print what a certificate says, and whether the grid takes it. Exit 1 if not.\n"
+    .description = "Print a certificate's details, and whether the grid accepts it. Exit 1 if not.\n"
                    "Certificates of other tools can be checked like this before they are used.",
     .examples = "  mcomp cert show tls/user-ana.crt\n"
                 "  mcomp cert show ~/.config/mcomp/demo.crt",

@@ -54,7 +54,7 @@ const struct command command_region_list = {
     .summary = "list the named parts of the grid",
     .description = "List all regions, ordered by address: ranges of the grid that have a name. A\n"
                    "region may hold an array, whose type and shape are then shown, or a dictionary,\n"
-                   "a cache, a queue of jobs or a log: then how much it has, and how full it is.",
+                   "a cache, a job queue or a log, whose entry count and usage are shown.",
     .examples = "  mcomp region list\n"
                 "  mcomp --json region list | jq -r '.regions[].name'",
     .run_on_grid = run_list,
@@ -115,7 +115,7 @@ static const struct arg_spec create_options[] = {
     {.name = "if-missing", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, if_missing),
      .help = "succeed if there is such a region already"},
     {.name = "over-disk", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, over_disk),
-     .help = "a disk that took the whole grid is not needed any\nmore, so names may be kept in its last bytes"},
+     .help = "a disk that used the whole grid is no longer\nneeded, so names may be stored in its last bytes"},
 };
 
 static const struct arg_spec create_operands[] = {
@@ -234,7 +234,7 @@ static enum cli_exit run_grow(const struct cli *cli, struct mcomp *grid, const v
 
 const struct command command_region_grow = {
     .name = "region grow",
-    .summary = "make a region longer if there is room behind it",
+    .summary = "extend a region into the free space after it",
     .description = "Make region NAME longer: SIZE bytes in all. What it holds stays where it is and\n"
                    "can be used meanwhile; the new bytes are zero. If what follows is in use, the\n"
                    "message says how large the region can become. Of an array, the first dimension\n"

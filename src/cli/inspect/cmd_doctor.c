@@ -289,7 +289,7 @@ static void check_memory(struct doctor *doctor, const struct patient *patients, 
                  "with 'mcomp snapshot restore FILE', or delete them if you do not want the data", i, clock_format_utc(recovery->zeros_ns, when));
         if (recovery->state_problem[0])
             find_at(doctor, i, GRADE_BAD, "memory",
-                 "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s: make the folder writable, or name another one by state "
+                 "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s: make the directory writable, or change \"state\" "
                  "in mcomp.cfg, "
                  "and restart its server", i, recovery->state_problem);
     }

@@ -30,7 +30,7 @@ static const struct arg_spec operands[] = {
     {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct fetch_settings, name), .words = FILE_FETCH_NEWEST,
      .help = "a name that 'snapshot list' shows, 'newest', or a\ntime: @16:44:10, @-5min"},
     {.name = "FILE", .optional = true, .kind = ARG_FILE, .offset = offsetof(struct fetch_settings, file),
-     .help = "the file to write, a folder for one of the same name\n(default: this one), or - for standard output"},
+     .help = "the file to write, or a directory to write it into\n(default: this one), or - for standard output"},
 };
 
 /** Copies the rest of `from` to `to`. Errors: those of read(2) and write(2); CANCELLED on a signal. */
@@ -148,7 +148,7 @@ const struct command command_snapshot_fetch = {
     .summary = "copy a snapshot from the nodes into a file",
     .description = "Fetch a snapshot from a node that has it, and write it to FILE. All data is\n"
                    "verified, and FILE is created or replaced only when it is complete and on disk.\n"
-                   "Needs room for a second copy in $TMPDIR, by default /var/tmp.",
+                   "Needs space for a second copy in $TMPDIR, by default /var/tmp.",
     .examples = "  mcomp snapshot fetch newest backup\n"
                 "  mcomp snapshot fetch newest newest.mcsnap\n"
                 "  mcomp snapshot fetch newest - | zstd > newest.zst",

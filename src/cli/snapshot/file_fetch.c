@@ -148,7 +148,7 @@ static enum mcomp_status create_temp_directory(const char *name, struct err *err
     if (bytes >= (int)(sizeof temporary.directory - SNAPSHOT_NAME_BYTES - sizeof SNAPSHOT_TEMPORARY_SUFFIX))
         return err_sys(err, ENAMETOOLONG, "TMPDIR");
     if (!mkdtemp(temporary.directory))
-        return err_sys(err, errno, "cannot make a temporary folder in %s (TMPDIR names another place)", parent);
+        return err_sys(err, errno, "cannot create a temporary directory in %s (set TMPDIR to use another)", parent);
     memcpy(temporary.file, temporary.directory, (size_t)bytes);
     snprintf(temporary.file + bytes, sizeof temporary.file - (size_t)bytes, "/%s", name);
     memcpy(temporary.partial, temporary.directory, (size_t)bytes);
@@ -368,7 +368,7 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
 static enum mcomp_status store_chunks(struct fetcher *fetcher, const PullResult *part, struct err *err)
 {
     if (part->next_offset <= fetcher->address && !part->complete)
-        return err_set(err, MCOMP_INTERNAL, "the node answered with something else than was asked for");
+        return err_set(err, MCOMP_INTERNAL, "the node answered with something other than what was requested");
     for (size_t i = 0; i < part->n_chunk && !fetcher->failed; i++)
         fetcher->failed = snapshot_writer_put(fetcher->writer, part->chunk[i], err) != MCOMP_OK;
     fetcher->address = part->next_offset;

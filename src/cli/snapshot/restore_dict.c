@@ -486,7 +486,7 @@ enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *par
     struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1};
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
-        return cli_quit(cli, CLI_USAGE, "a dictionary goes back as a whole: leave out the offset and the length");
+        return cli_quit(cli, CLI_USAGE, "a dictionary can only be restored as a whole: leave out the offset and the length");
     arena_init(&restore.arena);
     enum cli_exit code = find_old_regions(&restore, region, &err) == MCOMP_OK ? run(cli, &restore) : cli_fail_err(cli, &err);
     arena_close(&restore.arena);

@@ -119,7 +119,7 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     struct dict header;
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
-        return cli_quit(cli, CLI_USAGE, "a queue or a log goes back as a whole: leave out the offset and the length");
+        return cli_quit(cli, CLI_USAGE, "a queue or a log can only be restored as a whole: leave out the offset and the length");
     if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes, bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     bool is_log = starts_with(info->name, REGION_LOG_PREFIX);
@@ -139,7 +139,7 @@ enum cli_exit restore_part(const struct cli *cli, const struct restore_part *par
     if (place_find_snapshot_region(part->reader, name, &info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (region_part_number(&info, base_name))
-        return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which goes back as a whole: restore %s", name, base_name);
+        return cli_quit(cli, CLI_FAILED, "%s is a part of a dictionary on several nodes, which can only be restored as a whole: restore %s", name, base_name);
     if (starts_with(info.name, REGION_DICT_PREFIX))
         return restore_dict(cli, part, &info);
     return is_queue_or_log(&info) ? restore_queue_or_log(cli, part, &info) : restore_bytes(cli, part, &info);

@@ -35,7 +35,7 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
     struct lookup *lookup = self;
     snapshot_ranges_add(&lookup->needed, address, address + length);
     if (!snapshot_ranges_contain(lookup->fetched, address, address + length))
-        return err_set(err, MCOMP_OUT_OF_RANGE, "the directory of regions is not fetched yet");
+        return err_set(err, MCOMP_OUT_OF_RANGE, "the region directory is not fetched yet");
     return snapshot_reader_read(lookup->excerpt, address, length, bytes, err);
 }
 

@@ -91,7 +91,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_value value, before = {0};
     struct mcomp_error error;
     if (!value_parse(settings->text, settings->type, &value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
+        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
         code = report_key_result(cli, settings->name, settings->key, &error,
@@ -109,7 +109,7 @@ const struct command command_dict_put = {
     .name = "dict put",
     .summary = "store a value in a dictionary",
     .description = "Store VALUE under KEY in dictionary NAME, in place of what is there. If there is\n"
-                   "no such dictionary, it is made.",
+                   "no such dictionary, it is created.",
     .examples = "  mcomp dict put sessions ana '{\"cart\": [3, 7]}' --type json --expire 1h",
     .options = ARG_TABLE(put_options),
     .operands = ARG_TABLE(put_operands),
@@ -136,7 +136,7 @@ static enum cli_exit run_add(const struct cli *cli, struct mcomp *grid, const vo
             return cli_quit(cli, CLI_USAGE, "'%s' does not fit into 64 bits: to add it as a real, write %s.0", settings->text, settings->text);
         delta = mcomp_real(0);
         if (!value_parse_real(settings->text, &delta.real))
-            return cli_quit(cli, CLI_USAGE, "'%s' is no number: write 5 or -0.5", settings->text);
+            return cli_quit(cli, CLI_USAGE, "'%s' is not a number: use 5 or -0.5", settings->text);
     }
     enum cli_exit code = dictionary_open(cli, grid, settings->name, true, &dict);
     if (code == CLI_DONE) {
@@ -272,8 +272,8 @@ static enum cli_exit run_check(const struct cli *cli, struct mcomp *grid, const 
 
 const struct command command_dict_check = {
     .name = "dict check",
-    .summary = "look whether a dictionary is damaged",
-    .description = "Have the node look at all entries of dictionary NAME. Exits with 1 if a program\n"
+    .summary = "check a dictionary for damage",
+    .description = "Have the node verify all entries of dictionary NAME. Exits with 1 if a program\n"
                    "wrote over them.",
     .examples = "  mcomp dict check sessions",
     .operands = ARG_TABLE(name_operands),
@@ -294,7 +294,7 @@ static enum cli_exit run_status(const struct cli *cli, struct mcomp *grid, const
 const struct command command_dict_status = {
     .name = "dict status",
     .summary = "show how full a dictionary is",
-    .description = "Show how many entries dictionary NAME has, and how much of its room they use.\n"
+    .description = "Show how many entries dictionary NAME has, and how much of its space they use.\n"
                    "Expired entries are not counted.",
     .examples = "  mcomp dict status sessions",
     .operands = ARG_TABLE(name_operands),

@@ -14,7 +14,7 @@ struct create_settings {
 
 static const struct arg_spec options[] = {
     {.name = "nodes", .kind = ARG_TEXT, .value = "N|all", .offset = offsetof(struct create_settings, nodes),
-     .help = "keep it on so many nodes, for more room and speed;\ndefault 1"},
+     .help = "spread it over this many nodes, for capacity and\nspeed; default 1"},
     {.name = "cache", .kind = ARG_FLAG, .offset = offsetof(struct create_settings, cache), .help = "when it is full, drop entries that are seldom read"},
 };
 static const struct arg_spec operands[] = {
@@ -46,10 +46,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 
 const struct command command_dict_create = {
     .name = "dict create",
-    .summary = "make a cache, or a dictionary on several nodes",
-    .description = "Make dictionary NAME and show how full it is. If there is one, it stays as it\n"
+    .summary = "create a cache, or a dictionary on several nodes",
+    .description = "Create dictionary NAME and show how full it is. If it exists, it stays as it\n"
                    "is. Programs that open it find out by themselves on how many nodes it is. On one\n"
-                   "node, 'mcomp dict put' makes a dictionary, too.",
+                   "node, 'mcomp dict put' creates a dictionary, too.",
     .examples = "  mcomp dict create sessions --nodes all\n"
                 "  mcomp dict create pages 1MiB --cache",
     .options = ARG_TABLE(options),

@@ -25,7 +25,7 @@ struct load_settings {
 
 static const struct arg_spec options[] = {
     {.name = "format", .kind = ARG_CHOICE, .value = ENTRY_FORMATS, .offset = offsetof(struct load_settings, format),
-     .help = "what FILE is; default: csv or tsv if its name ends so,\nelse json"},
+     .help = "format of FILE; default: csv or tsv by its extension,\nelse json"},
     {.name = "header", .kind = ARG_FLAG, .offset = offsetof(struct load_settings, header), .help = "skip the first line, which has names of columns"},
     {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct load_settings, type),
      .help = "what programs get of the values in a csv or tsv file:\ndefault text"},
@@ -159,10 +159,10 @@ const struct command command_dict_load = {
     .name = "dict load",
     .summary = "store many entries from a file in a dictionary",
     .description = "Store all entries of FILE in dictionary NAME, in place of those with the same\n"
-                   "keys. If there is no such dictionary, it is made. FILE has an entry on each\n"
+                   "keys. If there is no such dictionary, it is created. FILE has an entry on each\n"
                    "line, as 'mcomp dict save' writes them, or it is one JSON object, or a table\n"
                    "with two columns: keys and values. At the first wrong line, the command stops\n"
-                   "and says what is wrong. What stands before it is stored, so correct the line\n"
+                   "and says what is wrong. The lines before it are stored, so correct the line\n"
                    "and run the command again.",
     .examples = "  mcomp dict load sessions sessions.jsonl\n"
                 "  mcomp dict load prices prices.csv --header --type real\n"

@@ -72,7 +72,7 @@ static enum cli_exit write_file(const struct cli *cli, struct mcomp_dict *dict, 
 static enum cli_exit report(const struct cli *cli, const struct saver *saver, const char *name)
 {
     if (saver->limits)
-        cli_message(cli, "%" PRIu64 " entries of limiters were left out: they begin anew", saver->limits);
+        cli_message(cli, "%" PRIu64 " entries of limiters were left out: those limiters start from zero", saver->limits);
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "saved", output_json_number(saver->saved), "left_out",
                                                         output_json_number(saver->limits))));

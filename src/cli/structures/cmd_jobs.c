@@ -27,7 +27,7 @@ static const struct arg_spec name_operands[] = {NAME_OPERAND};
 static enum cli_exit report_open_error(const struct cli *cli, const char *name, const struct mcomp_error *error)
 {
     if (error->status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' makes it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' creates it", name);
     return cli_fail(cli, error, false);
 }
 
@@ -64,7 +64,7 @@ static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const vo
     struct mcomp_error error;
     uint64_t number = 0;
     if (!value_parse(settings->text, settings->type, &value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
+        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
     enum cli_exit code = open_queue(cli, grid, settings->name, true, &jobs);
     if (code == CLI_DONE && mcomp_jobs_put(jobs, value, ceil_ms(settings->delay_ns), &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, true);
@@ -80,7 +80,7 @@ const struct command command_jobs_put = {
     .name = "jobs put",
     .summary = "add a job to a queue",
     .description = "Add a job to queue NAME, and print its number. If there is no such queue, it is\n"
-                   "made.",
+                   "created.",
     .examples = "  mcomp jobs put mails '{\"to\": \"ana\"}' --type json --delay 10s",
     .options = ARG_TABLE(put_options),
     .operands = ARG_TABLE(put_operands),
@@ -257,7 +257,7 @@ static const struct arg_spec retry_operands[] = {
 
 const struct command command_jobs_retry = {
     .name = "jobs retry",
-    .summary = "let failed jobs of a queue begin anew",
+    .summary = "retry the failed jobs of a queue",
     .description = "Let the failed jobs of queue NAME be taken again, or only job NUMBER.",
     .examples = "  mcomp jobs retry mails",
     .operands = ARG_TABLE(retry_operands),

@@ -35,7 +35,7 @@ static enum cli_exit open_log(const struct cli *cli, struct mcomp *grid, const c
     struct mcomp_error error;
     enum mcomp_status status = mcomp_log_open(grid, name, &options, log, cli_timeout_ms(cli), &error);
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no log %s: 'mcomp log append' makes it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no log %s: 'mcomp log append' creates it", name);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
@@ -66,7 +66,7 @@ static enum cli_exit run_append(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_error error;
     uint64_t number = 0;
     if (!value_parse(settings->text, settings->type, &value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type that --type says", settings->text);
+        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
     enum cli_exit code = open_log(cli, grid, settings->name, true, &log);
     if (code == CLI_DONE && mcomp_log_append(log, value, &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, true);
@@ -82,7 +82,7 @@ const struct command command_log_append = {
     .name = "log append",
     .summary = "add an entry to a log",
     .description = "Add an entry to log NAME, and print its number. If there is no such log, it is\n"
-                   "made. If it is full, its oldest entries make room.",
+                   "created. If it is full, its oldest entries are dropped.",
     .examples = "  mcomp log append orders '{\"apples\": 3}' --type json",
     .options = ARG_TABLE(append_options),
     .operands = ARG_TABLE(append_operands),

@@ -18,7 +18,7 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
         status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &other);
     }
     if (status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' make it", name);
+        return cli_quit(cli, CLI_FAILED, "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' create it", name);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
@@ -39,6 +39,6 @@ enum cli_exit dictionary_print_state(const struct cli *cli, struct mcomp_dict *d
     printf("%s: %" PRIu64 " entries, %s of %s used%s\n", state.cache ? "cache" : "dictionary", state.entries, units_format_bytes(state.used_bytes, used),
            units_format_bytes(state.room_bytes, room), parts);
     if (state.cache)
-        printf("%" PRIu64 " dropped to make room\n", state.dropped);
+        printf("%" PRIu64 " dropped to free space\n", state.dropped);
     return CLI_DONE;
 }

@@ -130,7 +130,7 @@ static enum mcomp_status parse_typed_value(json_t *object, struct mcomp_value *v
         return parse_base64(base64, &value->data, &value->bytes, err);
     }
     if (!json_is_string(text) || types[i].type == MCOMP_VALUE_DATA)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "beside \"type\": \"%s\", there has to be %s", name,
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"type\": \"%s\" requires %s", name,
                        types[i].type == MCOMP_VALUE_DATA ? "\"base64\" with the bytes, as 'mcomp dict save' writes it" : "a \"value\" in quotes");
     if (!value_parse_bytes(json_string_value(text), json_string_length(text), types[i].choice, value))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type %s", text_quote(json_string_value(text), quoted), name);
@@ -209,9 +209,9 @@ static enum mcomp_status parse_entry(struct entry_reader *reader, bool big, stru
     if (status != MCOMP_OK)
         return status;
     if (!entry->key)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"key\" %s: keys are texts, in quotes", key ? "is no text" : "is missing");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"key\" %s: keys are strings, in quotes", key ? "is not a string" : "is missing");
     if (!parse_left_ms(left, big, &entry->left_ms))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"left_ms\" is the number of milliseconds until the entry ends; 0: it does not end");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "\"left_ms\" is the number of milliseconds until the entry expires, or 0 for never");
     if (json_object_get(object, "type") || json_object_get(object, "base64"))
         return parse_typed_value(object, &entry->value, err);
     if (!value)
@@ -232,8 +232,8 @@ enum mcomp_status entry_json_decode(struct entry_reader *reader, struct mcomp_di
         reader->json = entry_json_load(reader->text, reader->bytes, big, &error);
     }
     if (!reader->json && reader->object) /* The text was rewritten, so a position in it would be misleading. */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON: %s", error.text);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not valid JSON: %s", error.text);
     if (!reader->json)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is no valid JSON at character %d: %s", error.position, error.text);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it is not valid JSON at character %d: %s", error.position, error.text);
     return parse_entry(reader, big, entry, err);
 }

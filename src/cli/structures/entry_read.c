@@ -138,7 +138,7 @@ static enum mcomp_status read_field(struct entry_reader *reader, struct row_fiel
     for (; status == MCOMP_OK && byte != reader->separator && byte != '\n' && byte != '\r' && byte != END_OF_FILE; byte = next_byte(reader)) {
         const char c = (char)byte;
         if (quoted)
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the closing quote of a field: double each quote within a field");
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text after the closing quote of a field: double each quote within a field");
         fields->other_separator |= byte == ';' || byte == '\t';
         status = append_text(reader, &c, 1, err);
     }
@@ -191,9 +191,9 @@ static enum mcomp_status read_columns(struct entry_reader *reader, struct row_fi
     if (status != MCOMP_OK)
         return status;
     if (fields->count == 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value behind the key: if the columns have another separator, say so with --format");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no value after the key: if the columns have another separator, specify it with --format");
     if (reader->separator_guessed && fields->other_separator) /* For example, "apple;0,3" has two columns with either separator. */
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: say which of them separates the columns, with "
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it has a comma, and also a semicolon or a tab: specify the column separator with "
                                                     "--format csv, csv-semicolon or tsv");
     if (fields->count > 2)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %zu columns: select two, a key and a value, and put a field with a separator into quotes",
@@ -250,7 +250,7 @@ static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict
     const char *value = reader->text + fields.begin[1];
     *entry = (struct mcomp_dict_entry){.key = reader->text, .key_bytes = fields.begin[1] - 1};
     if (!value_parse_bytes(value, fields.begin[2] - fields.begin[1] - 1, reader->type, &entry->value))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type that --type says", text_quote(value, quoted));
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the value %s is not of the type given by --type", text_quote(value, quoted));
     return MCOMP_OK;
 }
 
@@ -292,7 +292,7 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
     if (reader->text[blank] == '{' && blank + 1 + strspn(reader->text + blank + 1, " \t\r") == reader->bytes)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "an entry goes on over several lines: write each on one line, as with jq -c");
     if (reader->text[blank] != '{')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "it does not begin with {\"key\": ...: if the file is a table, say so with --format csv or tsv");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "it does not begin with {\"key\": ...: if the file is a table, use --format csv or tsv");
     return entry_json_decode(reader, entry, err);
 }
 
@@ -426,7 +426,7 @@ static enum mcomp_status append_member_value(struct entry_reader *reader, struct
 {
     int end = 0;
     if (next_token(reader) != ':')
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no colon behind the key");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no colon after the key");
     enum mcomp_status status = append_text(reader, ",\"value\":", 9, err);
     if (status == MCOMP_OK)
         status = append_value(reader, &end, err);
@@ -470,7 +470,7 @@ static enum mcomp_status read_member(struct entry_reader *reader, struct mcomp_d
     if (!*more && byte == END_OF_FILE)
         return check_read_error(reader, err);
     if (!*more)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text behind the end of the object: remove it");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is text after the end of the object: remove it");
     if (byte == END_OF_FILE)
         return fail_incomplete(reader, err);
     if (byte != '"')

@@ -48,8 +48,8 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool is_spread = structure->parts > 1 || region_parse_part_name(entry->info.name, NULL);
     if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
         report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
-               "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: make room behind it, or "
-               "create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
+               "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: "
+               "free the space after it, or create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
     else if (status == MCOMP_OK && max_bytes < next_bytes)
         report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
                "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
@@ -70,8 +70,8 @@ static enum mcomp_status check_jobs(struct checker *checker, const struct mcomp_
         return status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
     if (opening.jobs.failed)
         report(checker, STRUCTURE_GRADE_HINT, STRUCTURE_QUEUE,
-               "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' lets them "
-               "begin anew",
+               "%s has %" PRIu64 " failed jobs: 'mcomp jobs list %s' shows them, and 'mcomp jobs retry %s' "
+               "queues them again",
                region->name, opening.jobs.failed, name, name);
     return MCOMP_OK;
 }
@@ -87,7 +87,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.holds_other_data)
         report(checker, STRUCTURE_GRADE_HINT, structure_kind_from_name(region),
-               "%s holds something else than its name says. If a program keeps its own data there, there is "
+               "%s holds something other than its name indicates. If a program keeps its own data there, there is "
                "nothing to do; if a later version of mcomp created it, upgrade this command; only if it was overwritten by mistake, " RESTORE_TEXT,
                region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
@@ -138,9 +138,10 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_f
     if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
         return;
     if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
-        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with room", checker.count[STRUCTURE_DICTIONARY]);
+        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with free space", checker.count[STRUCTURE_DICTIONARY]);
     if (checker.count[STRUCTURE_QUEUE] && !checker.problems[STRUCTURE_QUEUE])
-        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with room, and no job has failed", checker.count[STRUCTURE_QUEUE]);
+        report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_QUEUE, "%" PRIu32 ", undamaged and with free space, and no job has failed",
+               checker.count[STRUCTURE_QUEUE]);
     if (checker.count[STRUCTURE_LOG] && !checker.problems[STRUCTURE_LOG])
         report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_LOG, "%" PRIu32 ", undamaged", checker.count[STRUCTURE_LOG]);
 }

@@ -57,7 +57,7 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
         return MCOMP_OK;
     free(*text);
     *text = NULL;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is no PEM file", path);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is not a PEM file", path);
 }
 
 /** Implements web_find_journal_start. `arg` is a struct config. */

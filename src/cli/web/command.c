@@ -48,9 +48,9 @@ enum mcomp_status command_start(struct command *command, const struct command_li
 {
     int out[2], problem[2];
     if (pipe2(out, O_CLOEXEC) != 0)
-        return err_sys(err, errno, "cannot make a pipe");
+        return err_sys(err, errno, "cannot create a pipe");
     if (pipe2(problem, O_CLOEXEC) != 0) {
-        enum mcomp_status code = err_sys(err, errno, "cannot make a pipe");
+        enum mcomp_status code = err_sys(err, errno, "cannot create a pipe");
         close(out[0]);
         close(out[1]);
         return code;

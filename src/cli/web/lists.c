@@ -84,7 +84,7 @@ static struct web_response run_list_command(void *arg)
     bool is_empty = !output.text || output.bytes == 0; /* `mcomp doctor` can exit with 1 and still print valid findings */
     if (is_empty && output.exit_code != 0) {
         free(output.text);
-        return response_from_error(502, output.problem[0] ? output.problem : "mcomp has ended without a word");
+        return response_from_error(502, output.problem[0] ? output.problem : "mcomp exited without a message");
     }
     if (list->kept_members)
         filter_members(list, &output);

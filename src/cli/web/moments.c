@@ -38,7 +38,7 @@ static enum mcomp_status read_ready_line(const struct command *command, char lin
     ssize_t n = read(command->err, line, LINE_BYTES - 1);
     line[n > 0 ? n : 0] = '\0';
     line[strcspn(line, "\n")] = '\0';
-    return err_set(err, MCOMP_UNAVAILABLE, "%s", line[0] ? line : "mcomp serve has ended without a word");
+    return err_set(err, MCOMP_UNAVAILABLE, "%s", line[0] ? line : "mcomp serve exited without a message");
 }
 
 static enum mcomp_status wait_until_ready(struct past_state *moment, struct err *err)
@@ -112,7 +112,7 @@ enum mcomp_status past_state_cache_open(struct past_state_cache *moments, const 
     int n = snprintf(moments->directory, sizeof moments->directory, "%s/mcomp-web-XXXXXX",
                      directory && directory[0] == '/' && strlen(directory) < 32 ? directory : "/tmp");
     if (n < 0 || !mkdtemp(moments->directory)) /* created with mode 0700 */
-        return err_sys(err, errno, "cannot make a folder in %s", directory ? directory : "/tmp");
+        return err_sys(err, errno, "cannot create a directory in %s", directory ? directory : "/tmp");
     object_cache_open(&moments->cache, &(struct object_callbacks){.create = create_past_state, .destroy = destroy_past_state, .arg = moments});
     return MCOMP_OK;
 }

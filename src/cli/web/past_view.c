@@ -36,7 +36,7 @@ static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const
 static enum mcomp_status diff_keys(const struct past_state_pair *moments, const struct comparison_query *query, json_t **json, struct err *err)
 {
     const char *name = query->get_parameter(query->arg, "name");
-    return name ? details_diff_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is no text");
+    return name ? details_diff_keys(moments, name, json, err) : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is not a string");
 }
 
 static const struct {

@@ -249,7 +249,7 @@ static enum mcomp_status list_rows(struct row_page *page)
     const struct rows_query *query = page->query;
     const char *kind = query->kind ? query->kind : "";
     if (!query->name)
-        return reject(page, "name is missing, or is no text");
+        return reject(page, "name is missing, or is not a string");
     if (query->cursor && !parse_number(query->cursor, &page->cursor))
         return reject(page, "cursor: use \"next\" of the previous page");
     if (strcmp(kind, "dict") == 0)

@@ -94,7 +94,7 @@ static bool run_child(struct watcher *watcher)
         fclose(out);
     (void)command_wait(&command, true);
     if (keep_running)
-        set_problem(watcher, n > 0 ? problem : "mcomp top has ended");
+        set_problem(watcher, n > 0 ? problem : "mcomp top has exited");
     return keep_running;
 }
 
@@ -149,7 +149,7 @@ enum mcomp_status watcher_open(struct watcher *watcher, const struct command_lin
 {
     *watcher = (struct watcher){.command_line = command_line, .history = history, .responses = responses, .first = 1, .next = 1};
     if (pipe2(watcher->stop, O_CLOEXEC) != 0)
-        return err_sys(err, errno, "cannot make a pipe");
+        return err_sys(err, errno, "cannot create a pipe");
     pthread_mutex_init(&watcher->lock, NULL);
     clock_cond_init(&watcher->updated);
     int rc = pthread_create(&watcher->thread, NULL, watcher_main, watcher);

@@ -200,7 +200,7 @@ static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *conne
     for (unsigned i = 0; i < 2 && list->operand[i]; i++) {
         value[i] = get_parameter(connection, list->operand[i]);
         if (!value[i]) {
-            snprintf(text, sizeof text, "%s is missing, or is no text", list->operand[i]);
+            snprintf(text, sizeof text, "%s is missing, or is not a string", list->operand[i]);
             return send_error(connection, MHD_HTTP_BAD_REQUEST, text);
         }
         if (strcmp(list->operand[i], "at") == 0 && past_state_check_name(value[i], &err) != MCOMP_OK)
@@ -254,7 +254,7 @@ static enum MHD_Result handle_past_state_time(struct web *web, struct MHD_Connec
     if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     if (!moment)
-        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is not a string");
     json_t *json = json_pack("{s:I}", "time_ms", (json_int_t)moment->time_ms);
     past_state_release(&web->moments, moment);
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
@@ -356,7 +356,7 @@ static enum MHD_Result handle_download_ticket(struct web *web, struct MHD_Connec
     struct err err;
     char ticket[TICKET_BYTES];
     if (!get_parameter(connection, "at"))
-        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is no text");
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "at is missing, or is not a string");
     if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
         return send_failure(connection, &err);
     past_state_release(&web->moments, moment);

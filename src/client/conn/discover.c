@@ -121,8 +121,8 @@ static void record_failure(struct discovery *discovery, const struct mcomp_error
         return;
     if (failure->status == MCOMP_UNAUTHENTICATED && !discovery->grid->security) {
         error_set(discovery->error, failure->status, 0, MCOMP_NO_NODE,
-                  "this grid accepts only connections with TLS: name the authority's certificate in MCOMP_CA, "
-                  "and the files of yours in MCOMP_CERT and MCOMP_KEY");
+                  "this grid accepts only connections with TLS: name the CA certificate in MCOMP_CA, "
+                  "and your certificate and key in MCOMP_CERT and MCOMP_KEY");
         return;
     }
     const char *address = failure->node < discovery->grid->config.nodes ? discovery->grid->config.node[failure->node].address.text : "";

@@ -25,7 +25,7 @@ static void send_ping(struct conn *conn)
     request.status = &status;
     conn_send_first(conn, &request);
     conn->under_way++;
-    TRACE(conn->queue, "node %u: silent, so it is asked", (unsigned)conn->node);
+    TRACE(conn->queue, "node %u: not responding; probing it", (unsigned)conn->node);
 }
 
 static bool is_ping_unanswered(const struct conn *conn)
@@ -98,7 +98,7 @@ static void abandon_connection(struct conn *conn)
     if (conn->state == CONN_READY && !socket_is_idle(&conn->socket))
         conn_receive(conn); /* process the responses that have already arrived */
     if (conn->state == CONN_READY) {
-        err_set(&reason, MCOMP_UNAVAILABLE, "it fell silent, and the node's other process has taken over");
+        err_set(&reason, MCOMP_UNAVAILABLE, "it stopped responding, and the node's other process has taken over");
         conn_lost(conn, &reason, false);
     }
     if (conn->state != CONN_DOWN) /* a callback may have started a new connection */

@@ -66,7 +66,7 @@ static enum mcomp_status check_target_is_free(const struct region_call *call, co
     enum mcomp_status status = region_find_used(call, from, move->end, &used);
     if (status != MCOMP_OK || used == move->end)
         return status;
-    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the byte at 0x%llx, where the directory of regions belongs, is not zero", (unsigned long long)used);
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the byte at 0x%llx, where the region directory belongs, is not zero", (unsigned long long)used);
     return region_set_error(call, &err);
 }
 

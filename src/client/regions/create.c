@@ -68,7 +68,7 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
     if (options->on_node && options->node >= mcomp_nodes(grid))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no node %" PRIu32 ": the grid has %" PRIu32, options->node, mcomp_nodes(grid));
     if (options->in_place && options->at % info->alignment != 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "address 0x%" PRIx64 " is no multiple of the alignment, %" PRIu64, options->at, info->alignment);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "address 0x%" PRIx64 " is not a multiple of the alignment, %" PRIu64, options->at, info->alignment);
     info->in_place = options->in_place != 0;
     info->one_node = options->on_node != 0;
     info->address = options->at;
@@ -141,7 +141,7 @@ static enum mcomp_status check_in_place_range(const struct create_context *conte
     const struct mcomp_region_info *info = &context->entry.info;
     uint64_t end = region_directory_start(directory), segment = directory->segment_bytes;
     if (info->address >= end || info->bytes > end - info->address)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "a region may take the bytes up to 0x%" PRIx64 ": behind them is the directory, and the end of the grid", end);
+        return err_set(err, MCOMP_OUT_OF_RANGE, "a region may extend up to 0x%" PRIx64 ": only the region directory follows, at the end of the grid", end);
     if (info->one_node && (info->address / segment != context->spec.node || (info->address + info->bytes - 1) / segment != context->spec.node))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the bytes from 0x%" PRIx64 " on are not all on node %" PRIu32, info->address, context->spec.node);
     const struct region_entry *other = region_find_overlap(directory, info->address, info->address + info->bytes, NULL);
@@ -157,7 +157,7 @@ static enum mcomp_status report_no_space(const struct create_context *context, b
     char size[UNITS_TEXT_BYTES];
     struct err err;
     if (is_full)
-        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the directory of regions is full: drop one that is not needed, or keep several things in one region");
+        (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the region directory is full: drop one that is not needed, or keep several things in one region");
     else if (context->spec.node != MCOMP_NO_NODE)
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no %s in a row that are free%s: try another node, or drop a region",
                       context->spec.node, units_format_bytes(context->entry.info.bytes, size), hint);

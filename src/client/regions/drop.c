@@ -98,7 +98,7 @@ static void report_incomplete_drop(struct mcomp_error *error)
 {
     char text[MCOMP_ERROR_TEXT_BYTES];
     snprintf(text, sizeof text, "%s", error->text);
-    snprintf(error->text, sizeof error->text, "the region is dropped, but its bytes are not all zero yet; the next client that needs the room clears "
+    snprintf(error->text, sizeof error->text, "the region is dropped, but its bytes are not all zero yet; the next client that needs the space clears "
              "them. %.400s",
              text);
 }

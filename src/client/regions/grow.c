@@ -50,7 +50,7 @@ static enum mcomp_status report_no_space(const struct region_call *call, const s
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED,
-                  "region %s cannot have more than %" PRIu64 " bytes where it is, since those behind it are in use or on another node: create a larger one "
+                  "region %s cannot have more than %" PRIu64 " bytes where it is, since the bytes after it are in use or on another node: create a larger one "
                   "and copy", info->name, limit - info->address);
     return region_set_error(call, &err);
 }

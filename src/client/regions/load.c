@@ -29,7 +29,7 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
     if (status == MCOMP_OK)
         return status;
     if (status == MCOMP_PERMISSION_DENIED)
-        return err_set(err, status, "you may not read the directory of regions, which has the names: %s", call->error->text);
+        return err_set(err, status, "you may not read the region directory, which has the names: %s", call->error->text);
     return err_set(err, status, "%s", call->error->text);
 }
 
@@ -126,7 +126,7 @@ static enum mcomp_status report_directory_range_in_use(const struct region_call 
     char size[UNITS_TEXT_BYTES];
     struct err err;
     (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
-                  "the directory of regions needs the last %s of the grid, from 0x%" PRIx64 " on, and the byte at 0x%" PRIx64
+                  "the region directory needs the last %s of the grid, from 0x%" PRIx64 " on, and the byte at 0x%" PRIx64
                   " there is not zero: move what is in use, and overwrite it with zeros",
                   units_format_bytes(mcomp_size(call->grid) - begin, size), begin, used);
     return region_set_error(call, &err);
@@ -142,7 +142,7 @@ static enum mcomp_status create_directory(const struct region_call *call)
     bool raced;
     struct err err;
     if (directory.header.slots == 0) {
-        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more");
         return region_set_error(call, &err);
     }
     uint64_t begin = region_directory_start(&directory);

@@ -120,7 +120,7 @@ enum mcomp_status mcomp_region_address(const struct mcomp_region *region, uint64
     struct mcomp_error local_error;
     struct region_call call = {.error = error ? error : &local_error};
     struct err err;
-    (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on do not lie in region %s, which has %" PRIu64 " bytes", length, offset,
+    (void)err_set(&err, MCOMP_OUT_OF_RANGE, "%" PRIu64 " bytes from byte %" PRIu64 " on are not within region %s, which has %" PRIu64 " bytes", length, offset,
                   info->name, bytes);
     return region_set_error(&call, &err);
 }

@@ -119,7 +119,7 @@ static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct 
     if (step->key_bytes == 0 || step->key_bytes > KEY_BYTES_MAX)
         (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", step->key_bytes, KEY_BYTES_MAX);
     else if (step->kind == WIRE_STEP_ADD && !number)
-        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "what is added is no number: use mcomp_integer() or mcomp_real()");
+        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the increment is not a number: use mcomp_integer() or mcomp_real()");
     else if (step->kind != WIRE_STEP_PUT || dict_check_value(dict, value, &err) == MCOMP_OK)
         return MCOMP_OK;
     return region_set_error(&call, &err);

@@ -59,7 +59,7 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
     uint8_t *bytes = malloc(capacity * REGION_ENTRY_BYTES);
     directory->entries = calloc(capacity + 1, sizeof *directory->entries);
     if (!bytes || !directory->entries)
-        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     /* Every update increments the generation atomically, so the entries are consistent if it is the same before and after reading them. */
     while (status == MCOMP_OK) {
         status = read_entries(source, header->used, bytes, err);
@@ -68,7 +68,7 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
         if (status != MCOMP_OK || after.generation == header->generation)
             break;
         if (after.slots != capacity)
-            status = err_set(err, MCOMP_ABORTED, "the directory of regions was recreated while it was being read: try again");
+            status = err_set(err, MCOMP_ABORTED, "the region directory was recreated while it was being read: try again");
         *header = after;
     }
     if (status == MCOMP_OK)

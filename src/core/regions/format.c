@@ -63,7 +63,7 @@ enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES],
     uint32_t version = le32_get(bytes + VERSION_AT);
     if (version != VERSION)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the grid's directory of regions has format %" PRIu32 ", and this program knows only format %u: update it", version, VERSION);
+                       "the grid's region directory has format %" PRIu32 ", and this program knows only format %u: update it", version, VERSION);
     *header = (struct region_header){
         .slots = le32_get(bytes + SLOTS_AT),
         .used = le32_get(bytes + USED_AT),
@@ -72,7 +72,7 @@ enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEADER_BYTES],
     };
     if (header->slots == 0 || header->used > header->slots || header->next_id == 0 ||
         (uint64_t)header->slots * REGION_ENTRY_BYTES + REGION_PAGE_BYTES > segment_bytes)
-        return err_set(err, MCOMP_DATA_LOSS, "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid");
+        return err_set(err, MCOMP_DATA_LOSS, "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid");
     return MCOMP_OK;
 }
 
@@ -136,7 +136,7 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
         info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
         return MCOMP_OK;
-    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the directory of regions is damaged: a program wrote over it", entry->slot);
+    return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", entry->slot);
 }
 
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES])

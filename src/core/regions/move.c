@@ -110,7 +110,7 @@ static enum mcomp_status relocate_straddling_regions(struct region_move *move, c
     enum mcomp_status status = MCOMP_OK;
     move->relocations = calloc(moved->count + 1, sizeof *move->relocations);
     if (!move->relocations)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     for (size_t i = 0; i < moved->count && status == MCOMP_OK; i++) {
         struct region_entry *entry = &moved->entries[i];
         bool result = false;
@@ -129,7 +129,7 @@ static enum mcomp_status encode_directory(struct region_move *move, const struct
 {
     move->bytes = calloc(1, move->end - move->begin);
     if (!move->bytes)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the directory of regions");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     for (size_t i = 0; i < moved->count; i++)
         region_entry_encode(&moved->entries[i], move->bytes + (region_entry_address(moved->grid_bytes, moved->entries[i].slot) - move->begin));
     region_header_encode(&moved->header, move->bytes + (region_header_address(moved->grid_bytes) - move->begin));
@@ -142,7 +142,7 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
     moved->header.generation++;
     moved->header.slots = choose_slot_count(old, moved);
     if (moved->header.slots < old->header.used)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the directory of regions has %u entries, and a node of this grid has room for only %u",
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region directory has %u entries, and a node of this grid has space for only %u",
                        (unsigned)old->header.used, (unsigned)moved->header.slots);
     enum mcomp_status status = source->find_used ? relocate_straddling_regions(move, source, moved, err) : MCOMP_OK;
     if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots && move->relocation_count == 0))

@@ -25,7 +25,7 @@
 #define INITIAL_BLOCKS 16u        /* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
 #define BLOCKS_MIN 2u
 #define NEWER_FORMAT_TEXT "this was written by a later version of mcomp: update this node"
-#define DAMAGED_TEXT "the head is damaged: a program wrote over it"
+#define DAMAGED_TEXT "the header is damaged: a program wrote over it"
 #define REGION_GREW_TEXT "the region is longer by now: look its name up, and open it again"
 
 struct stored_header {
@@ -120,7 +120,7 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
     if (memcmp(found.magic, LOG_MAGIC, sizeof found.magic) == 0)
         return parse_log_header(&found, bytes, dict, err);
     if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something else than a dictionary, a queue of jobs or a log: choose another name");
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something other than a dictionary, a job queue or a log: choose another name");
     if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
         found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);

@@ -103,7 +103,7 @@ enum mcomp_status relay_open(struct relays *relays, struct channel *channel, str
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a connection");
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) < 0) {
         free(relay);
-        return err_sys(err, errno, "cannot make a pair of sockets");
+        return err_sys(err, errno, "cannot create a socket pair");
     }
     relay->relays = relays;
     relay->loop = loop;

@@ -243,7 +243,7 @@ static bool detect_tls(struct handshake *handshake)
     }
     if (first != CHANNEL_TLS_BYTE) {
         err_set(&reason, MCOMP_UNAUTHENTICATED, "this grid accepts only connections with TLS. Copy the section security of the servers' mcomp.cfg to the "
-                "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 know no TLS");
+                "client's, or add ca= to its connection string, and make a certificate with 'mcomp cert user NAME'. Clients of version 0.1 do not support TLS");
         reject_peer(handshake, &reason);
         return false;
     }
@@ -453,7 +453,7 @@ enum mcomp_status tls_accept_open(struct tls_accept **out, struct tls_context *c
     acceptor->loop = ev_loop_new(EVBACKEND_POLL); /* epoll would keep reporting sockets that were handed to another thread */
     if (!acceptor->loop) {
         free_acceptor(acceptor);
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop for handshakes");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop for handshakes");
     }
     ev_async_init(&acceptor->wake, wake_cb);
     ev_async_init(&acceptor->completion, completion_cb);

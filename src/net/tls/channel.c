@@ -606,7 +606,7 @@ static bool encrypt_with_openssl(struct channel_tls *tls, struct send_cursor *cu
 static ssize_t fail_send(struct channel_tls *tls, int error)
 {
     if (error == ENOMEM)
-        err_set(&tls->failure, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is to be sent");
+        err_set(&tls->failure, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the send buffer");
     ERR_clear_error();
     errno = error;
     return -1;

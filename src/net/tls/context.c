@@ -115,7 +115,7 @@ static enum mcomp_status load_certificates(SSL_CTX *tls, const struct tls_contex
     ERR_clear_error();
     SSL_CTX_set_default_passwd_cb(tls, no_passphrase_cb);
     if (SSL_CTX_load_verify_file(tls, files->ca) != 1)
-        return report_bad_file(files->ca, "no certificate of an authority in PEM form", err);
+        return report_bad_file(files->ca, "no CA certificate in PEM form", err);
     if (SSL_CTX_use_certificate_chain_file(tls, files->cert) != 1)
         return report_bad_file(files->cert, "no certificate in PEM form: name the .crt file, or make one with 'mcomp cert'", err);
     return load_key(tls, files->key, err);
@@ -174,7 +174,7 @@ static enum mcomp_status create_ssl_ctx(const struct tls_context_files *files, c
         SSL_CTX_set_ciphersuites(tls, SUITES) != 1) {
         SSL_CTX_free(tls);
         ERR_clear_error();
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "OpenSSL cannot begin: out of memory, or its own configuration allows no TLS 1.3");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot initialize OpenSSL: out of memory, or its own configuration allows no TLS 1.3");
     }
     set_options(tls, files->records);
     enum mcomp_status code = load_certificates(tls, files, err);

@@ -84,7 +84,7 @@ static enum mcomp_status verify_for_grid(X509 *cert, STACK_OF(X509) * intermedia
     if (!authorities || X509_STORE_load_file(authorities, ca_path) != 1) {
         X509_STORE_free(authorities);
         ERR_clear_error();
-        return err_set(err, MCOMP_UNAUTHENTICATED, "%s has no certificate of an authority: copy it from where 'mcomp cert init' made it", ca_path);
+        return err_set(err, MCOMP_UNAUTHENTICATED, "%s has no CA certificate: copy it from where 'mcomp cert init' made it", ca_path);
     }
     code = verify_chain(cert, intermediates, authorities, grid, CERTIFICATE_ANY_PEER, err);
     if (code == MCOMP_OK && info->identity.role == IDENTITY_NODE)

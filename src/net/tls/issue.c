@@ -223,7 +223,7 @@ static enum mcomp_status check_hosts(const char *hosts, struct err *err)
     for (const char *host = hosts; host;) {
         size_t bytes = strspn(host, allowed);
         if (bytes == 0 || bytes > 253 || (host[bytes] && host[bytes] != ','))
-            return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%.80s\" is no list of host names or addresses: write them separated by commas only, such as "
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%.80s\" is not a list of host names or addresses: write them separated by commas only, such as "
                            "node0.example,10.0.0.1", hosts);
         host = host[bytes] ? host + bytes + 1 : NULL;
     }
@@ -235,7 +235,7 @@ static enum mcomp_status check_ca_not_expired(const struct issuer *issuer, struc
 {
     if (X509_cmp_current_time(X509_get0_notAfter(issuer->cert)) >= 0)
         return MCOMP_OK;
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "the authority's certificate has expired: run 'mcomp cert renew ca', and copy its new certificate "
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "the CA certificate has expired: run 'mcomp cert renew ca', and copy its new certificate "
                    "to all machines");
 }
 
@@ -282,7 +282,7 @@ static enum mcomp_status find_cert(struct issuer *issuer, const char *cert_path,
         return any ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not the key of %s: copy the two files that were made together", key_path, cert_path)
                    : err_set(err, MCOMP_INVALID_ARGUMENT, "%s has no certificate in PEM form", cert_path);
     if (X509_check_ca(issuer->cert) == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is no authority's certificate: 'mcomp cert init' makes one", cert_path);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a CA certificate: 'mcomp cert init' creates one", cert_path);
     return MCOMP_OK;
 }
 

@@ -388,7 +388,7 @@ void conn_close_if_requested(struct conn *conn)
 {
     if (!atomic_load_explicit(&conn->user.must_close, memory_order_relaxed) || conn->state == CONN_DEAD)
         return;
-    conn_log(conn, MCOMP_CANCELLED, "close", "an administrator ended the connection");
+    conn_log(conn, MCOMP_CANCELLED, "close", "an administrator closed the connection");
     conn_cut(conn);
 }
 

@@ -296,7 +296,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     io->out = alloc_buffer(IO_OUT_BYTES);
     if (!io->loop || !io->in || !io->out) {
         io_thread_free(io);
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop of I/O thread %u", index);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop of I/O thread %u", index);
     }
     if (server->node.feed) {
         ev_set_userdata(io->loop, io);

@@ -119,7 +119,7 @@ static void detect_new_council(struct council_member *member)
     member->options.has_copy = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
     renew_start_id_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
-             "the council has begun anew, and forgotten which process of each node has the newest bytes: this one joins again");
+             "the council was reset, and no longer knows which process of each node has the newest data: this process rejoins");
     member->options.changed(member->options.arg);
 }
 
@@ -231,7 +231,7 @@ static void update_status(struct council_member *member)
     else
         memcpy(reason, member->poll.wait_reason, sizeof reason);
     if (has_leader)
-        snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may have to hear the node's other process first: "
+        snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may need to hear from the other process first: "
                                       "start that, or a new one if its machine is gone");
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
@@ -349,7 +349,7 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
     read_generation(member);
     member->loop = ev_loop_new(EVFLAG_AUTO);
     if (!member->loop)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make an event loop");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
     init_loop(member);
     member->poll = (struct council_poll){.config = config, .node = node, .side = side, .loop = member->loop,
                                          .fill = fill_poll, .row = on_leader_row, .arg = member};

@@ -28,7 +28,7 @@ struct council_poller {
 static enum mcomp_status check_sender(const struct config *config, const struct identity *identity, const Mcomp__Copies__V1__Sender *sender, struct err *err)
 {
     if (!sender)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say who asks");
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the sender");
     if (strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes || sender->segment_size != config->segment_size ||
         sender->node >= config->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION,

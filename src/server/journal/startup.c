@@ -95,7 +95,7 @@ static enum mcomp_status apply_all_records(struct segment *segment, struct journ
         if (code == MCOMP_OK && !end)
             code = segment_apply(segment, SEGMENT_REPLAY_REIGN, block.position, block.records, block.bytes, err);
         if (code == MCOMP_OK && signals_stop_pending())
-            code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
+            code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
         if (code != MCOMP_OK || end)
             return code;
     }
@@ -156,7 +156,7 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
     struct segment *segment;
     uint64_t begin_ns = clock_mono_ns(), longest = info->redo_bytes > options->redo_bytes ? info->redo_bytes : options->redo_bytes;
     char keys[96];
-    log_line(LOG_INFO, "journal", "replay", "", "this node lost its memory (a reboot, or /dev/shm was emptied): it is made anew from the journal");
+    log_line(LOG_INFO, "journal", "replay", "", "this node lost its memory (a reboot, or /dev/shm was emptied): it is rebuilt from the journal");
     follows.follow = follows.replay = follows.opens_again = true;
     follows.lost = follows.restore = false;
     follows.redo_bytes = changes_record_max(longest);
@@ -168,7 +168,7 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
     if (code != MCOMP_OK) {
         struct err ignored; /* on failure, the next server removes the segment */
         (void)!segment_remove(options->grid, options->node, &ignored);
-        return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot make it anew from its journal", options->node);
+        return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot rebuild it from its journal", options->node);
     }
     snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_free_bytes(self->file),
              (clock_mono_ns() - begin_ns) / 1000000);
@@ -255,7 +255,7 @@ static enum mcomp_status open_with_memory(struct node_journal *self, const struc
     enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
     if (code != MCOMP_OK || journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
         return code;
-    log_line(LOG_WARN, "journal", "create", "", "there is no room for new data in the journal, since servers were ended again and again: it is made anew");
+    log_line(LOG_WARN, "journal", "create", "", "the journal has no space for new data, because servers were stopped repeatedly: it is recreated");
     self->is_urgent = true;
     return create_journal(self, config, options, err);
 }
@@ -303,7 +303,7 @@ static enum mcomp_status open_enabled_journal(struct node_journal *self, const s
 {
     char name[JOURNAL_NAME_BYTES];
     if (journal_filesystem_is_volatile(config->journal.directory))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a folder on a disk",
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a directory on a disk",
                        config->journal.directory);
     enum mcomp_status code = open_file(&self->file, config, options->node, err);
     if (code == MCOMP_OK && self->file && journal_get_info(self->file)->id == state->contents.journal)

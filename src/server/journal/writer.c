@@ -558,7 +558,7 @@ static void drop_waiting_replies(struct journal_writer *writer)
 {
     if (atomic_exchange(&writer->given_up, true))
         return;
-    log_line(LOG_ERROR, "journal", "stop", "", "the disk does not take the last changes: clients are not told whether they were made. The memory has them, "
+    log_line(LOG_ERROR, "journal", "stop", "", "cannot write the last changes to disk: clients get no response for them. They are in memory, "
              "and the next server adds them to the journal");
     feed_set_deposed(writer->options.feed);
     feed_abandon(writer->options.feed, &writer->receiver);

@@ -99,7 +99,7 @@ enum mcomp_status check_end_clients(const struct node *node UNUSED, const struct
     const Mcomp__V1__EndClients *requested = request->full->end_clients;
     if (requested->user[0] || requested->address[0])
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "no user and no address: name the clients whose connections are to end");
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "no user and no address: name the clients to disconnect");
 }
 
 /** Returns true if `requested` is the client's address, with or without the port. */
@@ -141,7 +141,7 @@ enum execute_result run_end_clients(const struct executor *executor UNUSED, cons
         io_thread_wake(server->io[i]);
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], user[TEXT_QUOTE_BYTES], address[TEXT_QUOTE_BYTES];
     snprintf(keys, sizeof keys, "client=%s", oplog_client_text(&reply->caller->client, client));
-    log_line(LOG_INFO, "conn", "end-clients", keys, "%u connections of user %s at address %s are ended", filter.ended, text_quote(filter.user, user),
+    log_line(LOG_INFO, "conn", "end-clients", keys, "%u connections of user %s at address %s were closed", filter.ended, text_quote(filter.user, user),
              text_quote(filter.address, address));
     result.ended = filter.ended;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_END_CLIENTS, &result);

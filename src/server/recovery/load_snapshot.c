@@ -33,7 +33,7 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
             MC_ASSERT(outcome == SEGMENT_DONE); /* the segment cannot be frozen, because the snapshot agent has not started */
         }
         if (code == MCOMP_OK && signals_stop_pending())
-            code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
+            code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
     }
     free(buf);
     return code;
@@ -46,7 +46,7 @@ enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const cha
     for (uint64_t at = 0; code == MCOMP_OK && at < size; at += VERIFY_BYTES) {
         code = snapshot_reader_check(reader, at, size - at < VERIFY_BYTES ? size - at : VERIFY_BYTES, err);
         if (code == MCOMP_OK && signals_stop_pending())
-            code = err_set(err, MCOMP_ABORTED, "the process was asked to end");
+            code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
     }
     return code == MCOMP_OK ? code : err_wrap(err, code, "restore from %s: nothing was changed", path);
 }

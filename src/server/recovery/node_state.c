@@ -40,8 +40,8 @@ static void write_locked(struct persistent_state *state)
     if (state->written)
         return;
     text_show(state->problem, sizeof state->problem, err.text, strlen(err.text)); /* sanitized, since clients can read it */
-    log_line(LOG_WARN, "memory", "note", "", "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. Make the folder "
-             "writable, or set \"state\" in mcomp.cfg to another one, and restart the server", state->problem);
+    log_line(LOG_WARN, "memory", "note", "", "%s: after a reboot the node will not notice that it lost its memory, and may serve zeros. "
+             "Make the directory writable, or set \"state\" in mcomp.cfg to another one, and restart the server", state->problem);
 }
 
 void node_state_save(struct persistent_state *state, uint64_t segment_id)

@@ -159,7 +159,7 @@ static void invalidate_regions(struct mcomp *grid, const bool *only)
         return;
     for (uint32_t node = 0; node < count; node++)
         if (!only[node] && mcomp_region_doubt(grid, node, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
-            log_line(LOG_WARN, "recover", "regions", "", "clients may go on to use regions that are gone, until they reconnect: %s", error.text);
+            log_line(LOG_WARN, "recover", "regions", "", "clients may keep using regions that no longer exist, until they reconnect: %s", error.text);
 }
 
 /** Returns true if all nodes outside the restore still serve exactly the snapshot's data. */
@@ -581,7 +581,7 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
     }
     recovery_find_snapshot(recovery, &source);
     if (!source.snapshot.round || source.snapshot.identity != order->snapshot_id) {
-        set_failure(recovery, "the snapshot is gone, or there is a newer one by now: look again");
+        set_failure(recovery, "the snapshot is gone, or there is a newer one now: check again");
     } else if (source.on_other_process) {
         recovery->description = "as chosen, nodes are restored from a snapshot";
         delegate_restore(recovery, order->choice, &source);
@@ -772,7 +772,7 @@ enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_
         if (!source.snapshot.round)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has no snapshot that can be used", recovery->options.node);
         if (source.snapshot.identity != snapshot_id)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot of node %" PRIu32 " has been replaced by a newer one: look again",
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot of node %" PRIu32 " has been replaced by a newer one: check again",
                            recovery->options.node);
     }
     pthread_mutex_lock(&recovery->lock);

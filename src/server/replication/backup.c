@@ -74,7 +74,7 @@ static enum mcomp_status check_sender(const struct backup_conn *conn, const Reco
     if (!backup->segment || sender->row > backup->row.entry)
         return err_set(err, MCOMP_UNAVAILABLE, "this process does not know yet which process serves the node; try again");
     if (records->reign != backup->row.primary_epoch)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node has another primary by now, or this one in another reign");
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the node has another primary now, or the same one in another epoch");
     return MCOMP_OK;
 }
 
@@ -104,10 +104,10 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         if (code == MCOMP_OK)
             set_partner(conn);
     } else if (backup->partner != conn) {
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must say whose records these are");
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the source of the records");
     }
     if (code == MCOMP_OK && (records->reign == 0 || records->reign != backup->row.primary_epoch))
-        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not of the primary's reign");
+        code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not from the primary's epoch");
     if (code == MCOMP_OK && records->anew)
         segment_follow(backup->segment, records->reign, records->first);
     if (code == MCOMP_OK && records->records.len > 0)

@@ -406,7 +406,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
 {
     struct failover failover = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
     if (!failover.loop)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop");
     enum mcomp_status code = listeners_bind(&failover.listeners, options->listen_at, options->metrics_port, err);
     if (code != MCOMP_OK)
         return code;

@@ -547,7 +547,7 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     primary->loop = ev_loop_new(EVFLAG_AUTO);
     pthread_mutex_init(&primary->awake_lock, NULL);
     pthread_mutex_init(&primary->lock, NULL);
-    enum mcomp_status code = primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make an event loop");
+    enum mcomp_status code = primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
     if (code == MCOMP_OK)
         code = record_sender_open(&primary->sender, primary->loop, err);
     if (code != MCOMP_OK) {

@@ -162,7 +162,7 @@ static void run_resync(struct resync *resync)
     pthread_mutex_unlock(&resync->lock);
     resync->recorded(resync->arg);
     snprintf(keys, sizeof keys, "stripes=%" PRIu32 " sent=%" PRIu32 " took_ms=%" PRIu64, resync->stripes, sent, (clock_mono_ns() - begin_ns) / 1000000);
-    log_line(LOG_INFO, "copies", "fill", keys, "the partner is sent the last of what it needs");
+    log_line(LOG_INFO, "copies", "fill", keys, "sending the final changes to the second copy");
 }
 
 static void *resync_main(void *arg)
@@ -252,14 +252,14 @@ enum mcomp_status resync_start(struct resync **out, struct segment *segment, voi
     uint32_t stripes = segment_stripe_count(segment), words = stripes / BITS + 1;
     struct resync *resync = calloc(1, sizeof *resync + words * sizeof *resync->differs + stripes * sizeof *resync->written);
     if (!resync)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the filling of the second copy");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for resyncing the second copy");
     *resync = (struct resync){.segment = segment, .recorded = recorded, .arg = arg, .stripes = stripes, .written = (uint32_t *)(resync->differs + words)};
     pthread_mutex_init(&resync->lock, NULL);
     clock_cond_init(&resync->changed);
     int rc = pthread_create(&resync->thread, NULL, resync_main, resync);
     if (rc != 0) {
         resync_free(resync);
-        return err_thread(err, rc, "start the thread that fills the second copy");
+        return err_thread(err, rc, "start the thread that resyncs the second copy");
     }
     *out = resync;
     return MCOMP_OK;

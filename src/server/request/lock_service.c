@@ -99,7 +99,7 @@ static const struct {
     enum mcomp_status status;
     const char *text;
 } refusals[] = {
-    [LOCKMGR_NO_MEMORY] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no room for more locks, owners or requests that wait for locks; try again later"},
+    [LOCKMGR_NO_MEMORY] = {MCOMP_RESOURCE_EXHAUSTED, "the node has no space for more locks, lock owners or waiting lock requests; try again later"},
     [LOCKMGR_TOO_MANY_TICKETS] = {MCOMP_FAILED_PRECONDITION,
     "the client has 16384 locks and waiting requests on this node, which is the maximum: release some, or use "
                                                 "another client"},

@@ -22,8 +22,8 @@ void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, s
 static const struct {
     const char *with_article, *name;
 } kinds[] = {[DICTIONARY_PLAIN] = {"a dictionary", "dictionary"},
-             [DICTIONARY_QUEUE] = {"a queue of jobs", "queue of jobs"},
-             [DICTIONARY_LOG] = {"a log of events", "log of events"}};
+             [DICTIONARY_QUEUE] = {"a job queue", "job queue"},
+             [DICTIONARY_LOG] = {"an event log", "event log"}};
 
 enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header, struct dict *dict, struct err *err)
 {

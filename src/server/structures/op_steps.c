@@ -50,7 +50,7 @@ static enum mcomp_status check_address_items(const struct node *node, const stru
     const struct wire_txn *txn = request->txn;
     const Mcomp__V1__Items *items = items_of(request);
     if (txn->item_count > MULTI_STEP_ITEMS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges beside steps; the maximum is %u: make the transaction smaller", txn->item_count,
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges besides the steps; the maximum is %u: make the transaction smaller", txn->item_count,
                        MULTI_STEP_ITEMS_MAX);
     enum mcomp_status code = check_txn_items(node, txn, "make the transaction smaller", err);
     if (code == MCOMP_WRONG_NODE)
@@ -59,7 +59,7 @@ static enum mcomp_status check_address_items(const struct node *node, const stru
     for (uint32_t i = 0; code == MCOMP_OK && i < txn->item_count; i++)
         for (size_t step = 0; txn_item_changes(&txn->items[i]) && step < items->n_steps; step++)
             if (overlaps(txn->items[i].address, txn->items[i].length, items->steps[step]->part))
-                return err_set(err, MCOMP_INVALID_ARGUMENT, "the range at %#" PRIx64 " lies in the structure of step %zu: change that only with steps",
+                return err_set(err, MCOMP_INVALID_ARGUMENT, "the range at %#" PRIx64 " is inside the structure of step %zu: change that only with steps",
                                txn->items[i].address, step);
     return code;
 }

@@ -16,7 +16,7 @@ static enum mcomp_status parse_expiry(uint64_t expire_ms, struct dict_step *step
     step->expire_ms = expire_ms;
     if (expire_ms <= DICT_EXPIRE_MS_MAX)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry without an end", expire_ms);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "expire_ms %" PRIu64 " is more than a hundred years: use 0 for an entry that never expires", expire_ms);
 }
 
 enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err)

@@ -14,7 +14,7 @@ static enum mcomp_status read_local(void *self, uint64_t address, void *bytes, s
     const struct node *node = self;
     if (segment_read(node->segment, address - node->base, length, bytes, true) == SEGMENT_DONE)
         return MCOMP_OK;
-    return err_set(err, MCOMP_UNAVAILABLE, "the directory of regions cannot be read now");
+    return err_set(err, MCOMP_UNAVAILABLE, "the region directory cannot be read now");
 }
 
 /** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are counted even if no client has used them

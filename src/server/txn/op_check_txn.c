@@ -56,7 +56,7 @@ static enum mcomp_status check_directory_creation(const struct node *node, const
         if (item->address == address && item->kind == TXN_ITEM_WRITE && item->length == REGION_HEADER_BYTES &&
             segment_read(node->segment, address - node->base, sizeof header, header, false) == SEGMENT_DONE &&
             region_header_decode(header, node->size, &ignored, err) == MCOMP_NOT_FOUND)
-            return err_set(err, MCOMP_FAILED_PRECONDITION, "a disk takes the last bytes of the grid, or an array of a program, so there is no room for names "
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "a disk takes the last bytes of the grid, or an array of a program, so there is no space for names "
                            "of regions and locks: make it smaller, or a region (docs/use/regions.md). If it is not needed any more, run 'mcomp region create' "
                            "with --over-disk");
     }

@@ -232,7 +232,7 @@ static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_c
         const struct lane_id id = {collection->session, lane, view->generation, view->sequence};
         const struct lane_participant *participants = segment_lane_participants(node->segment, collection->session, lane, &count);
         if (count > 1 && participant_check(participants, count, node->number, node->config->nodes, &id, &self, &err) != MCOMP_OK) {
-            log_txn(&id, "the record of its participants is damaged: they are not told about it");
+            log_txn(&id, "the record of its participants is damaged: they are not notified");
             count = 0;
         }
         if (count) /* memcpy() must not get a null pointer */
@@ -440,7 +440,7 @@ static enum mcomp_status start_thread(struct txn_cleanup *cleanup, struct err *e
     cleanup->collection = calloc(cleanup->sessions, sizeof(struct session_collection *));
     cleanup->loop = ev_loop_new(EVFLAG_AUTO);
     if (!cleanup->in_doubt_by_lane || !cleanup->collection || !cleanup->loop)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the loop of the thread that resolves transactions");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop of the thread that resolves transactions");
     enum mcomp_status code = txn_peers_open(&cleanup->peers, node->config, node->number, cleanup->loop, answer_cb, cleanup, node->feed, err);
     if (code != MCOMP_OK)
         return code;

@@ -65,7 +65,7 @@ enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *s
                                           .counts = aligned_alloc(_Alignof(struct txn_counters), threads * sizeof *sessions->counts)};
     if (!sessions || !sessions->clients || !sessions->expected || !sessions->counts) {
         txn_sessions_close(sessions);
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %" PRIu32 " sessions", limit);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the state of %" PRIu32 " sessions", limit);
     }
     memset(sessions->counts, 0, threads * sizeof *sessions->counts);
     uint64_t now_ns = clock_coarse_ns();

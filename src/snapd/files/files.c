@@ -309,7 +309,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
         free(files);
         if (loop)
             ev_loop_destroy(loop);
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot make the event loop for files");
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create the event loop for files");
     }
     files->snapd = snapd;
     files->config = config;

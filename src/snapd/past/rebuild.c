@@ -105,7 +105,7 @@ static enum mcomp_status apply_all(struct rebuild *rebuild, struct journal *jour
         if (code != MCOMP_OK)
             return code;
         if (!sleep_unless_stopped(rebuild, 0))
-            return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
+            return err_set(err, MCOMP_CANCELLED, "the snapshot process is stopping");
     }
 }
 
@@ -150,7 +150,7 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
     struct steady_clock clock;
     (void)steady_clock_start(&clock, 0, 0);
     if (!sleep_unless_stopped(rebuild, duration_ns))
-        return err_set(err, MCOMP_CANCELLED, "the snapshot process ends");
+        return err_set(err, MCOMP_CANCELLED, "the snapshot process is stopping");
     (void)steady_clock_read(&clock, 0);
     if (rebuild->query.relative && clock.shift_ns != 0)
         return err_set(err, MCOMP_OUT_OF_RANGE, "the clock of node %" PRIu32 " was stepped just now: run the command again", rebuild->node);
@@ -210,7 +210,7 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
         if (rebuild->config->nodes > 1 || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns,
                                                                err) != MCOMP_OK)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
-                           "under way");
+                           "in progress");
         code = apply_journal(rebuild, journal, err);
     }
     if (code == MCOMP_OK)
@@ -294,7 +294,7 @@ enum mcomp_status rebuild_start(struct rebuild **out, const struct snapd *snapd,
     int rc = pthread_create(&rebuild->thread, NULL, rebuild_main, rebuild);
     if (rc != 0) {
         free(rebuild);
-        return err_thread(err, rc, "start the thread that makes earlier data");
+        return err_thread(err, rc, "start the thread that rebuilds past data");
     }
     *out = rebuild;
     return MCOMP_OK;

@@ -317,7 +317,7 @@ uint64_t journal_free_bytes(const struct journal *journal)
 
 static enum mcomp_status fail_disk_full(const char *path, uint64_t bytes, uint64_t free, struct err *err)
 {
-    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64 " free: make room, or set another "
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s needs %" PRIu64 " bytes, and its disk has only %" PRIu64 " free: add space, or set another "
                    "journal_directory or journal_size", path, bytes, free);
 }
 
@@ -576,7 +576,7 @@ static enum mcomp_status publish_file(struct journal *journal, const char *direc
     char path[JOURNAL_PATH_BYTES];
     snprintf(path, sizeof path, "%s/%s", directory, name);
     if (durable_file_publish(journal->path, path, true) != DURABLE_OK)
-        return err_sys(err, errno, "make the journal %s", path);
+        return err_sys(err, errno, "create the journal %s", path);
     memcpy(journal->path, path, sizeof path);
     return MCOMP_OK;
 }
@@ -588,7 +588,7 @@ enum mcomp_status journal_create(struct journal **out, const char *directory, co
     MC_ASSERT(bytes >= JOURNAL_BYTES_MIN && info->id != 0);
     *out = NULL;
     if (!durable_file_create_directory(directory))
-        return err_sys(err, errno, "make the folder %s", directory);
+        return err_sys(err, errno, "create the directory %s", directory);
     enum mcomp_status code = open_file(&journal, directory, name, ".new", O_CREAT, err);
     if (code != MCOMP_OK)
         return code;
@@ -626,7 +626,7 @@ static enum mcomp_status open_existing(struct journal **out, const char *directo
         return code;
     code = lock_file(journal, err);
     if (code == MCOMP_OK && fstat(journal->fd, &st) != 0)
-        code = err_sys(err, errno, "look at the journal %s", journal->path);
+        code = err_sys(err, errno, "inspect the journal %s", journal->path);
     if (code == MCOMP_OK && (uint64_t)st.st_size < JOURNAL_FIRST_BLOCK_AT + JOURNAL_PAGE)
         code = err_set(err, MCOMP_DATA_LOSS, "the journal %s is too short", journal->path);
     if (code == MCOMP_OK) {

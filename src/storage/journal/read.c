@@ -242,7 +242,7 @@ enum mcomp_status journal_read(struct journal *journal, struct journal_block *ou
     journal_drop_buffer(journal);
     if (journal_load_block(journal, &journal->info.base, &base, &ignored) == MCOMP_OK && base)
         return code;
-    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal needed the room of so old changes just now: try a later time");
+    return err_set(err, MCOMP_OUT_OF_RANGE, "the journal has just overwritten the changes of that time: try a later time");
 }
 
 enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct err *err)

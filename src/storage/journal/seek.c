@@ -73,7 +73,7 @@ static enum mcomp_status open_reader(struct journal **out, const char *directory
         ++*count;
     }
     if (code == MCOMP_OK && *count == 0)
-        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no whole copy of the data yet", journal->path);
+        code = err_set(err, MCOMP_NOT_FOUND, "the journal %s has no complete copy of the data yet", journal->path);
     if (code != MCOMP_OK) {
         journal_close(journal);
         return code;

@@ -434,7 +434,7 @@ class Disks(unittest.TestCase):
             os.rename(council.folder(1), kept)
             council.delete_state(2)
             council.start(0, 1, 2)
-            wait_until(lambda: "no majority: the servers of the nodes 1, 2 have lost their folders" in council.voters[0].ask("waits"), what="the reason")
+            wait_until(lambda: "no majority: the servers of the nodes 1, 2 have lost their directories" in council.voters[0].ask("waits"), what="the reason")
             wait_until(lambda: "was empty, and a majority of the others must let this voter in" in council.voters[1].ask("waits"), what="the reason")
             council.kill(1)
             council.delete_state(1)
@@ -493,7 +493,7 @@ class Disks(unittest.TestCase):
                 file.write(b"?")
             council.start(1)
             self.assertEqual(council.end(1), 1)
-            self.assertIn("log is damaged. If the other voters work, delete this folder", council.log())
+            self.assertIn("log is damaged. If the other voters work, delete this directory", council.log())
             council.delete_state(1)
             council.start(1)
             appended += council.add(1)
@@ -518,7 +518,7 @@ class Disks(unittest.TestCase):
                 pass
             council.start(2)
             self.assertEqual(council.end(2), 1)
-            self.assertIn(f"cannot open the folder {mine}: Not a directory", council.log())
+            self.assertIn(f"cannot open the directory {mine}: Not a directory", council.log())
             os.unlink(mine)
             os.rename(mine + ".away", mine)
             council.start(1, 2)
@@ -530,7 +530,7 @@ class Authentication(unittest.TestCase):
         with Council(3) as council:
             appended = council.add(2)
             sender = {"grid": "council", "node": 1, "nodes": 3}
-            for join, says in (({}, "this is no voter"),
+            for join, says in (({}, "the sender is not a voter"),
                                ({"sender": {**sender, "grid": "other"}, "id": 5, "state": b"\0"}, 'the grid here is "council" with 3 nodes'),
                                ({"sender": {**sender, "node": 0}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2"),
                                ({"sender": {**sender, "node": 77}, "id": 5, "state": b"\0"}, "the voters are the home processes of the nodes 0 to 2")):

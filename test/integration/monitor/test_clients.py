@@ -231,7 +231,7 @@ class Secured(unittest.TestCase):
                 for connection in connections:
                     connection.until_closed()
                 self.assertTrue(is_open(bo))
-                self.assertIn("an administrator ended the connection", self.grid.servers[0].log())
+                self.assertIn("an administrator closed the connection", self.grid.servers[0].log())
                 wait_until(lambda: busy.pid in {client["process_id"] for client in clients(self.grid, environment=root)}, what="the program to be back")
 
                 self.write_users("bo")  # revoking the rights keeps ana out

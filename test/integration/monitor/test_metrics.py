@@ -157,7 +157,7 @@ class Metrics(Scraped):
         code, text = wait_until(refusal, what="a refusal")
         self.assertEqual(code, 503)
         self.assertRegex(text, r"I/O thread 0 has not responded for \d+ s")
-        wait_until(lambda: "the service manager will end this process" in server.log(), what="a line in the log")
+        wait_until(lambda: "the service manager will stop this process" in server.log(), what="a line in the log")
         for thread in threads:
             self.assertEqual(ptrace(PTRACE_DETACH, thread, None, None), 0)
         wait_until(lambda: not refusal(), what="life")

@@ -138,7 +138,7 @@ class Api(unittest.TestCase):
                     ("map?cell=4096&by=time&tiles=1:0,0:0", "tiles: use"), ("map?cell=4096&by=time&tiles=", "tiles: use"),
                     ("map?cell=4096&by=time&tiles=0:0,", "tiles: use"), ("bytes?pages=-1", "pages: use"), ("bytes?pages=0-100000000", "pages: use"),
                     ("bytes", "pages: use"), ("bytes?pages=18446744073709551615", "pages"), ("dict", "name is missing"),
-                    ("dict?name=a%00b", "name is missing, or is no text"), ("regions?at=..%2Fx", "at: use the name of a snapshot"),
+                    ("dict?name=a%00b", "name is missing, or is not a string"), ("regions?at=..%2Fx", "at: use the name of a snapshot"),
                     ("rows?name=a", "kind: use"), ("rows?kind=log", "name is missing"), ("rows?kind=log&name=a&cursor=-1", "cursor: use"),
                     ("rows?kind=jobs&name=a&state=x", "state: use"), ("rows?kind=jobs&name=a&id=0", "id: use"), ("history?seconds=x", "seconds: use"),
                     ("moment", "at is missing"), ("map?cell=4096&by=time&tiles=0:0&after=-1", "after: use")):

@@ -217,7 +217,7 @@ class Errors(RegionTestCase):
         self.open(nodes=1, segment_size="64KiB")
         for i in range(16):
             self.region("create", f"r{i}", 64)
-        self.assertIn("the directory of regions is full", self.expect_error("create", "one-more", 64))
+        self.assertIn("the region directory is full", self.expect_error("create", "one-more", 64))
         self.run_until_crash(1, "drop", "r3")  # the name is removed, but its entry is not free yet
         self.region("create", "one-more", 64)
         self.assertEqual(len(self.regions()), 16)
@@ -267,7 +267,7 @@ class Rights(RegionTestCase):
         done = subprocess.run([program("mcomp"), "-c", self.grid.config, "--timeout", PATIENCE, "region", "show", "jobs"], env={**os.environ, **ana},
                               capture_output=True, text=True, timeout=2 * PATIENCE_S, check=False)
         self.assertEqual(done.returncode, 1)
-        self.assertIn("you may not read the directory of regions, which has the names", done.stderr)
+        self.assertIn("you may not read the region directory, which has the names", done.stderr)
 
 
 class Resizing(RegionTestCase):

@@ -339,7 +339,7 @@ class FewNodes(unittest.TestCase):
             shutil.rmtree(os.path.join(grid.folder, "state"))
             grid.start((0, HOME))
             grid.wait(0, HOME, "alone")
-            self.assertIn("begun anew", "".join(grid.process[0, SECOND].log))
+            self.assertIn("the council was reset", "".join(grid.process[0, SECOND].log))
 
     def test_damaged_table(self) -> None:
         rng = random.Random(1)

@@ -342,7 +342,7 @@ class Rights(unittest.TestCase):
         del environment["MCOMP_CA"]
         done = subprocess.run(arguments, capture_output=True, env=environment, timeout=2 * PATIENCE_S, check=False)
         self.assertEqual(done.returncode, 1)
-        self.assertIn(b"name the authority's certificate in MCOMP_CA", done.stderr)
+        self.assertIn(b"name the CA certificate in MCOMP_CA", done.stderr)
 
     def test_watch_exits_when_it_is_denied(self) -> None:
         done = self.mcomp("watcher", "watch", str(MIB - 8), "16")

@@ -275,11 +275,11 @@ class InvalidRequests(MultiStepTestCase):
         refused("take a job in a transaction of its own", put, self.step(JOBS, "job_take"))
         refused("step 1", put, self.step(DICT, "dict_put", key=b"", value={"integer": 1}))
         refused("step 1", put, {"part": self.parts[DICT]}, status="UNIMPLEMENTED")
-        refused("lies in the structure of step 1", put, job, writes=[txn.write(JOBS + 5000, b"x")])
+        refused("is inside the structure of step 1", put, job, writes=[txn.write(JOBS + 5000, b"x")])
         refused("overlap", put, {**job, "part": {"address": DICT + 4096, "length": MIB}})
         refused("the maximum is 400", put, reads=[txn.read(WORDS)] * 401)
         refused("max_message", *[put] * 2, reads=[txn.read(0, 4 * MIB)])
-        refused("no queue of jobs", put, {**job, "part": self.parts[OTHER]}, status="FAILED_PRECONDITION")
+        refused("no job queue", put, {**job, "part": self.parts[OTHER]}, status="FAILED_PRECONDITION")
         refused("look its name up", put, {**job, "part": {**self.parts[JOBS], "id": 1}}, status="NOT_FOUND")
         self.assertEqual(self.scan(DICT), {})
 

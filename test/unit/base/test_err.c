@@ -42,9 +42,9 @@ static void a_missing_folder_is_named(void **state)
     (void)state;
     struct err err;
     assert_int_equal(err_path(&err, ENOENT, "/proc/none/of/it", "open x"), MCOMP_NOT_FOUND);
-    assert_string_equal(err.text, "open x: No such file or directory; there is no folder /proc/none: make it, or correct the path");
+    assert_string_equal(err.text, "open x: No such file or directory; there is no directory /proc/none: create it, or correct the path");
     err_path(&err, ENOENT, "none/of", "open x");
-    assert_string_equal(err.text, "open x: No such file or directory; there is no folder none: make it, or correct the path");
+    assert_string_equal(err.text, "open x: No such file or directory; there is no directory none: create it, or correct the path");
     for (int i = 0; i < 2; i++) {
         err_path(&err, ENOENT, i ? "/proc/none" : "none", "open x");
         assert_string_equal(err.text, "open x: No such file or directory");
@@ -58,7 +58,7 @@ static void a_missing_file_is_looked_for_somewhere(void **state)
     char here[ERR_TEXT_BYTES], text[2 * ERR_TEXT_BYTES];
     assert_non_null(getcwd(here, sizeof here));
     const char *const table[][2] = {{"/proc/none", "; correct the path"},
-                                    {"/proc/none/of/it", "; there is no folder /proc/none: make it, or correct the path"}};
+                                    {"/proc/none/of/it", "; there is no directory /proc/none: create it, or correct the path"}};
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         err_path(&err, ENOENT, table[i][0], "open x");
         err_add_cwd_hint(&err, table[i][0]);

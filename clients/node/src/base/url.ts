@@ -59,7 +59,7 @@ function checkText(text: string): void {
     if (/[^!-~]|#/.test(text))
         fail("write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20");
     if (/%(?![0-9A-Fa-f]{2})/.test(text))
-        fail("a % without two hexadecimal digits behind it: write % itself as %25");
+        fail("a % without two hexadecimal digits after it: write % itself as %25");
     let decoded = "\n";
     try {
         decoded = decodeURIComponent(text);
@@ -125,7 +125,7 @@ function stripScheme(text: string): string {
     const bare = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "").replace(/^(["'])([^]*)\1$/, "$2");
     const scheme = SCHEME.exec(bare) ?? fail("write mcomp://HOST:PORT");
     if (scheme.index > 0)
-        fail("remove what stands before mcomp://, such as a quote, a space or an invisible character");
+        fail("remove the text before mcomp://, such as a quote, a space or an invisible character");
     return bare.slice(scheme[0].length);
 }
 

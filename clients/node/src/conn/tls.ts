@@ -150,7 +150,7 @@ export class Identity {
         try {
             parsePem(ca);
         } catch {
-            fail(`${caName}: no certificate of an authority in PEM form: copy ca.crt from a node`);
+            fail(`${caName}: no CA certificate in PEM form: copy ca.crt from a node`);
         }
         try {
             certificate = parsePem(cert);

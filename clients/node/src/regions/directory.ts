@@ -122,11 +122,11 @@ export class Directory {
         if (header.toString("latin1", 0, 8) !== MAGIC)
             throw fail("NOT_FOUND", "the grid has no regions yet");
         if (header.readUInt32LE(8) !== FORMAT)
-            throw fail("FAILED_PRECONDITION", `the grid's directory of regions has format ${header.readUInt32LE(8)}, and this package knows only format `
+            throw fail("FAILED_PRECONDITION", `the grid's region directory has format ${header.readUInt32LE(8)}, and this package knows only format `
                 + `${FORMAT}: update it`);
         const slots = header.readUInt32LE(12), used = header.readUInt32LE(32), nextId = header.readBigUInt64LE(24);
         if (slots === 0 || used > slots || nextId === 0n || BigInt(slots * ENTRY_BYTES) + PAGE > segmentSize)
-            throw fail("DATA_LOSS", "the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid");
+            throw fail("DATA_LOSS", "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid");
         return new Directory(size, segmentSize, slots, used, header.readBigUInt64LE(16), nextId);
     }
 
@@ -134,7 +134,7 @@ export class Directory {
     static create(size: bigint, segmentSize: bigint): Directory {
         const slots = defaultSlotCount(segmentSize);
         if (segmentSize < BigInt(slots * ENTRY_BYTES) + PAGE)
-            throw fail("FAILED_PRECONDITION", "the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more");
+            throw fail("FAILED_PRECONDITION", "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more");
         return new Directory(size, segmentSize, slots);
     }
 
@@ -146,7 +146,7 @@ export class Directory {
         const isFree = new Directory(size, segmentSize, defaultSlots).start >= start; // no region can overlap a directory of the default size
         const slots = Math.min(isFree ? Math.max(defaultSlots, this.slots) : this.slots, fit);
         if (slots < used)
-            throw fail("FAILED_PRECONDITION", `the directory of regions has ${used} entries, and a node of this grid has room for only ${slots}`);
+            throw fail("FAILED_PRECONDITION", `the region directory has ${used} entries, and a node of this grid has space for only ${slots}`);
         if (size === this.size && slots === this.slots)
             return [];
         const moved = new Directory(size, segmentSize, slots, used, generation + 1n, nextId), data = Buffer.alloc(Number(size - moved.start));
@@ -207,7 +207,7 @@ export class Directory {
             inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0};
         if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !isValidName(entry.name) || dimensions > DIMENSIONS_MAX || entry.length === 0n
             || endOf(entry) > this.start || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
-            throw fail("DATA_LOSS", `entry ${slot} of the directory of regions is damaged: a program wrote over it`);
+            throw fail("DATA_LOSS", `entry ${slot} of the region directory is damaged: a program wrote over it`);
         return entry;
     }
 

@@ -56,7 +56,7 @@ export class Region {
     address(offset: Integer = 0n, length: Integer = 0n): bigint {
         const from = toBigInt(offset, "offset"), bytes = toBigInt(length, "length"), {info} = this;
         if (from < 0n || bytes < 0n || from + bytes > info.length)
-            throw fail("OUT_OF_RANGE", `${bytes} bytes from byte ${from} on do not lie in region ${info.name}, which has ${info.length} bytes`);
+            throw fail("OUT_OF_RANGE", `${bytes} bytes from byte ${from} on are not within region ${info.name}, which has ${info.length} bytes`);
         return info.address + from;
     }
 

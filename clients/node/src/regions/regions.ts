@@ -102,7 +102,7 @@ export class Regions {
         } catch (error) {
             if (hasStatus(error, "PERMISSION_DENIED"))
                 throw new McompError({status: error.status, node: error.node, cause: error,
-                    text: `you may not read the directory of regions, which has the names: ${error.message}`});
+                    text: `you may not read the region directory, which has the names: ${error.message}`});
             throw error;
         }
     }
@@ -146,7 +146,7 @@ export class Regions {
             if (slot === undefined || address === undefined) {
                 if (!directory.entries.some((item) => item.state === State.DROPPED))
                     throw fail("RESOURCE_EXHAUSTED", slot === undefined
-                        ? "the directory of regions is full: drop one that is not needed, or keep several things in one region"
+                        ? "the region directory is full: drop one that is not needed, or keep several things in one region"
                         : `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: drop a region that is not needed`);
                 await this.clearDropped(directory);
                 continue;
@@ -194,7 +194,7 @@ export class Regions {
             return directory.findSpace(entry.length, entry.alignment, node, used);
         const other = directory.findOverlap({from: entry.address, to: endOf(entry)});
         if (endOf(entry) > directory.start)
-            throw fail("OUT_OF_RANGE", `a region may take the bytes up to 0x${directory.start.toString(16)}: behind them is the directory`);
+            throw fail("OUT_OF_RANGE", `a region may extend up to 0x${directory.start.toString(16)}: only the region directory follows`);
         if (other?.state === State.IN_USE)
             throw fail("ALREADY_EXISTS", `region ${other.name} has bytes of this range`);
         return other ? undefined : entry.address;
@@ -227,7 +227,7 @@ export class Regions {
             }
             if (address + length > limit)
                 throw fail("RESOURCE_EXHAUSTED",
-                    `region ${name} cannot have more than ${limit - address} bytes where it is, since those behind it are in use or on another node`);
+                    `region ${name} cannot have more than ${limit - address} bytes where it is, since the bytes after it are in use or on another node`);
             const grown = {...entry, length, shape: entry.type ? [length / row, ...shape.slice(1)] : []};
             if (await this.store(directory, grown))
                 return this.open(grown);
@@ -268,7 +268,7 @@ export class Regions {
             if (used === size)
                 await this.grid.transaction().compare(created.top, Buffer.alloc(HEADER_BYTES)).write(created.top, created.header()).commit(this.options);
             else if ((await this.grid.read(created.top, 8, this.options)).compare(created.header(), 0, 8) !== 0)
-                throw fail("FAILED_PRECONDITION", `the directory of regions needs the grid from 0x${created.start.toString(16)} on, and the byte at `
+                throw fail("FAILED_PRECONDITION", `the region directory needs the grid from 0x${created.start.toString(16)} on, and the byte at `
                     + `0x${used.toString(16)} there is not zero: move what is in use, and overwrite it with zeros`);
         }
     }

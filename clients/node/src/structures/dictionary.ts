@@ -64,7 +64,7 @@ function toDurationMs(ms: number | undefined, what = "expireMs"): bigint {
     if (ms === undefined)
         return 0n;
     if (!(ms > 0 && ms < Infinity))
-        throw fail("INVALID_ARGUMENT", `${what} = ${ms} is no time: give milliseconds, more than 0`);
+        throw fail("INVALID_ARGUMENT", `${what} = ${ms} is not a valid duration: use milliseconds, more than 0`);
     return BigInt(Math.ceil(ms));
 }
 
@@ -146,7 +146,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     addStep(key: K, delta: Integer, {expireMs = this.store.expireMs}: Pick<SetOptions, "expireMs">): StepItem {
         const amount = encode(delta);
         if (amount?.case !== "integer" && amount?.case !== "real")
-            throw new TypeError(`${String(delta)} is no number`);
+            throw new TypeError(`${String(delta)} is not a number`);
         const add = create(DictAddSchema, {key: encodeKey(this.store, key), delta: amount, expireMs: toDurationMs(expireMs)});
         return {structure: this.store, step: {case: "dictAdd", value: add}, text: `${String(key)} of ${this.store.name}`, value: ({sum}) => decode(sum)};
     }
@@ -174,7 +174,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     async add(key: K, delta: Integer = 1, {expireMs = this.store.expireMs, ...options}: Omit<SetOptions, "ifAbsent" | "ifPresent"> = {}): Promise<Integer> {
         const value = encode(delta), encodedKey = encodeKey(this.store, key), ttlMs = toDurationMs(expireMs);
         if (value?.case !== "integer" && value?.case !== "real")
-            throw new TypeError(`${String(delta)} is no number`);
+            throw new TypeError(`${String(delta)} is not a number`);
         const step = (amount: typeof value): StepOp => ({case: "dictAdd", value: create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs})});
         let result: StepResult;
         try {

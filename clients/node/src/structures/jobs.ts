@@ -58,7 +58,7 @@ export interface JobCounts {
 
 function toDurationMs(value: number, what: string): number {
     if (!(value >= 0 && value < Infinity))
-        throw fail("INVALID_ARGUMENT", `${what} = ${value} is no time: give milliseconds from 0 on`);
+        throw fail("INVALID_ARGUMENT", `${what} = ${value} is not a valid duration: use milliseconds from 0 on`);
     return Math.ceil(value);
 }
 
@@ -91,7 +91,7 @@ export class QueueStore extends Structure implements LeaseQueue {
 
     protected override checkKind({jobs}: OpenPartResult): void {
         if (!jobs)
-            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no queue of jobs`);
+            throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no job queue`);
     }
 
     async put(value: unknown, delayMs: number, options: CallOptions): Promise<number> {
@@ -308,7 +308,7 @@ export class Queue<Value = unknown> {
     /** Takes the next job. Returns undefined if none became available within `waitMs`. */
     async take({waitMs = 0, timeoutMs = this.store.defaultMs, signal}: TakeOptions = {}): Promise<Job<Value> | undefined> {
         if (!(waitMs >= 0))
-            throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
+            throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
         checkTimeout(timeoutMs);
         for (const deadline = now() + waitMs;;) {
             const pollMs = requestWaitMs(deadline), lease = new Lease(this.store);

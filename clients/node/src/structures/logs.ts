@@ -137,7 +137,7 @@ export class Log<Value = unknown> {
         if (!(Number.isSafeInteger(after) && after >= 0))
             throw new RangeError(`after = ${after}: give the number of an entry, or 0 for the oldest`);
         if (!(waitMs >= 0))
-            throw new RangeError(`waitMs = ${waitMs} is no time: give milliseconds from 0 on`);
+            throw new RangeError(`waitMs = ${waitMs} is not a valid duration: use milliseconds from 0 on`);
         checkTimeout(timeoutMs);
         const {store} = this;
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};

@@ -81,7 +81,7 @@ def _check_text(text: str) -> None:
     if re.search("[^!-~]|#", text):
         _fail("write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20")
     if re.search("%(?![0-9A-Fa-f]{2})", text):
-        _fail("a % without two hexadecimal digits behind it: write % itself as %25")
+        _fail("a % without two hexadecimal digits after it: write % itself as %25")
     try:
         decoded = _decode(text)
     except UnicodeDecodeError:
@@ -113,7 +113,7 @@ def _strip_scheme(text: str) -> str:
     if not scheme:
         _fail("write mcomp://HOST:PORT")
     if scheme.start():
-        _fail("remove what stands before mcomp://, such as a quote, a space or an invisible character")
+        _fail("remove the text before mcomp://, such as a quote, a space or an invisible character")
     return text[scheme.end():]
 
 

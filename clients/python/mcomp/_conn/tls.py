@@ -124,7 +124,7 @@ class Identity:
         try:
             context.load_verify_locations(self.ca)
         except ssl.SSLError:
-            raise Unauthenticated(f"{self.ca}: no certificate of an authority in PEM form: copy ca.crt from a node") from None
+            raise Unauthenticated(f"{self.ca}: no CA certificate in PEM form: copy ca.crt from a node") from None
         try:  # check the certificate alone, since load_cert_chain() does not report which file is bad
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=cert.decode("ascii", "ignore"))
         except (ssl.SSLError, ValueError):

@@ -104,9 +104,9 @@ class Directory:
         if magic != MAGIC:
             raise NotFound("the grid has no regions yet")
         if version != VERSION:
-            raise FailedPrecondition(f"the grid's directory of regions has format {version}, and this package knows only format {VERSION}: update it")
+            raise FailedPrecondition(f"the grid's region directory has format {version}, and this package knows only format {VERSION}: update it")
         if not self.places or self.used > self.places or not self.next_id or self.places * ENTRY_BYTES + PAGE_BYTES > segment_size:
-            raise DataLoss("the directory of regions is damaged: a program wrote over its header, the last 4096 bytes of the grid")
+            raise DataLoss("the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid")
         self.segment_size = segment_size
         self.header = header
         self.top = size - PAGE_BYTES  # address of the header
@@ -132,7 +132,7 @@ class Directory:
         known = tuple(shape[:dimensions])
         is_valid = one and state in (IN_USE, DROPPED) and length and address + length <= self.begin and NAME.fullmatch(text)
         if not is_valid or dimensions > DIMENSIONS_MAX or (length != element_size(kind) * math.prod(known) if kind else dimensions):
-            raise DataLoss(f"entry {place} of the directory of regions is damaged: a program wrote over it")
+            raise DataLoss(f"entry {place} of the region directory is damaged: a program wrote over it")
         return Entry(place, state, RegionInfo(text, address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
                                               bool(flags & ONE_NODE), place))
 
@@ -184,7 +184,7 @@ def relocate_directory(old: Directory, size: int, segment_size: int) -> list[tup
         places = max(places, (usual - 1) * PAGE_BYTES // ENTRY_BYTES)
     places = min(places, (segment_size - PAGE_BYTES) // ENTRY_BYTES)
     if places < old.used:
-        raise FailedPrecondition(f"the directory of regions has {old.used} entries, and a node of this grid has room for only {places}")
+        raise FailedPrecondition(f"the region directory has {old.used} entries, and a node of this grid has space for only {places}")
     if size == old.top + PAGE_BYTES and places == old.places:
         return []
     begin = (top - places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
@@ -210,7 +210,7 @@ def load(config: Config) -> Steps[Directory]:
             if (yield read(config, directory.top, HEADER.size)) == directory.header:
                 return directory.decode(data)
     except PermissionDenied as error:
-        raise PermissionDenied(f"you may not read the directory of regions, which has the names: {error}", node=error.node) from error
+        raise PermissionDenied(f"you may not read the region directory, which has the names: {error}", node=error.node) from error
 
 
 class DirectoryGuard:
@@ -299,13 +299,13 @@ def create_directory(config: Config) -> Steps[None]:
     pages = default_directory_pages(config.segment_size)
     begin, top = config.size - pages * PAGE_BYTES, config.size - PAGE_BYTES
     if config.segment_size < pages * PAGE_BYTES:
-        raise FailedPrecondition("the grid has no room for a directory of regions: its nodes need a segment_size of 8 KiB or more")
+        raise FailedPrecondition("the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more")
     used = yield from find_used(config, begin, config.size)
     if used < config.size:
         try:
             yield from load(config)
         except NotFound:
-            raise FailedPrecondition(f"the directory of regions needs the grid from {begin:#x} on, and the byte at {used:#x} there is not zero: move "
+            raise FailedPrecondition(f"the region directory needs the grid from {begin:#x} on, and the byte at {used:#x} there is not zero: move "
                                      "what is in use, and overwrite it with zeros") from None
         return
     header = HEADER.pack(MAGIC, VERSION, (pages - 1) * PAGE_BYTES // ENTRY_BYTES, 1, 1, 0)
@@ -357,7 +357,7 @@ def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, p
         if spec.in_place:
             taken = [entry for entry in directory.entries if entry.info.address < spec.end and entry.info.end > spec.address]
             if spec.end > directory.begin:
-                raise OutOfRange(f"a region may take the bytes up to {directory.begin:#x}: behind them is the directory, and the end of the grid")
+                raise OutOfRange(f"a region may extend up to {directory.begin:#x}: only the region directory follows, at the end of the grid")
             if any(entry.state == IN_USE for entry in taken):
                 raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
             address = None if taken else address
@@ -366,7 +366,7 @@ def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, p
         if address is None or place is None:
             if not any(entry.state == DROPPED for entry in directory.entries):
                 hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
-                raise ResourceExhausted("the directory of regions is full: drop one that is not needed, or keep several things in one region"
+                raise ResourceExhausted("the region directory is full: drop one that is not needed, or keep several things in one region"
                                         if place is None else
                                         f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed")
             yield from clear_dropped(config, directory)
@@ -406,7 +406,7 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
             yield from advance_epochs(config, info.end, info.address + length)
             limit = yield from find_used(config, info.end, info.address + length)
         if info.address + length > limit:
-            raise ResourceExhausted(f"region {name} cannot have more than {limit - info.address} bytes where it is, since those behind it are in use "
+            raise ResourceExhausted(f"region {name} cannot have more than {limit - info.address} bytes where it is, since the bytes after it are in use "
                                     "or on another node")
         info = dataclasses.replace(info, length=length, shape=(length // row, *info.shape[1:]) if info.dtype else ())
         if (yield from store(config, directory, entry._replace(info=info))):
@@ -513,7 +513,7 @@ class RegionBase:
         """Return the grid address of a range in the region, for calls that take addresses. A transaction that uses such addresses should ``fence()`` each
         region. Raises :class:`OutOfRange`."""
         if not 0 <= offset <= offset + length <= self.info.length:
-            raise OutOfRange(f"{length} bytes from byte {offset} on do not lie in region {self.info.name}, which has {self.info.length} bytes")
+            raise OutOfRange(f"{length} bytes from byte {offset} on are not within region {self.info.name}, which has {self.info.length} bytes")
         return self.info.address + offset
 
     def _length_or_remainder(self, offset: int, length: int | None) -> int:

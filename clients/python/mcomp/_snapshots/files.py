@@ -144,7 +144,7 @@ async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, addre
     """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete."""
     part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
     if part.next_offset <= address and not part.complete:
-        raise ProtocolError(f"node {conn.node} answered with something else than was asked for", node=conn.node)
+        raise ProtocolError(f"node {conn.node} answered with something other than what was requested", node=conn.node)
     await asyncio.get_running_loop().run_in_executor(None, writer.put, part.chunk)
     return part.next_offset, part.complete
 

@@ -110,7 +110,7 @@ class DictOps(Structure):
         """Adds to the key's number, and returns the sum."""
         value = encode(delta)
         if not value.keys() & {"integer", "real"}:
-            raise TypeError(f"{delta!r} is no number")
+            raise TypeError(f"{delta!r} is not a number")
         expire_ms = self.expire_ms if expire is None else milliseconds(expire)
         try:
             found = yield from self._change("dict_add", key, expire_ms=expire_ms, **value)

@@ -51,7 +51,7 @@ class QueueOps(Structure):
 
     def check_state(self, found: Any) -> Any:
         if not found.HasField("jobs"):
-            raise FailedPrecondition(f"{self.region} holds no queue of jobs")
+            raise FailedPrecondition(f"{self.region} holds no job queue")
         return found.jobs
 
     def put(self, value: Any, delay: float) -> Steps[int]:

@@ -215,7 +215,7 @@ class TransactionItems(calls.Items):
     def _add_to_entry(self: SelfT, where: AnyDictionary, key: Any, delta: float = 1, *, expire: float | None = None) -> SelfT:
         entries, value = where._entries, encode(delta)
         if not value.keys() & {"integer", "real"}:
-            raise TypeError(f"{delta!r} is no number")
+            raise TypeError(f"{delta!r} is not a number")
         fields = {"key": entries.key(key), "expire_ms": entries.expire_ms if expire is None else milliseconds(expire), **value}
         return self._step(entries, "dict_add", fields, f"add to {key!r} of {entries.name}", lambda found: decode(found.sum))
 

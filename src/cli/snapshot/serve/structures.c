@@ -70,7 +70,7 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     if (part->id && part->id != dict->id)
         (void)err_set(view->err, MCOMP_NOT_FOUND, "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != ANY && kind != found)
-        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "queue of jobs" : found == LOG ? "log" : "dictionary");
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "job queue" : found == LOG ? "log" : "dictionary");
     else
         return true;
     return false;

@@ -129,7 +129,7 @@ static void explain_no_leader(const struct consensus *consensus, char text[ERR_T
         snprintf(text, ERR_TEXT_BYTES, "the council has no majority; missing: %.150s", format_servers(absent, missing, servers));
     else
         snprintf(text, ERR_TEXT_BYTES, "the council has no majority: %.150s %s%s%.100s", format_servers(lost, wiped, servers),
-                 lost == 1 ? "has lost its folder" : "have lost their folders", absent ? ", and these are missing: " : "", missing);
+                 lost == 1 ? "has lost its directory" : "have lost their directories", absent ? ", and these are missing: " : "", missing);
 }
 
 /** Publishes the current leader, or the reason why there is none, to other threads. */
@@ -183,7 +183,7 @@ static void replace_voter(struct consensus *consensus)
         char keys[32];
         snprintf(keys, sizeof keys, "node=%" PRIu32, node);
         if (engine_replace_voter(engine, node, known ? 0 : peer->id))
-            log_line(LOG_INFO, "council", "voters", keys, known ? "a voter has lost its folder: its old votes no longer count" : "a voter joins");
+            log_line(LOG_INFO, "council", "voters", keys, known ? "a voter has lost its directory: its old votes no longer count" : "a voter joins");
         return;
     }
 }
@@ -234,7 +234,7 @@ static void restart_engine(struct consensus *consensus)
         return;
     consensus->retry_ns = 0;
     if (consensus->logged_error)
-        log_line(LOG_INFO, "council", "write", "", "the council's folder %s can be used again", consensus->options.directory);
+        log_line(LOG_INFO, "council", "write", "", "the council's directory %s can be used again", consensus->options.directory);
     consensus->logged_error = false;
     transport_reconnect(&consensus->transport);
 }

@@ -140,7 +140,7 @@ static void load_snapshot(struct engine *engine)
     engine->applied = snapshot->index;
     if (options->load(options->arg, snapshot->bytes.data, snapshot->bytes.count))
         return;
-    err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table makes no sense to this version of mcomp: use the same one on all nodes");
+    err_set(&err, MCOMP_FAILED_PRECONDITION, "the council's table is unreadable for this version of mcomp: use the same version on all nodes");
     fail_engine(engine, &err);
 }
 

@@ -142,14 +142,14 @@ enum mcomp_status store_sync(struct store *store, struct err *err)
 static enum mcomp_status open_directory(struct store *store, struct err *err)
 {
     if (!durable_file_create_directory(store->directory))
-        return err_path(err, errno, store->directory, "cannot make the folder %s", store->directory);
+        return err_path(err, errno, store->directory, "cannot create the directory %s", store->directory);
     store->directory_fd = open(store->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (store->directory_fd < 0)
-        return err_path(err, errno, store->directory, "cannot open the folder %s", store->directory);
+        return err_path(err, errno, store->directory, "cannot open the directory %s", store->directory);
     if (flock(store->directory_fd, LOCK_EX | LOCK_NB) == 0)
         return MCOMP_OK;
     return errno == EWOULDBLOCK ? err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in use by another server: stop that one first", store->directory)
-                                : err_sys(err, errno, "cannot lock the folder %s", store->directory);
+                                : err_sys(err, errno, "cannot lock the directory %s", store->directory);
 }
 
 enum mcomp_status store_open(struct store *store, const char *directory, const char *grid, uint32_t node, struct err *err)

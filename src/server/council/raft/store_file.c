@@ -113,7 +113,7 @@ enum mcomp_status store_file_replace(struct store *store, struct err *err)
 
 static enum mcomp_status report_bad_file(const struct store *store, struct err *err, const char *reason)
 {
-    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " %s. If the other voters work, delete this folder: then this one joins them anew",
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " %s. If the other voters work, delete this directory, and this voter rejoins them",
                    store->directory, reason);
 }
 
@@ -123,7 +123,7 @@ static enum mcomp_status check_header_item(struct store *store, const uint64_t n
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s/" FILE_NAME " is of another version of mcomp: use that one", store->directory);
     if (numbers[2] != store->node || grid.count != strlen(store->grid) || memcmp(grid.data, store->grid, grid.count) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "%s belongs to node %" PRIu64 " of the grid \"%.*s\", and not to node %" PRIu32 " of \"%s\": each needs a folder `state` of its own",
+                       "%s belongs to node %" PRIu64 " of the grid \"%.*s\", and not to node %" PRIu32 " of \"%s\": each needs its own `state` directory",
                        store->directory, numbers[2], (int)grid.count, (const char *)grid.data, store->node, store->grid);
     store->id = numbers[1];
     return MCOMP_OK;
@@ -154,12 +154,12 @@ static enum mcomp_status load_frame(struct store *store, uint8_t *at, size_t lef
     while (left > 0) {
         uint64_t numbers[3];
         if (left < ITEM_HEADER)
-            return report_bad_file(store, err, "makes no sense");
+            return report_bad_file(store, err, "is malformed");
         memcpy(numbers, at + 1, sizeof numbers);
         struct store_bytes first = {at + ITEM_HEADER, le32_get(at + 25)}, second = {first.data + first.count, le32_get(at + 29)};
         size_t bytes = ITEM_HEADER + first.count + second.count;
         if (bytes > left)
-            return report_bad_file(store, err, "makes no sense");
+            return report_bad_file(store, err, "is malformed");
         enum mcomp_status code = load_item(store, at[0], numbers, first, second, err);
         if (code != MCOMP_OK)
             return code;

@@ -56,7 +56,7 @@ static void inbound_frame(void *arg, const uint8_t *body, size_t bytes)
     inbound->received_ns = clock_mono_ns();
     if (inbound->refused || transport->receive(transport->arg, inbound->node, inbound->id, body, bytes))
         return;
-    log_line(LOG_WARN, "council", "receive", "", "a message of the voter of node %" PRIu32 " makes no sense: use the same version of mcomp on all machines",
+    log_line(LOG_WARN, "council", "receive", "", "a message of the voter of node %" PRIu32 " is malformed: use the same version of mcomp on all machines",
              inbound->node);
     detach_inbound(inbound);
     stream_finish(&inbound->stream);
@@ -75,7 +75,7 @@ static enum mcomp_status check_join(const struct transport *transport, const str
     const Mcomp__Copies__V1__Sender *sender = join->sender;
     const struct identity *identity = channel_peer(channel);
     if (!sender || join->id == 0 || join->state.len == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "this is no voter of the council");
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the sender is not a voter of the council");
     if (strcmp(sender->grid, transport->config->grid) != 0 || sender->nodes != transport->config->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid here is \"%s\" with %" PRIu32 " nodes: use the same mcomp.cfg on all machines",
                        transport->config->grid, transport->config->nodes);
@@ -117,7 +117,7 @@ void transport_accept(struct transport *transport, struct channel *channel, cons
     struct err err;
     Mcomp__Copies__V1__Join *join = mcomp__copies__v1__join__unpack(NULL, count, join_bytes);
     struct inbound *inbound = calloc(1, sizeof *inbound);
-    enum mcomp_status code = join ? check_join(transport, channel, join, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "this is no message");
+    enum mcomp_status code = join ? check_join(transport, channel, join, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "the message is malformed");
     struct outgoing *response = build_join_response(code, &err);
     if (!inbound || !response || !stream_open(&inbound->stream, &inbound_calls, inbound, transport->loop, channel, COUNCIL_MESSAGE_BYTES)) {
         channel_close(channel);
@@ -218,7 +218,7 @@ static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
 {
     bool stalled = now_ns > transport->tick_ns + PEER_TIMEOUT_NS / 2; /* if this thread was stalled, missing heartbeats prove nothing */
     struct err err;
-    err_set(&err, MCOMP_UNAVAILABLE, "it is silent");
+    err_set(&err, MCOMP_UNAVAILABLE, "it is not responding");
     for (struct inbound *inbound = transport->inbounds, *next; inbound; inbound = next) {
         next = inbound->next;
         if (stalled)

@@ -15,7 +15,7 @@ enum mcomp_status past_segment_init(struct past_segment *past, const uint8_t sha
     memcpy(&fixed, shape, sizeof fixed);
     *past = (struct past_segment){0};
     if (fixed.magic != LAYOUT_MAGIC || fixed.checksum != crc32c(0, &fixed, offsetof(struct layout_fixed, checksum)))
-        return err_set(err, MCOMP_DATA_LOSS, "what the journal says of its segment is damaged");
+        return err_set(err, MCOMP_DATA_LOSS, "the journal's description of its segment is damaged");
     if (fixed.version > LAYOUT_VERSION || fixed.section_count > LAYOUT_FIXED_SECTIONS_MAX)
         return err_set(err, MCOMP_UNIMPLEMENTED, "the journal is of a segment of a later version of mcomp (format %" PRIu32 ")", fixed.version);
     past->size = fixed.size;

@@ -169,7 +169,7 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
             break;
         if (fits)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
-        return err_set(err, MCOMP_DATA_LOSS, "the record of changes at %" PRIu64 " makes no sense for this segment", first);
+        return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment", first);
     }
     copy_compiler_barrier(); /* the previous batch must be invalidated before it is overwritten */
     memcpy(follow->records, records, *done);
@@ -188,7 +188,7 @@ static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t fi
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = check_record(segment, records + at, bytes - at);
         if (length == 0)
-            return err_set(err, MCOMP_DATA_LOSS, "the record of changes at %" PRIu64 " makes no sense for this segment", first + at);
+            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment", first + at);
         if (!allocate_for_record(segment, (const void *)(records + at)))
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
         store_record(segment, (const void *)(records + at));
@@ -202,12 +202,12 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch,
     uint64_t last_reign, applied = segment_applied_position(segment, &last_reign);
     MC_ASSERT(primary_epoch != 0 && (uintptr_t)records % 8 == 0);
     if (first > applied || primary_epoch != last_reign)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "records of reign %" PRIu64 " begin at %" PRIu64 ", but this copy has reign %" PRIu64 " up to %" PRIu64,
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "records of epoch %" PRIu64 " begin at %" PRIu64 ", but this copy has epoch %" PRIu64 " up to %" PRIu64,
                        primary_epoch, first, last_reign, applied);
     while (bytes > 0 && first < applied) {
         uint64_t length = check_record(segment, records, bytes);
         if (length == 0 || length > applied - first)
-            return err_set(err, MCOMP_DATA_LOSS, "the record of changes at %" PRIu64 " is not the one that was applied", first);
+            return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is not the one that was applied", first);
         records += length;
         first += length;
         bytes -= length;

@@ -219,7 +219,7 @@ enum mcomp_status segment_check_shape(const struct segment *segment, const uint8
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the journal of node %" PRIu32 " of grid \"%s\"", other.node, other.grid);
     if (other.nodes != local->nodes || other.size != local->size)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "it was made with segment_size = %" PRIu64 " and nodes = %" PRIu32 ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
+                       "it was created with segment_size = %" PRIu64 " and nodes = %" PRIu32 ", and mcomp.cfg says %" PRIu64 " and %" PRIu32 ": set them again",
                        other.size, other.nodes, local->size, local->nodes);
     if (other.section_count != local->section_count || memcmp(other.section, local->section, sizeof local->section) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it was written by a version of mcomp that places data differently: start that version");

@@ -31,7 +31,7 @@ enum mcomp_status record_ranges_visit(const uint8_t *records, size_t bytes, rang
     for (uint64_t at = 0, length; at < bytes; at += length) {
         length = visit_record(records + at, bytes - at, visit, arg);
         if (length == 0)
-            return err_set(err, MCOMP_DATA_LOSS, "a record of changes in the journal makes no sense");
+            return err_set(err, MCOMP_DATA_LOSS, "a change record in the journal is malformed");
     }
     return MCOMP_OK;
 }

@@ -119,7 +119,7 @@ enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid
         adopt_existing_size(overflow);
     overflow->used = calloc((overflow->pages + BITS - 1) / BITS, sizeof *overflow->used);
     if (!overflow->used)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for what is known of %s", overflow->name);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the state of %s", overflow->name);
     return open_object(overflow, false, err);
 }
 

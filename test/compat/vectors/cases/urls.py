@@ -4,11 +4,11 @@ ABOUT = "Connection strings: README.md tells the form."
 
 ADDRESS = "address {} is not valid: write HOST:PORT, or [IPv6]:PORT"
 CHARACTERS = "write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20"
-ESCAPE = "a % without two hexadecimal digits behind it: write % itself as %25"
+ESCAPE = "a % without two hexadecimal digits after it: write % itself as %25"
 ENCODING = "its percent-encoded bytes are not text: write UTF-8 without control characters"
 PASSWORD = "it has a user or a password: mcomp uses certificates, whose files are named in ca, cert and key. In the name of a file, write @ as %40"
 GRID = "the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front"
-BEFORE = "remove what stands before mcomp://, such as a quote, a space or an invisible character"
+BEFORE = "remove the text before mcomp://, such as a quote, a space or an invisible character"
 PAIR = "option {} is not NAME=VALUE"
 TIME = "{} is not a time from 1ms to 24h: write it as in 500ms, 10s or 2min"
 KNOWN = 'unknown option "{}": write timeout, connect_timeout, client_name, ca, cert or key'
