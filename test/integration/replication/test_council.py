@@ -272,9 +272,9 @@ class ThreeNodes(unittest.TestCase):
             for process in grid.process.values():
                 process.kill()
             grid.start((0, HOME))
-            idle(1)
+            wait_until(lambda: "missing: the servers of the nodes 1, 2" in grid.process[0, HOME].reason_for_no_row(), what="the reason")
+            idle(1)  # time for a wrong row to appear
             self.assertIsNone(grid.row(0))
-            self.assertIn("missing: the servers of the nodes 1, 2", grid.process[0, HOME].reason_for_no_row())
             grid.start()
             for node in range(3):
                 wait_until(lambda node=node: grid.row(node) and grid.row(node, SECOND) and grid.row(node) == grid.row(node, SECOND), what=f"a row of {node}")
