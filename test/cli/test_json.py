@@ -57,7 +57,7 @@ class Json(unittest.TestCase):
         """Runs a command, and returns the JSON documents that it prints, one per line."""
         if arguments[0] == "watch":
             return self.watch_documents(*arguments)
-        done = run("--json", *arguments, config=self.grid.config, stdin=b"\1\2\3\4\5\6\7\10")
+        done = run("--json", *arguments, config=None if arguments[0] == "init" else self.grid.config, stdin=b"\1\2\3\4\5\6\7\10")
         self.assertTrue(done.stdout, (arguments, done.stderr))
         return [json.loads(line) for line in done.stdout.splitlines()]
 
@@ -81,7 +81,7 @@ class Json(unittest.TestCase):
             ("snapshot now",), ("snapshot status",), ("snapshot list",), ("snapshot list", "--directory", os.path.dirname(file)), ("snapshot show", file),
             ("snapshot fetch", "newest", self.grid.path("newest.mcsnap")),
             ("snapshot verify", file), ("snapshot read", file, 0, 100), ("snapshot diff", file, GOLDEN), ("snapshot restore", "--yes", file), ("recover",),
-            ("copies", 1),
+            ("copies", 1), ("init", "-o", self.grid.path("generated.cfg"), "127.0.0.1"),
             ("cert init",), ("cert node",), ("cert user", "ana"), ("cert admin", "bo"), ("cert renew", "--all"), ("cert list",),
             ("cert show", self.grid.path("tls/ca.crt")),
             ("region create", "jobs", "64KiB", "--node", 1), ("region create", "table", "--type", "<f8", "--shape", "10x3"), ("region list",),
