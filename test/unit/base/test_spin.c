@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -10,6 +11,12 @@
 #include "base/spin.h"
 
 #define BEGIN_NS UINT64_C(5000000000)
+
+/** Replaces the C library's function. Time is simulated here, and on a busy machine each real yield would cost a time slice. */
+int sched_yield(void)
+{
+    return 0;
+}
 
 /** Simulates a wait of `ns` in steps of a microsecond. Returns how long the thread spun. */
 static uint64_t wait_for(struct spin *spin, uint64_t *now_ns, uint64_t ns)
