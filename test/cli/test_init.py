@@ -4,6 +4,7 @@
 import glob
 import json
 import os
+import pathlib
 import re
 import shlex
 import subprocess
@@ -80,6 +81,7 @@ class Files(InitCase):
                                    (["--durability", "two-copies", "a", "b", "a"], "three machines"), (["--durability", "two-copies", "a"], "three machines"),
                                    (["--size", "1GB", "a"], "multiple of 4096"), (["--size", "4EiB", "a", "b"], "would be invalid"),
                                    (["--name", 'x" copies = "2', "a"], "not a valid grid name"), (["-o", "a\nb", "a"], "choose another name"),
+                                   (["two-copies", "a", "b", "c"], "--durability two-copies"), (["a", "snapshots"], "snapshots:7100"),
                                    (["-c", "new.cfg", "a"], "--output"), (["a"] * 257, "too many")):
             done = self.mcomp("init", *arguments)
             self.assertEqual((done.returncode, done.stdout, os.listdir(self.directory)), (2, "", []), arguments)
@@ -94,7 +96,27 @@ class Files(InitCase):
             self.assertIn("--force", done.stderr)
         self.assertIn("first:7100", self.mcomp("config", "check").stdout)
         self.assertEqual(self.generate("second")["nodes"][0]["address"], "second:7100")
-        self.assertEqual(sorted(os.listdir(self.directory)), ["link", "mcomp.cfg"])
+        self.assertEqual(sorted(os.listdir(self.directory)), ["link", "mcomp.cfg", "mcomp.cfg.old"])
+
+    def test_force_keeps_every_old_file_with_its_mode(self):
+        path = pathlib.Path(self.directory, "mcomp.cfg")
+        for backup, text in (("mcomp.cfg.old", "security { }\n"), ("mcomp.cfg.old2", 'user "ana" { }\n')):
+            path.write_text(text, encoding="utf-8")
+            path.chmod(0o600)
+            self.assertIn(f"kept the old file as {backup}:", self.init("--force", "a").stderr)
+            self.assertEqual((path.with_name(backup).read_text(encoding="utf-8"), path.with_name(backup).stat().st_mode & 0o777), (text, 0o600))
+        self.assertEqual(path.with_name("mcomp.cfg.old").read_text(encoding="utf-8"), "security { }\n")
+
+    def test_name_of_the_package_s_grid_gets_a_warning(self):
+        self.assertIn("choose another --name", self.init("--name", "main", "-o", "-", "a").stderr)
+        self.assertEqual(self.init("--name", "mainz", "-o", "-", "snapshots:7100", "journal").stderr, "")
+
+    def test_steps_name_the_reset_ports_and_shared_memory(self):
+        steps = self.init("--size", "16GiB", "--durability", "two-copies", "a", "b", "c:7000").stdout
+        self.assertIn("sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n", steps)
+        ports, mib = re.search(r"^ +a: TCP ports (.*); up to (\d+) MiB in /dev/shm$", steps, re.M).groups()
+        self.assertEqual(ports, "7100, 7200, 7010, 7110")
+        self.assertTrue(2 * 1.5 < int(mib) / (16 << 10) < 2 * 1.6, mib)  # two segments, and half as much for preserved pages
 
 
 def read_unit_command(unit, config):

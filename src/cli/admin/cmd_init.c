@@ -2,8 +2,11 @@
 /** mcomp init: writes a checked mcomp.cfg for a list of hosts, and prints how to start the grid. */
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/units.h"
@@ -13,6 +16,8 @@
 #include "cli/output/output.h"
 
 #define CONFIG_MODE 0644
+#define PACKAGE_GRID "main" /* the one-node grid that the Debian package starts */
+#define MIB (UINT64_C(1) << 20)
 #define URL_ADDRESSES_MAX 3u
 #define URL_BYTES 4096u /* enough for these addresses, percent-encoded, and the grid's name */
 
@@ -34,7 +39,7 @@ static const struct arg_spec options[] = {
     {.name = "name", .kind = ARG_TEXT, .value = "GRID", .offset = offsetof(struct init_settings, name), .help = "name of the grid; default \"default\""},
     {.name = "output", .letter = 'o', .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct init_settings, output),
      .help = "file to write, or - for standard output;\ndefault mcomp.cfg"},
-    {.name = "force", .kind = ARG_FLAG, .offset = offsetof(struct init_settings, force), .help = "replace the file if it exists"},
+    {.name = "force", .kind = ARG_FLAG, .offset = offsetof(struct init_settings, force), .help = "replace the file, and keep a copy as FILE.old"},
 };
 
 static const struct arg_spec operands[] = {
@@ -111,7 +116,68 @@ static enum mcomp_status create_file(const char *path, const char *text, struct 
     return status;
 }
 
+/** Creates the first of PATH.old, PATH.old2, … that does not exist, and stores its name in `backup`. Returns its descriptor, or -1 with errno set. */
+static int create_backup_file(const char *path, mode_t mode, char backup[PATH_MAX])
+{
+    for (unsigned number = 1;; number++) {
+        if ((number == 1 ? snprintf(backup, PATH_MAX, "%s.old", path) : snprintf(backup, PATH_MAX, "%s.old%u", path, number)) >= PATH_MAX) {
+            errno = ENAMETOOLONG;
+            return -1;
+        }
+        int fd = open(backup, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+        if (fd >= 0 || errno != EEXIST)
+            return fd;
+    }
+}
+
+/** Copies the file that --force is about to replace, and reports the copy's name. Does nothing unless `path` is a regular file with content. */
+static enum mcomp_status back_up_file(const struct cli *cli, const char *path, struct err *err)
+{
+    char backup[PATH_MAX];
+    struct stat st;
+    if (stat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size == 0)
+        return MCOMP_OK;
+    int from = open(path, O_RDONLY | O_CLOEXEC);
+    if (from < 0)
+        return err_sys(err, errno, "cannot read %s to keep a copy of it", path);
+    int to = create_backup_file(path, st.st_mode & CONFIG_MODE, backup);
+    ssize_t copied = to < 0 ? -1 : 1;
+    while (copied > 0)
+        copied = sendfile(to, from, NULL, MIB);
+    enum mcomp_status status = copied == 0 && fsync(to) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot copy %s to %s", path, backup);
+    close(from);
+    if (to >= 0)
+        close(to);
+    if (status == MCOMP_OK)
+        cli_message(cli, "kept the old file as %s: copy the settings that you still need from it, such as security and user sections", backup);
+    else if (to >= 0)
+        unlink(backup);
+    return status;
+}
+
 /* ---- next steps ---- */
+
+/** Returns an upper bound of one server's use of /dev/shm, in MiB. The terms are those under "Memory" in docs/run/install.md. */
+static uint64_t estimate_shared_memory_mib(const struct config *config)
+{
+    uint64_t threads = config->server.io_threads + config->server.workers, long_transactions = 64 * MIB;
+    uint64_t metadata = config->segment_size / 128 + 35 * MIB + threads * config->server.max_message;
+    return (config->segment_size + metadata + config->snapshot.preserve_limit + long_transactions + MIB - 1) / MIB;
+}
+
+/** Prints the ports of a machine's processes, and the size of /dev/shm that they need. */
+static void print_machine_needs(const struct init_plan *plan, const struct config *config, const struct config_endpoint *machine)
+{
+    uint64_t servers = 0;
+    printf("     %s: TCP ports", machine->host);
+    for (const struct config_node *node = plan->node; node < plan->node + plan->nodes; node++) {
+        if (init_is_same_machine(&node->address, machine))
+            printf("%s %u, %u", servers++ ? "," : "", node->address.port, node->snapshot_address.port);
+        if (init_is_same_machine(&node->second_address, machine))
+            printf("%s %u, %u", servers++ ? "," : "", node->second_address.port, node->second_snapshot_address.port);
+    }
+    printf("; up to %" PRIu64 " MiB in /dev/shm\n", servers * estimate_shared_memory_mib(config));
+}
 
 /** Prints a command and its --config option, with the path quoted for a shell if necessary. */
 static void print_command(const char *program, const char *path)
@@ -156,14 +222,22 @@ static void print_machine_start(const struct init_plan *plan, const struct confi
     }
 }
 
-static void print_remote_start(const struct init_plan *plan)
+static void print_remote_start(const struct init_plan *plan, const struct config *config)
 {
-    puts("1. On every machine, install the mcomp package and stop its one-node grid:\n\n"
-         "     sudo systemctl disable --now mcompd mcomp-snapd\n\n"
+    puts("1. On every new machine, install the mcomp package. It starts a one-node grid,\n"
+         "   so stop that and delete its data:\n\n"
+         "     sudo systemctl disable --now mcompd mcomp-snapd\n"
+         "     sudo -u mcomp mcompd --config /etc/mcomp/mcomp.cfg --reset\n\n"
          "2. Copy the file to /etc/mcomp/mcomp.cfg on every machine. Open its ports to\n"
          "   the other machines and to clients only: anyone who can connect has full\n"
-         "   access until you set up TLS (see 'mcomp help cert init').\n\n"
-         "3. Start the servers and snapshot processes.");
+         "   access until you set up TLS (see 'mcomp help cert init'). If /dev/shm is\n"
+         "   too small, run 'sudo mount -o remount,size=SIZE /dev/shm', and add that size\n"
+         "   to /etc/fstab.\n");
+    for (uint32_t i = 0; i < plan->nodes; i++) {
+        if (init_is_first_on_machine(plan, i))
+            print_machine_needs(plan, config, &plan->node[i].address);
+    }
+    puts("\n3. Start the servers and snapshot processes.");
     for (uint32_t i = 0; i < plan->nodes; i++) {
         if (init_is_first_on_machine(plan, i))
             print_machine_start(plan, &plan->node[i].address);
@@ -195,11 +269,15 @@ static void print_next_steps(const struct init_plan *plan, const struct config *
            units_format_bytes(config->segment_size, size), init_plan_describe_durability(plan));
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
         printf("Each node's journal needs %s of disk space.\n", units_format_bytes(config->journal.bytes, size));
+    if (is_local) {
+        puts("\nThe grid needs:\n");
+        print_machine_needs(plan, config, &plan->node[0].address);
+    }
     puts("\nNext steps:\n");
     if (is_local)
         print_local_start(plan, path);
     else
-        print_remote_start(plan);
+        print_remote_start(plan, config);
     printf("\n%d. When all have started, check the grid:\n\n", is_local ? 2 : 4);
     print_command("mcomp", path);
     printf(" doctor\n\n%d. Give clients the file, or this connection string:\n\n     export MCOMP_URL='%s'\n", is_local ? 3 : 5, url);
@@ -214,10 +292,15 @@ static enum cli_exit save_config(const struct cli *cli, const struct init_settin
     char advice[ERR_TEXT_BYTES], url[URL_BYTES];
     struct err err;
     bool to_stdout = strcmp(settings->output, "-") == 0;
+    if (!to_stdout && settings->force && back_up_file(cli, settings->output, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
     if (!to_stdout && (settings->force ? replace_file : create_file)(settings->output, text, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     for (size_t i = 0; config_advice(config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
+    if (strcmp(config->grid, PACKAGE_GRID) == 0)
+        cli_message(cli, "warning: the Debian package's one-node grid is also named \"" PACKAGE_GRID "\", so its data would be mistaken for this grid's: "
+                         "choose another --name");
     format_url(config, url);
     if (cli->json)
         return cli_json_done(cli, output_json(json_pack("{s:s?, s:s, s:s}", "file", to_stdout ? NULL : settings->output, "url", url, "text", text)));

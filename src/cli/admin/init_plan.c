@@ -42,9 +42,23 @@ static uint32_t count_machines(const struct init_plan *plan)
 
 /* ---- hosts ---- */
 
+static bool is_durability_name(const char *text)
+{
+    for (const char *name = INIT_DURABILITY_NAMES; *name; name += *name == '|') {
+        size_t length = strcspn(name, "|");
+        if (strlen(text) == length && memcmp(text, name, length) == 0)
+            return true;
+        name += length;
+    }
+    return false;
+}
+
 /** Parses HOST or HOST:PORT. An IPv6 address without a port needs no brackets. Sets the port to 0 if there is none. */
 static enum mcomp_status parse_host(struct config_endpoint *endpoint, const char *text, struct err *err)
 {
+    if (is_durability_name(text))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is a durability level: write --durability %s, or %s:%u for a host of that name", text, text, text,
+                       FIRST_PORT);
     const char *colon = strchr(text, ':');
     bool is_bare_ipv6 = text[0] != '[' && colon && strchr(colon + 1, ':') && !strchr(text, '/');
     if (colon && !is_bare_ipv6 && text[strlen(text) - 1] != ']')
