@@ -94,6 +94,16 @@ class Certificates(unittest.TestCase):
         self.assertEqual({name for name, text in self.files().items() if before[name] != text}, {"tls/user-ana.crt", "tls/user-ana.key"})
         self.assertEqual(self.list()["user ana"]["problem"], "")
 
+    def test_replace_reports_the_old_serial_number(self) -> None:
+        self.cert("init")
+        for who in ("node 0", "admin root", "user ana"):
+            self.assertNotIn("revoked", self.cert(*who.split(), "--replace").stdout)  # there is nothing to replace yet
+            old = self.list()[who]["serial"]
+            self.assertIn(f'security {{ revoked = "{old}" }}', self.cert(*who.split(), "--replace").stdout)
+            old = self.list()[who]["serial"]
+            (issued,) = json.loads(self.cert(*who.split(), "--replace", "--json").stdout)
+            self.assertEqual((issued["replaced_serial"], issued["serial"]), (old, self.list()[who]["serial"]))
+
     def test_renewal_keeps_keys(self) -> None:
         self.cert("init")
         self.cert("node")

@@ -120,6 +120,15 @@ static enum mcomp_status add_remedy(enum mcomp_status code, const char *name, st
     return code;
 }
 
+/** Reports the serial number of the certificate that the last issued one has overwritten, because no file records it any more. */
+static void report_replaced(struct cert_context *context, const char *serial)
+{
+    if (context->cli->json)
+        json_object_set_new(json_array_get(context->issued, json_array_size(context->issued) - 1), "replaced_serial", json_string(serial));
+    print_hint(context, "The replaced certificate stays valid until it expires. To revoke it, install the new files, add its serial number to %s on all\n"
+                        "machines, and reload the services:\n  security { revoked = \"%s\" }\n", context->config.path, serial);
+}
+
 static enum mcomp_status issue_and_write(struct cert_context *context, const struct identity *identity, struct err *err)
 {
     struct pem_buffer cert = {0}, key = {0};
@@ -138,6 +147,9 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     enum mcomp_status code =
         context->settings->mine ? cert_files_default_paths(context->config.grid, &paths, err) : cert_files_identity_paths(&context->config, identity, &paths,
                                                                                                                           err);
+    struct certificate_info old;
+    bool has_old = code == MCOMP_OK && context->settings->replace &&
+                   certificate_inspect(paths.cert, context->authority.cert, context->config.grid, &old, NULL) == MCOMP_OK && old.identity.serial[0];
     if (code == MCOMP_OK)
         code = issue_certificate(context->issuer, &spec, &cert, &key, err);
     if (code == MCOMP_OK)
@@ -146,6 +158,8 @@ static enum mcomp_status issue_and_write(struct cert_context *context, const str
     pem_buffer_free(&key);
     if (code == MCOMP_OK)
         report_issued(context, &paths, true);
+    if (code == MCOMP_OK && has_old)
+        report_replaced(context, old.identity.serial);
     return code;
 }
 
