@@ -153,6 +153,24 @@ class Structures(unittest.TestCase):
         (state, text), = self.findings()["queues"]
         self.assertEqual((state, "jobs/mails holds something other" in text), ("hint", True))
 
+    def test_restoring_an_overwritten_dictionary_names_the_remedy(self) -> None:
+        self.grid.mcomp("dict", "put", "sessions", "ana", "1")
+        take(self.grid)
+        for offset in (0, 36, 65536):  # the magic number, a field of the header, a block
+            self.grid.mcomp("write", f"dict/sessions+{offset}", "--hex", "ff" * 64)
+            done = run("snapshot", "restore", "--yes", "newest", "dict/sessions", config=self.grid.config)
+            self.assertEqual(done.returncode, 1, offset)
+            self.assertIn("run 'mcomp region drop dict/sessions'", done.stderr)
+            self.grid.mcomp("region", "drop", "dict/sessions")
+            self.grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/sessions")
+            self.assertEqual(run("dict", "get", "sessions", "ana", config=self.grid.config).stdout.strip(), "1")
+
+    def test_grid_that_is_too_small_for_a_dictionary(self) -> None:
+        with Grid(segment_size="4096") as grid:
+            done = run("dict", "put", "a", "b", "1", config=grid.config)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("segment_size of 8 KiB or more", done.stderr)
+
     def test_failed_jobs(self) -> None:
         queue = self.open("jobs/mails", 0, jobs={"attempts": 1})
         self.step(queue, job_put={"value": {"data": b"x"}})

@@ -265,10 +265,23 @@ static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
     return restore->old_entries.out_of_memory;
 }
 
+/** Reports that the live dictionary cannot be compared with the snapshot, and how to replace it. */
+static enum cli_exit report_unreadable(const struct cli *cli, const struct dict_restore *restore, const char *reason)
+{
+    return cli_quit(cli, CLI_FAILED, "dictionary %s %s: to replace it, run 'mcomp region drop %s', and repeat the restore", restore->name, reason,
+                    restore->old_regions->info.name);
+}
+
+static enum cli_exit report_live_error(const struct cli *cli, const struct dict_restore *restore, const struct mcomp_error *error)
+{
+    return error->status == MCOMP_DATA_LOSS ? report_unreadable(cli, restore, "is damaged") : cli_fail(cli, error, false);
+}
+
 static enum cli_exit scan_live_dict(const struct cli *cli, struct dict_restore *restore, mcomp_dict_visitor visitor)
 {
     struct mcomp_error error;
-    return mcomp_dict_scan(restore->dict, false, visitor, restore, cli_timeout_ms(cli), &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    enum mcomp_status status = mcomp_dict_scan(restore->dict, false, visitor, restore, cli_timeout_ms(cli), &error);
+    return status == MCOMP_OK ? CLI_DONE : report_live_error(cli, restore, &error);
 }
 
 /** Opens the live dictionary with this name, if there is one. */
@@ -280,9 +293,11 @@ static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *
     enum cli_exit code = restore_find_live(cli, restore->part->grid, restore->old_regions->info.name, &restore->live);
     if (code != CLI_DONE || restore->live.header_status == MCOMP_NOT_FOUND)
         return code;
+    if (restore->live.header_status != MCOMP_OK)
+        return report_unreadable(cli, restore, "was overwritten, or has a newer format");
     const struct mcomp_dict_options options = {.cache = restore->live.dict.cache, .must_exist = 1};
     enum mcomp_status status = mcomp_dict_open(restore->part->grid, restore->name, &options, &restore->dict, cli_timeout_ms(cli), &error);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    return status == MCOMP_OK ? CLI_DONE : report_live_error(cli, restore, &error);
 }
 
 /* ---- recreating a dropped dictionary ---- */

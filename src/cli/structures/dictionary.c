@@ -15,7 +15,8 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
     if (status == MCOMP_FAILED_PRECONDITION) { /* The name may refer to a cache, which uses the same commands. */
         options = (struct mcomp_dict_options){.must_exist = 1, .cache = 1};
         struct mcomp_error other;
-        status = mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &other);
+        if (mcomp_dict_open(grid, name, &options, dict, cli_timeout_ms(cli), &other) == MCOMP_OK)
+            return CLI_DONE;
     }
     if (status == MCOMP_NOT_FOUND)
         return cli_quit(cli, CLI_FAILED, "there is no dictionary %s: 'mcomp dict put' and 'mcomp dict create' create it", name);
