@@ -149,7 +149,7 @@ const struct command command_snapshot_fetch = {
     .description = "Fetch a snapshot from a node that has it, and write it to FILE. All data is\n"
                    "verified, and FILE is created or replaced only when it is complete and on disk.\n"
                    "Needs space for a second copy in $TMPDIR, by default /var/tmp.",
-    .examples = "  mcomp snapshot fetch newest backup\n"
+    .examples = "  mcomp snapshot fetch newest .\n"
                 "  mcomp snapshot fetch newest newest.mcsnap\n"
                 "  mcomp snapshot fetch newest - | zstd > newest.zst",
     .operands = ARG_TABLE(operands),
