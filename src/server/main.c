@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** mcompd: options, signals, order of start and end. */
 #include <signal.h>
+#include <stdlib.h>
 
 #include "base/log.h"
 #include "base/signals.h"
@@ -17,6 +18,7 @@
 #include "server/replication/failover.h"
 #include "server/standalone.h"
 #include "storage/segment/segment.h"
+#include "storage/snapshot/file.h"
 
 #define OTHER_DESCRIPTORS (64u + TENANTS_RESERVED + TENANTS_EVICTING_MAX) /* besides max_connections; 64: listening sockets, loops, logs, the segment */
 
@@ -86,6 +88,20 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
 
 /* ---- other things to do ---- */
 
+/** Warns if this machine has snapshots of the grid, since a reset does not exclude them from later recoveries. */
+static void warn_of_snapshots(const struct config *config)
+{
+    struct snapshot_entry *entries;
+    size_t count;
+    struct err ignored; /* the warning is only advice */
+    if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
+        return;
+    free(entries);
+    if (count > 0)
+        log_line(LOG_WARN, "main", "reset", "", "the snapshots in %s remain, and a loss of memory before the next one would bring the old data back: run "
+                 "'mcomp snapshot now' once the grid is up again", config->snapshot.directory);
+}
+
 static enum mcomp_status reset(const struct config *config, uint32_t node, bool second, struct err *err)
 {
     const char *which = second ? "second copy" : "segment";
@@ -99,6 +115,8 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     if (state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         log_line(LOG_WARN, "main", "reset", "", "%s: if there are snapshots of the grid, the next server will report lost memory", err->text);
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);
+    if (!second)
+        warn_of_snapshots(config);
     return MCOMP_OK;
 }
 

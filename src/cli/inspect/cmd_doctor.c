@@ -547,6 +547,11 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has none: take one with 'mcomp snapshot now'", status->node);
         return;
     }
+    if (last->nodes != config->nodes || last->segment_size != config->segment_size) {
+        find(doctor, GRADE_HINT, "snapshots", "the last one is from before the grid was resized, so a replaced machine may start with zeros: take one with "
+             "'mcomp snapshot now'");
+        return;
+    }
     uint64_t age_ns = now_ns > last->cut_utc_ns ? now_ns - last->cut_utc_ns : 0;
     bool old = !doctor->cli->connect && config->snapshot.interval_ns && age_ns > 3 * config->snapshot.interval_ns; /* only the file has the interval */
     find(doctor, old ? GRADE_HINT : GRADE_OK, "snapshots", "the last one is %s old%s; check it with 'mcomp snapshot verify'",

@@ -195,7 +195,12 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
         return cli_fail_err(cli, &err);
     run_watched(cli, plan, &interrupt, standing, id, &result);
     interrupt_close(&interrupt);
-    return report(cli, plan, argument->name, standing, &result, verify_ns);
+    enum cli_exit code = report(cli, plan, argument->name, standing, &result, verify_ns);
+    if (code == CLI_DONE && !cli->json && argument->fd < 0) { /* a local file, which the nodes may not have */
+        fflush(stdout);
+        cli_message(cli, "run 'mcomp snapshot now': without a journal, this data is only in memory until the next snapshot");
+    }
+    return code;
 }
 
 #define WHOLE UINT64_MAX /* as the address: none was given */

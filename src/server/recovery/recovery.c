@@ -476,7 +476,7 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
     struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
     bool chooses = decision.step == DECIDE_START_EMPTY || (decision.step == DECIDE_FINISH && survey.nodes[decision.node].journal_round);
     if (chooses || (decision.step == DECIDE_WATCH && !survey.nodes[decision.node].restoring)) {
-        survey_query_all(&survey, true, &recovery->stopping); /* all memory is lost, so query the snapshots too */
+        survey_query_after_total_loss(&survey, recovery->options.config, &recovery->stopping);
         decision = decide(survey.nodes, survey.count, recovery->options.node);
     }
     recovery->is_at_mark = survey.nodes[recovery->options.node].journal_round != 0;

@@ -230,6 +230,15 @@ void survey_query_all(struct survey *survey, bool scan, const _Atomic bool *stop
             return;
 }
 
+void survey_query_after_total_loss(struct survey *survey, const struct config *config, const _Atomic bool *stop)
+{
+    survey_query_all(survey, true, stop);
+    if (survey->rollback.file && config->node[0].snapshot_address.host[0]) {
+        survey->nodes[0].has_snapshot_problem = true; /* matters only if no node has a usable snapshot */
+        set_problem(survey, "the data came from a restore, and no snapshot was taken since; 'mcomp snapshot restore FILE' restores it again");
+    }
+}
+
 void survey_query_each(struct survey *survey, const _Atomic bool *stop)
 {
     for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)

@@ -40,6 +40,10 @@ void survey_close(struct survey *survey);
  *  newest snapshots. An unresponsive node blocks the call for a second, or ten with `scan`. Returns early if *stop is set. */
 void survey_query_all(struct survey *survey, bool scan, const _Atomic bool *stop);
 
+/** Like survey_query_all() with `scan`, for a grid that lost all its memory. If the grid takes snapshots and its data came from a restore, reports a snapshot
+ *  problem, so that it waits for the operator rather than start empty. */
+void survey_query_after_total_loss(struct survey *survey, const struct config *config, const _Atomic bool *stop);
+
 /** Queries one node. Returns false if it does not respond. */
 bool survey_query_node(struct survey *survey, uint32_t node);
 

@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""A grid between a restore, a reset or a resize and its next snapshot."""
+from __future__ import annotations
+
+import os
+import unittest
+
+from lib import case
+from lib.grid import Grid
+from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.snapshots import directory, take
+from lib.waiting import wait_until
+
+K = 1 << 20
+
+
+def read_image(grid: Grid) -> bytes:
+    return grid.mcomp("read", 0, "all", "--raw").stdout
+
+
+def snapshot(grid: Grid) -> str:
+    response = take(grid)
+    assert response["status"] == "OK", response
+    return os.path.join(directory(grid), response["take_snapshot"]["file"])
+
+
+def fill(grid: Grid, text: bytes) -> bytes:
+    """Writes the text to every node, and returns the expected contents of the grid."""
+    for node in range(grid.nodes):
+        grid.mcomp("write", node * K, stdin=text)
+    return text.ljust(K, b"\0") * grid.nodes
+
+
+class BeforeNextSnapshot(unittest.TestCase):
+    def test_grid_restored_from_a_backup_does_not_start_empty(self) -> None:
+        with Grid(nodes=2, segment_size=K, snapd=True) as source, Grid(nodes=2, segment_size=K, snapd=True) as grid:
+            expected = fill(source, b"backup")
+            backup = snapshot(source)
+            for _ in range(2):
+                self.assertIn(b"run 'mcomp snapshot now'", grid.mcomp("snapshot", "restore", "--yes", backup).stderr)
+                self.assertEqual(read_image(grid), expected)
+                lose_memory(grid, 0, 1)
+                grid.start()
+                wait_until(lambda: grid.mcomp("status", check=False).stderr.count(b"the data came from a restore") == 2)
+            grid.mcomp("recover", "--yes", "empty")
+            self.assertEqual(read_image(grid), bytes(2 * K))
+            grid.start_snapd()
+            expected = fill(grid, b"later")
+            snapshot(grid)
+            lose_memory(grid, 0, 1)
+            grid.start()
+            self.assertEqual(read_image(grid), expected)
+
+    def test_snapshot_after_a_reset_replaces_the_old_ones(self) -> None:
+        with Grid(nodes=1, segment_size=K, snapd=True) as grid:
+            fill(grid, b"old")
+            for _ in range(2):
+                snapshot(grid)
+            grid.kill_snapd(0)
+            grid.kill(0)
+            self.assertIn("would bring the old data back", str(grid.run("--reset").stderr))
+            grid.start()
+            grid.start_snapd()
+            expected = fill(grid, b"new")
+            snapshot(grid)
+            lose_memory(grid, 0)
+            grid.start()
+            self.assertEqual(read_image(grid), expected)
+
+    def test_doctor_asks_for_a_snapshot_after_a_resize(self) -> None:
+        with Grid(nodes=2, segment_size=2 * K, snapd=True) as grid:
+            snapshot(grid)
+            for node in range(2):
+                grid.kill_snapd(node)
+                grid.kill(node)
+                self.assertEqual(grid.run("--reset", node=node).returncode, 0)
+            grid.write_config(segment_size=K)
+            grid.start()
+            grid.start_snapd()
+            expected = fill(grid, b"resized")
+            wait_until(lambda: b"before the grid was resized" in grid.mcomp("doctor", check=False).stdout)
+            snapshot(grid)
+            self.assertNotIn(b"before the grid was resized", grid.mcomp("doctor", check=False).stdout)
+            lose_memory(grid, 1)
+            start_on_new_machine(grid, 1)
+            self.assertEqual(read_image(grid), expected)
+
+
+if __name__ == "__main__":
+    case.main()
