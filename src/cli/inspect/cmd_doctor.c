@@ -117,8 +117,7 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
         patient->delay_ns = 0;
     if (doctor->config->copies < 2 || mcomp_node_copy(doctor->grid, patient->node, &patient->copy, timeout_ms, &ignored) != MCOMP_OK)
         patient->copy = (struct mcomp_copy_state){0};
-    if (doctor->config->journal.mode == CONFIG_JOURNAL_OFF ||
-        mcomp_node_journal(doctor->grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
+    if (mcomp_node_journal(doctor->grid, patient->node, &patient->journal, timeout_ms, &ignored) != MCOMP_OK)
         patient->journal = (struct mcomp_journal){0};
     if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
         mcomp_node_journal_warning(doctor->grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
@@ -383,6 +382,7 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
 {
     uint32_t whole = 0, known = 0;
     bool lax = doctor->config->journal.mode == CONFIG_JOURNAL_1S;
+    bool is_mode_known = doctor->config->journal.mode != CONFIG_JOURNAL_OFF; /* only the servers' file has the mode */
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_journal *journal = &patients[i].journal;
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
@@ -397,13 +397,15 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
             find_at(doctor, i, GRADE_BAD, "journal",
                     "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
                  "with less other work", i, journal->text);
-        if (!lax && journal->slow_syncs * SLOW_SHARE > journal->syncs)
+        if (is_mode_known && !lax && journal->slow_syncs * SLOW_SHARE > journal->syncs)
             find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
                  "journal_directory to a faster disk, or one with less other work", i, journal->slow_syncs, journal->syncs);
     }
     if (lax)
         check_marks(doctor, patients, count);
-    if (known && whole == known)
+    if (known && whole == known && !is_mode_known)
+        find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have a complete journal, and survive a power cut", whole, count);
+    else if (known && whole == known)
         find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have all their data on disk%s, and survive a power cut", whole, count,
              lax ? ", but for the last second" : "");
 }

@@ -64,8 +64,7 @@ static void *query_all_nodes(void *arg)
     if (asked->outcome != MCOMP_OK || asked->config->copies < 2 ||
         mcomp_node_copy(asked->grid, asked->node, &asked->copy, asked->timeout_ms, &ignored) != MCOMP_OK)
         asked->copy = (struct mcomp_copy_state){0};
-    if (asked->outcome != MCOMP_OK || asked->config->journal.mode == CONFIG_JOURNAL_OFF ||
-        mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
+    if (asked->outcome != MCOMP_OK || mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
         asked->journal = (struct mcomp_journal){0};
     if (asked->ask_snapshot)
         asked->snapshot = snapshot_ask_node(asked->config, asked->node, asked->snapshot_timeout_ns);
@@ -156,7 +155,8 @@ static void fill_copies(struct table_cell *cell, const struct asked *asked)
 
 static void fill_journal(struct table_cell *cell, const struct asked *asked)
 {
-    snprintf(cell->text, TABLE_CELL_BYTES, "%s", journal_state_text(&asked->journal, asked->config->journal.mode == CONFIG_JOURNAL_1S));
+    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE; /* only the file has the mode */
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", is_on ? "on" : journal_state_text(&asked->journal, asked->config->journal.mode == CONFIG_JOURNAL_1S));
     cell->colour = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE && !asked->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 
@@ -226,6 +226,8 @@ static void print_nodes(struct mcomp *grid, const struct asked *asked, uint32_t 
 static bool print_table(const struct cli *cli, struct mcomp *grid, const struct asked *asked, uint32_t count)
 {
     bool copies = asked[0].config->copies > 1, journal = asked[0].config->journal.mode != CONFIG_JOURNAL_OFF;
+    for (uint32_t i = 0; i < count; i++)
+        journal |= asked[i].journal.state != MCOMP_JOURNAL_STATE_NONE;
     struct table_column shown[COLUMNS];
     memcpy(shown, columns, sizeof shown);
     if (journal)
