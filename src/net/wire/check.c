@@ -30,7 +30,8 @@ enum mcomp_status wire_check_hello(const struct config *config, uint32_t node, c
     if (hello->protocol_version == 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "protocol version 0: state the highest version you speak, 1 or more");
     if (hello->grid && hello->grid[0] && strcmp(hello->grid, config->grid) != 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "grid: yours is %s, this node's is \"%s\"", text_quote(hello->grid, quoted), config->grid);
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "grid: yours is %s, this node's is \"%s\": your settings are for another grid, or this one was "
+                       "replaced. Check MCOMP_URL and mcomp.cfg, and open the grid again", text_quote(hello->grid, quoted), config->grid);
     if (hello->segment_size && hello->segment_size != config->segment_size)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "segment_size: yours is %" PRIu64 ", this node's is %" PRIu64, hello->segment_size,
                        config->segment_size);
