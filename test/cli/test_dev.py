@@ -155,6 +155,17 @@ class Running(DevCase):
             os.symlink(program(name), self.directory / name)
         self.output(self.start(*SMALL, executable=executable), "status")
 
+    def test_a_client_of_another_grid_is_told_what_to_do(self):
+        dev = self.start(*SMALL)
+        other = self.directory / "other.cfg"
+        other.write_text(pathlib.Path(dev.ready["config"]).read_text(encoding="utf-8").replace(dev.ready["grid"], "demo"), encoding="utf-8")
+        done = run("--config", other, "--timeout", PATIENCE, "dict", "get", "x", "k")
+        self.assertRegex(done.stderr, 'grid: yours is "demo", .*Check MCOMP_URL and mcomp.cfg, and open the grid again')
+
+    def test_a_size_without_space_for_a_dictionary_is_reported(self):
+        self.assertIn("no space for a dictionary", self.start("--nodes", 1, "--size", "1MiB").read_errors())
+        self.output(self.start("--nodes", 1, "--size", "2MiB"), "dict", "put", "greetings", "hello", "world")
+
     def test_bad_options_are_refused(self):
         self.assert_refused(2, "multiple of 4096", "--free-ports", "--size", "5000")
         self.assert_refused(2, "at least 3 nodes", "--free-ports", "--copies", 2, "--nodes", 2)
@@ -162,7 +173,7 @@ class Running(DevCase):
         self.assert_refused(2, "cannot be combined", "--free-ports", "--port", 9)
         self.assert_refused(1, "without a port", "--free-ports", "--listen", "127.0.0.1:80")
         self.assert_refused(1, "write at most 65529", "--port", 65535)
-        self.assert_refused(1, "mcompd-0 failed: ", "--free-ports", "--nodes", 1, "--no-web", "--size", "1024TiB")
+        self.assert_refused(1, "/dev/shm", "--free-ports", "--nodes", 1, "--no-web", "--size", "1024TiB")
         with socket.create_server(("127.0.0.1", 0)) as taken:
             self.assert_refused(1, "use another --port", "--nodes", 1, "--port", taken.getsockname()[1])
         self.assertEqual(os.listdir(self.temporary), [])
@@ -224,7 +235,10 @@ class Data(DevCase):
 
     def test_data_is_protected(self):
         options = ("--free-ports", "--data", self.data)
-        self.assert_refused(1, "mcompd-0 failed: ", *options, "--nodes", 1, "--no-web", "--size", "1024TiB")  # does not fix the shape
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as volatile:
+            self.assert_refused(1, "name a directory on a disk", "--free-ports", "--data", volatile)
+        failing = Dev(self, *options, *SMALL, executable=self.wrap_server("exit 1"))
+        self.assertEqual((wait_for_end(failing.process), os.listdir(self.data)), (1, []))  # a failed first start does not fix the shape
         dev = self.start("--nodes", 1, "--size", "4MiB", "--data", self.data)
         self.output(dev, "add", 0, 7)
         self.assert_refused(1, "another mcomp dev is using", *options)
@@ -235,12 +249,96 @@ class Data(DevCase):
         dev.stop()
         self.assert_refused(1, "holds a grid with --nodes 1 and --size 4 MiB", *options, "--nodes", 2)
         self.assert_refused(1, "holds a grid with --nodes 1 and --size 4 MiB", *options, "--size", "8MiB")
-        for name, text in (("journal", "journal"), ("mcomp.cfg", "is not empty")):
-            os.rename(self.data / name, copy / "moved")
-            self.assert_refused(1, text, *options)
-            shutil.rmtree(self.data / name, ignore_errors=True)
-            os.rename(copy / "moved", self.data / name)
+        os.rename(self.data / "journal", copy / "moved")
+        self.assert_refused(1, "journal", *options)
+        shutil.rmtree(self.data / "journal", ignore_errors=True)
+        os.rename(copy / "moved", self.data / "journal")
+        self.assert_refused(1, "is not empty", "--free-ports", "--data", self.data.parent)
+        (self.data / "mcomp.cfg").unlink()
+        self.assert_refused(1, "holds a grid with --nodes 1 and --size 4 MiB", *options, "--nodes", 2)
         self.assertEqual(self.output(self.start("--data", self.data), "add", 0, 0), "7\n")
+
+    def start_with_data(self, options=SMALL):
+        dev = self.start(*options, "--data", self.data)
+        self.addCleanup(lambda: [os.unlink(path) for path in glob.glob(f"/dev/shm/mcomp.{dev.ready['grid']}.*")])
+        self.output(dev, "add", 0, 7)
+        return dev
+
+    def delete(self, pattern):
+        for path in list(self.data.glob(pattern)):
+            path.unlink()
+
+    def refuse_start(self):
+        done = run("dev", "--free-ports", "--data", self.data, env={"TMPDIR": self.temporary})
+        self.assertEqual(done.returncode, 1, done)
+        return done.stderr
+
+    def follow_advice(self, errors, value):
+        """Runs the printed server commands in a shell, and checks the first word of the grid that starts then."""
+        commands = re.findall(r"^  (.* --node .*)", errors, re.M)
+        self.assertTrue(commands, errors)
+        for command in commands:
+            done = subprocess.run(["bash", "-c", command], env=environment(), capture_output=True, text=True, check=False)
+            self.assertEqual(done.returncode, 0, done)
+        for _ in range(2):  # the second start has only the new journal
+            dev = self.start("--data", self.data)
+            self.assertEqual(self.output(dev, "add", 0, 0), f"{value}\n")
+            self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
+
+    def test_the_only_copy_is_reported_and_kept(self):
+        dev = self.start_with_data()
+        self.assertRegex(self.output(dev, "doctor"), "2 of 2 nodes have a complete journal")
+        self.delete("journal/*")
+        done = wait_until(lambda: (done := dev.call("doctor")).returncode == 1 and done, what="a finding")
+        self.assertIn("cannot write its journal", done.stdout)
+        self.assertRegex(dev.call("status").stdout, r"(?s)JOURNAL.*failed")
+        self.assertEqual(dev.stop(), 1)
+        self.assertIn("the only copy of the data", dev.read_errors())
+        self.start(*SMALL).stop()
+        self.follow_advice(dev.read_errors(), 7)
+
+    def test_the_cleanup_keeps_the_only_copy(self):
+        dev = self.start_with_data()
+        os.truncate(next(self.data.glob("journal/*.0.*")), 8192)
+        dev.kill_all()
+        self.start(*SMALL).stop()
+        self.follow_advice(self.refuse_start(), 7)
+
+    def test_the_memory_outlives_its_directory(self):
+        dev = self.start_with_data()
+        os.rename(self.data, self.data.with_name("moved"))
+        self.assertEqual(dev.stop(), 1)
+        self.follow_advice(dev.read_errors(), 7)
+
+    def test_a_node_without_files_does_not_start_empty(self):
+        self.start_with_data().stop()
+        self.delete("*/*.0.m*")
+        self.refuse_start()
+        errors = self.refuse_start()
+        self.assertIn("the state file of node 0 are missing", errors)
+        self.follow_advice(errors, 0)
+
+    def wrap_server(self, command):
+        """Returns a copy of mcomp that runs a shell command in place of the server of node 1."""
+        executable = shutil.copy(program("mcomp"), self.directory)
+        os.symlink(program("mcomp-snapd"), self.directory / "mcomp-snapd")
+        server = self.directory / "mcompd"
+        server.write_text(f'#!/bin/sh\n[ "$4" = 1 ] && {command}\nexec {shlex.quote(str(program("mcompd")))} "$@"\n', encoding="utf-8")
+        server.chmod(0o700)
+        return executable
+
+    def test_an_interrupted_first_start_is_resumed(self):
+        dev = Dev(self, "--free-ports", *SMALL, "--data", self.data, executable=self.wrap_server("exec sleep infinity"))
+        wait_until(lambda: list(self.data.glob("state/*.0.memory")), what="the first node")
+        dev.stop(signal.SIGKILL)
+        self.assertEqual(self.output(self.start("--data", self.data), "add", 0, 0), "0\n")
+
+    def test_the_advice_for_lost_journals_works(self):
+        self.start_with_data().stop()
+        self.delete("journal/*")
+        errors = self.refuse_start()
+        self.assertNotIn("'mcompd --salvage-journal'", errors)
+        self.follow_advice(errors, 0)
 
 
 class Isolated(DevCase):
@@ -281,6 +379,19 @@ class Isolated(DevCase):
             self.assertIn(f"each node has {size} MiB instead of 64 MiB", dev.read_errors())
             self.output(dev, "dict", "put", "greetings", "hello", "world")
             self.check_health(dev)
+
+    def test_the_advised_shared_memory_suffices(self):
+        def limit(mib):
+            return ("unshare", "--mount", "sh", "-ec", f'mount -t tmpfs -o size={mib}m shm /dev/shm; exec "$@"', "sh")
+
+        if subprocess.run([*limit(64), "true"], check=False).returncode != 0:
+            self.skipTest("cannot mount a tmpfs")
+        for options in (("--size", "64MiB"), ()):
+            dev = Dev(self, "--free-ports", *options, launcher=limit(64))
+            advice = wait_until(lambda dev=dev: re.search(r"--shm-size=(\d+)m", dev.read_errors()), what="the advice")
+            dev.stop()
+            dev = self.start(*options, launcher=limit(advice.group(1)))
+            self.assertEqual((dev.ready["segment_size"], dev.read_errors(), dev.stop()), (64 << 20, "", 0))
 
 
 NO_NETWORK = "run this file as a program"

@@ -8,6 +8,7 @@
 #include "cli/dev/child.h"
 #include "cli/output/output.h"
 
+#define DICTIONARY_SIZE_MIN (UINT64_C(2) << 20) /* a default dictionary takes at least 1 MiB of one node, and the list of regions takes more */
 #define URL_BYTES (2 * CONFIG_HOST_BYTES + WEB_TOKEN_TEXT_BYTES + 32u)
 
 static bool print_json(const struct local_grid *grid, const char *url, const char *web_url, const pid_t *pids)
@@ -48,9 +49,12 @@ static void print_text(const struct local_grid *grid, const char *url, const cha
 static void print_notices(const struct local_grid *grid, const char *url)
 {
     char size[UNITS_TEXT_BYTES], usual[UNITS_TEXT_BYTES];
-    if (grid->is_size_reduced)
-        cli_message(grid->cli, "/dev/shm is small, so each node has %s instead of %s: enlarge it for more (docker run --shm-size=1g)",
-                    units_format_bytes(grid->plan.segment_size, size), units_format_bytes(PLAN_DEFAULT_SIZE, usual));
+    if (grid->wanted_shm_mib)
+        cli_message(grid->cli, "/dev/shm is small, so each node has %s instead of %s: enlarge it for more (docker run --shm-size=%" PRIu64 "m)",
+                    units_format_bytes(grid->plan.segment_size, size), units_format_bytes(PLAN_DEFAULT_SIZE, usual), grid->wanted_shm_mib);
+    if (grid->plan.segment_size < DICTIONARY_SIZE_MIN)
+        cli_message(grid->cli, "nodes of %s may have no space for a dictionary of the default size: use --size 2MiB or more",
+                    units_format_bytes(grid->plan.segment_size, size));
     if (grid->ports.is_shifted)
         cli_message(grid->cli, "the ports from %u are in use, so clients find this grid only with MCOMP_URL=%s", PORTS_DEFAULT_FIRST, url);
     if (grid->ports.is_public)

@@ -4,8 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/durable_file.h"
 #include "cli/commands.h"
 #include "cli/dev/child.h"
+#include "cli/dev/journals.h"
+#include "cli/dev/remedy.h"
 #include "cli/dev/supervisor.h"
 
 #define DEFAULT_NODES 3u
@@ -61,10 +64,14 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
     enum mcomp_status code = settings->data ? data_dir_open(&grid->data, settings->data, plan, err) : MCOMP_OK;
     if (!plan->nodes)
         plan->nodes = DEFAULT_NODES;
-    if (code != MCOMP_OK || plan->segment_size)
+    if (code != MCOMP_OK)
         return code;
+    if (plan->segment_size)
+        return journals_has_memory(plan->grid, 0) ? MCOMP_OK : plan_check_size(plan, err); /* memory that was kept already has its space */
+    plan->segment_size = PLAN_DEFAULT_SIZE;
+    uint64_t wanted_shm_mib = plan_recommend_shm_mib(plan);
     code = plan_choose_size(plan, err);
-    grid->is_size_reduced = plan->segment_size < PLAN_DEFAULT_SIZE;
+    grid->wanted_shm_mib = plan->segment_size < PLAN_DEFAULT_SIZE ? wanted_shm_mib : 0;
     return code;
 }
 
@@ -72,15 +79,42 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
 static enum mcomp_status create_files(struct local_grid *grid, struct err *err)
 {
     supervisor_block_signals();
-    enum mcomp_status code = workspace_create(&grid->workspace, grid->plan.grid, err);
+    enum mcomp_status code = workspace_create(&grid->workspace, grid->plan.grid, grid->data.path, err);
     if (code != MCOMP_OK)
         return code;
     const char *directory = grid->plan.journal ? grid->data.path : grid->workspace.directory;
     snprintf(grid->config_path, sizeof grid->config_path, "%s/" PLAN_CONFIG_FILE, directory);
-    code = plan_write_config(&grid->plan, directory, err);
+    code = data_dir_begin_first_start(&grid->data, err);
+    if (code == MCOMP_OK)
+        code = plan_write_config(&grid->plan, directory, err);
     if (code != MCOMP_OK)
-        workspace_remove(&grid->workspace);
+        (void)workspace_remove(&grid->workspace, grid->cli);
     return code;
+}
+
+/** Reports the nodes of a data directory that have lost all their files, and would start empty. Returns true if there are any. */
+static bool report_missing_nodes(const struct local_grid *grid)
+{
+    char state_path[PATH_MAX + 16];
+    uint32_t missing[PLAN_NODES_MAX], count = 0;
+    struct err err;
+    if (!grid->plan.journal || data_dir_is_unfinished(grid->data.path))
+        return false;
+    for (uint32_t node = 0; node < grid->plan.nodes; node++)
+        if (data_dir_lacks_node(&grid->data, grid->plan.grid, node) && !journals_has_memory(grid->plan.grid, node))
+            missing[count++] = node;
+    if (!count)
+        return false;
+    snprintf(state_path, sizeof state_path, "%s/" PLAN_STATE_DIRECTORY, grid->data.path);
+    (void)!durable_file_create_directory(state_path); /* mcompd --reset records itself only in an existing directory */
+    err_set(&err, MCOMP_DATA_LOSS, "the journal and the state file of node %" PRIu32 "%s are missing from %s: put them back", missing[0],
+            count > 1 ? " and others" : "", grid->data.path);
+    (void)cli_fail_err(grid->cli, &err);
+    cli_message(grid->cli, "to give up that data and continue with zeros in its place, or to restore a snapshot afterwards, run:");
+    for (uint32_t i = 0; i < count; i++)
+        remedy_print_server_command(grid, missing[i], "--reset");
+    remedy_print_start_command(grid->data.path);
+    return true;
 }
 
 static const char *choose_listen_host(const struct dev_settings *settings)
@@ -103,14 +137,17 @@ static enum cli_exit run_dev(const struct cli *cli, const void *opaque)
     enum cli_exit code = check_settings(cli, settings);
     if (code != CLI_DONE)
         return code;
-    workspace_remove_abandoned();
+    workspace_remove_abandoned(cli);
     web_generate_token(grid.web_token);
-    if (child_find_programs(&grid, &err) == MCOMP_OK && complete_plan(&grid, settings, &err) == MCOMP_OK &&
-        ports_open(&grid.ports, &ports, &grid.plan, &err) == MCOMP_OK && create_files(&grid, &err) == MCOMP_OK)
+    if (child_find_programs(&grid, &err) != MCOMP_OK || complete_plan(&grid, settings, &err) != MCOMP_OK ||
+        ports_open(&grid.ports, &ports, &grid.plan, &err) != MCOMP_OK || create_files(&grid, &err) != MCOMP_OK)
+        (void)cli_fail_err(cli, &err);
+    else if (report_missing_nodes(&grid))
+        (void)workspace_remove(&grid.workspace, cli);
+    else
         return supervisor_run(&grid);
     ports_close(&grid.ports);
     data_dir_close(&grid.data);
-    (void)cli_fail_err(cli, &err);
     return CLI_FAILED;
 }
 

@@ -14,9 +14,21 @@ struct data_dir {
 };
 
 /** Creates the directory if necessary, and locks it. If it holds a grid, copies the grid's name, nodes and size into the plan, where nodes and size must be 0
- *  or the same. On success, the caller must call data_dir_close().
- *  Errors: FAILED_PRECONDITION if the directory is in use, has other files, or holds a grid of another shape; system errors. */
+ *  or the same. They come from a journal if mcomp.cfg is missing. On success, the caller must call data_dir_close().
+ *  Errors: FAILED_PRECONDITION if the directory is in use or in memory, has other files, or holds a grid of another shape; system errors. */
 MUST_CHECK enum mcomp_status data_dir_open(struct data_dir *data, const char *path, struct plan *plan, struct err *err);
+
+/** Records that the grid of a new directory has never been ready, so that its nodes may lack files. Call it before writing the configuration. */
+MUST_CHECK enum mcomp_status data_dir_begin_first_start(const struct data_dir *data, struct err *err);
+
+/** Records that the grid has been ready, so that every node must have its files from now on. */
+MUST_CHECK enum mcomp_status data_dir_finish_first_start(const struct data_dir *data, struct err *err);
+
+/** Returns true if the directory records that its grid has never been ready. */
+bool data_dir_is_unfinished(const char *path);
+
+/** Returns true if the node has neither a journal nor a state file, nor was reset. Its server would take that for a first start, and serve zeros. */
+bool data_dir_lacks_node(const struct data_dir *data, const char *grid, uint32_t node);
 
 /** Empties a new directory after its grid has failed to start, so that the next start may choose another shape. Does nothing to any other. */
 void data_dir_discard_new(const struct data_dir *data);

@@ -19,7 +19,7 @@ struct local_grid {
     char config_path[PATH_MAX + 16];
     char server_path[PATH_MAX], snapd_path[PATH_MAX]; /* the executables */
     char web_token[WEB_TOKEN_TEXT_BYTES];
-    bool is_size_reduced; /* the default size did not fit into /dev/shm */
+    uint64_t wanted_shm_mib; /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */
 };
 
 #endif

@@ -14,6 +14,8 @@
 #define PLAN_DEFAULT_SIZE (UINT64_C(64) << 20)
 #define PLAN_GRID_PREFIX "dev-" /* starts the name of every local grid */
 #define PLAN_CONFIG_FILE "mcomp.cfg"
+#define PLAN_JOURNAL_DIRECTORY "journal"
+#define PLAN_STATE_DIRECTORY "state"
 #define PLAN_CONFIG_HEADER "# Written by mcomp dev at each start. Changes to this file are lost.\n"
 
 enum plan_program { PLAN_SERVER, PLAN_SNAPD, PLAN_WEB };
@@ -40,6 +42,15 @@ struct plan_process plan_get_process(const struct plan *plan, uint32_t index);
 
 /** Gives the grid a random name. */
 void plan_generate_name(struct plan *plan);
+
+/** Returns true if `mcomp dev` can have created a grid with this name and number of nodes. */
+bool plan_is_local_grid(const char *grid, uint32_t nodes);
+
+/** Returns the size of /dev/shm, in MiB, that has space for its present contents and for the grid, even during a snapshot under full write load. */
+uint64_t plan_recommend_shm_mib(const struct plan *plan);
+
+/** Checks that /dev/shm has space for all nodes to start. Errors: RESOURCE_EXHAUSTED, with the size to give it. */
+MUST_CHECK enum mcomp_status plan_check_size(const struct plan *plan, struct err *err);
 
 /** Sets the segment size to PLAN_DEFAULT_SIZE, halved until the grid fits into /dev/shm. Errors: RESOURCE_EXHAUSTED if even the smallest size does not. */
 MUST_CHECK enum mcomp_status plan_choose_size(struct plan *plan, struct err *err);

@@ -14,12 +14,15 @@
 #include "base/clock.h"
 #include "cli/dev/banner.h"
 #include "cli/dev/child.h"
+#include "cli/dev/journals.h"
+#include "cli/dev/remedy.h"
 #include "cli/output/out.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 #define STOP_GRACE_NS UINT64_C(10000000000) /* between SIGTERM and SIGKILL */
 #define STABLE_NS UINT64_C(60000000000)     /* a process that has run for this long starts with no failures */
 #define FAILURES_MAX 5u                     /* in a row, after which the grid stops */
+#define SALVAGE_OPTION "--salvage-journal"
 
 struct supervisor {
     struct local_grid *grid; /* borrowed */
@@ -29,6 +32,7 @@ struct supervisor {
     pid_t pids[PLAN_PROCESSES_MAX]; /* 0 if not running */
     uint64_t started_ns[PLAN_PROCESSES_MAX];
     unsigned failures[PLAN_PROCESSES_MAX];
+    bool needs_salvage[PLAN_NODES_MAX]; /* the node's server has refused its journal */
     pid_t probe_pid; /* 0 if not running */
     bool is_ready, is_stopping;
     enum cli_exit code;
@@ -91,6 +95,10 @@ static void handle_probe_exit(struct supervisor *self, int status)
         fail(self, &err);
         return;
     }
+    if (data_dir_finish_first_start(&self->grid->data, &err) != MCOMP_OK) {
+        fail(self, &err);
+        return;
+    }
     self->is_ready = true;
     if (!banner_print(self->grid, self->pids) && !out_says_gone(errno)) { /* the main loop notices a reader that has exited */
         err_sys(&err, errno, "cannot write to standard output");
@@ -98,11 +106,24 @@ static void handle_probe_exit(struct supervisor *self, int status)
     }
 }
 
+/** Replaces a server's advice to salvage its journal, which lacks the options for this grid. Returns true if the error has such advice. */
+static bool replace_salvage_advice(struct err *err)
+{
+    static const char advice[] = "'mcompd " SALVAGE_OPTION "'";
+    const struct err original = *err;
+    const char *start = strstr(original.text, advice);
+    if (start)
+        err_set(err, original.code, "%.*sthe commands below%s", (int)(start - original.text), original.text, start + strlen(advice));
+    return start != NULL;
+}
+
 /** Restarts a process, unless the grid is still starting or the process keeps failing. Being stopped or killed from outside is not a failure. */
 static void handle_process_exit(struct supervisor *self, uint32_t index, int status)
 {
     struct err err;
     child_describe_exit(self->grid, index, status, &err);
+    if (index < self->grid->plan.nodes)
+        self->needs_salvage[index] = replace_salvage_advice(&err);
     if (clock_mono_ns() - self->started_ns[index] >= STABLE_NS)
         self->failures[index] = 0;
     self->failures[index] += WIFSIGNALED(status) ? WTERMSIG(status) != SIGKILL && WTERMSIG(status) != SIGTERM : WEXITSTATUS(status) != 0;
@@ -176,6 +197,25 @@ static void run_until_stopped(struct supervisor *self)
     }
 }
 
+/** Prints the commands that salvage the unusable journals, if a server has refused one or the memory was kept. */
+static void print_salvage_commands(const struct supervisor *self, bool is_memory_kept)
+{
+    const struct local_grid *grid = self->grid;
+    bool was_refused = false;
+    struct err err;
+    for (uint32_t node = 0; node < grid->plan.nodes; node++)
+        was_refused |= self->needs_salvage[node];
+    if (!was_refused && !is_memory_kept)
+        return;
+    if (access(grid->config_path, F_OK) != 0 && plan_write_config(&grid->plan, grid->data.path, &err) != MCOMP_OK) /* it was deleted with the journals */
+        cli_message(grid->cli, "%s", err.text);
+    cli_message(grid->cli, "%s", is_memory_kept ? "to save the data in new journals, run:" : "to continue with the data that is left, run:");
+    for (uint32_t node = 0; node < grid->plan.nodes; node++)
+        if (self->needs_salvage[node] || !journals_is_intact(grid->data.path, grid->plan.grid, node))
+            remedy_print_server_command(grid, node, SALVAGE_OPTION);
+    remedy_print_start_command(grid->data.path);
+}
+
 static enum cli_exit supervise(struct local_grid *grid, int signal_fd, int command_fd)
 {
     struct supervisor self = {.grid = grid, .signal_fd = signal_fd, .command_fd = command_fd, .count = plan_count_processes(&grid->plan)};
@@ -187,11 +227,14 @@ static enum cli_exit supervise(struct local_grid *grid, int signal_fd, int comma
     run_until_stopped(&self);
     ports_close(&grid->ports);
     stop_children(&self);
-    if (self.code != CLI_DONE && !self.is_ready)
+    if (self.code != CLI_DONE && !self.is_ready && grid->data.is_new) {
         data_dir_discard_new(&grid->data);
+        grid->workspace.data_path[0] = '\0';
+    }
     data_dir_close(&grid->data);
-    workspace_remove(&grid->workspace);
-    return self.code;
+    bool is_memory_kept = !workspace_remove(&grid->workspace, grid->cli);
+    print_salvage_commands(&self, is_memory_kept);
+    return is_memory_kept ? CLI_FAILED : self.code;
 }
 
 /* ---- the command's process ---- */
@@ -243,7 +286,7 @@ enum cli_exit supervisor_run(struct local_grid *grid)
     if (supervisor > 0)
         err_set(&err, MCOMP_ABORTED, "the supervisor process was killed by signal %d (%s), and the grid with it", WTERMSIG(status),
                 strsignal(WTERMSIG(status)));
-    workspace_remove_abandoned();
+    workspace_remove_abandoned(grid->cli);
     (void)cli_fail_err(grid->cli, &err);
     return CLI_FAILED;
 }

@@ -14,12 +14,15 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "cli/dev/plan.h"
+#include "cli/dev/journals.h"
+#include "cli/dev/remedy.h"
+#include "storage/segment/segment.h"
 
 #define SHARED_MEMORY "/dev/shm"
 #define OBJECT_PREFIX "mcomp."
 #define OWNER_SUFFIX ".owner"
 #define OWNER_PATH_BYTES (GRID_NAME_BYTES_MAX + 32u)
+#define DATA_PATH_OFFSET PATH_MAX /* in the owner file, which starts with the path of the temporary directory */
 #define DIRECTORY_PREFIX "mcomp-dev-"
 #define STOP_WAIT_NS UINT64_C(30000000000) /* for a grid that is stopping */
 #define RETRY_MS 10
@@ -82,19 +85,46 @@ static bool is_own_directory(const char *path)
            S_ISDIR(info.st_mode) && info.st_uid == geteuid();
 }
 
-void workspace_remove(const struct workspace *workspace)
+/** Removes the directory and the owner file. */
+static void remove_files(const struct workspace *workspace)
 {
     char path[OWNER_PATH_BYTES];
-    DIR *listing = opendir(SHARED_MEMORY);
-    if (!listing)
-        return; /* the owner file stays, so the next start tries again */
-    for (const char *name; (name = find_next_object(listing, workspace->grid));)
-        (void)unlinkat(dirfd(listing), name, 0);
-    closedir(listing);
     if (is_own_directory(workspace->directory))
         workspace_remove_tree(workspace->directory);
     format_owner_path(workspace->grid, path);
     (void)unlink(path);
+}
+
+bool workspace_remove(const struct workspace *workspace, const struct cli *cli)
+{
+    const char *data_path = workspace->data_path;
+    if (data_path[0] && !data_dir_is_unfinished(data_path) && journals_need_memory(data_path, workspace->grid)) {
+        remove_files(workspace);
+        cli_message(cli, "a journal in %s is missing, damaged or incomplete, so the only copy of the data is in " SHARED_MEMORY "/" OBJECT_PREFIX "%s.*, "
+                    "which is kept. Save it before a reboot, or remove these files to discard it", data_path, workspace->grid);
+        return false;
+    }
+    DIR *listing = opendir(SHARED_MEMORY);
+    if (!listing)
+        return true; /* the owner file stays, so the next start tries again */
+    for (const char *name; (name = find_next_object(listing, workspace->grid));)
+        (void)unlinkat(dirfd(listing), name, 0);
+    closedir(listing);
+    remove_files(workspace);
+    return true;
+}
+
+/** Removes the workspace of a locked owner file. */
+static void remove_abandoned(struct workspace *found, int fd, const struct cli *cli)
+{
+    if (pread(fd, found->directory, sizeof found->directory - 1, 0) < 0 || pread(fd, found->data_path, sizeof found->data_path - 1, DATA_PATH_OFFSET) < 0)
+        return;
+    if (!found->directory[0]) { /* no server has started, so any memory was kept from an earlier run */
+        remove_files(found);
+    } else if (!workspace_remove(found, cli)) {
+        cli_message(cli, "this command shows how to save it:");
+        remedy_print_start_command(found->data_path);
+    }
 }
 
 /** Takes the grid lock of an owner file, waiting while the grid is stopping. Returns false if the grid is live, or has removed its workspace itself. */
@@ -118,7 +148,7 @@ static bool parse_owner_name(const char *name, char grid[GRID_NAME_BYTES_MAX + 1
     return end && strcmp(end, OWNER_SUFFIX) == 0 && snprintf(grid, GRID_NAME_BYTES_MAX + 1, "%.*s", (int)(end - start), start) <= (int)GRID_NAME_BYTES_MAX;
 }
 
-void workspace_remove_abandoned(void)
+void workspace_remove_abandoned(const struct cli *cli)
 {
     DIR *listing = opendir(SHARED_MEMORY);
     if (!listing)
@@ -130,8 +160,8 @@ void workspace_remove_abandoned(void)
         int fd = openat(dirfd(listing), entry->d_name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
         if (fd < 0)
             continue;
-        if (lock_abandoned(fd) && pread(fd, found.directory, sizeof found.directory - 1, 0) >= 0)
-            workspace_remove(&found);
+        if (lock_abandoned(fd))
+            remove_abandoned(&found, fd, cli);
         close(fd);
     }
     closedir(listing);
@@ -152,6 +182,14 @@ static bool has_objects(const char *grid)
     if (listing)
         closedir(listing);
     return found;
+}
+
+static bool has_server(const char *grid)
+{
+    for (uint32_t node = 0; node < PLAN_NODES_MAX; node++)
+        if (segment_is_served(grid, node))
+            return true;
+    return false;
 }
 
 /** Creates the owner file and takes its locks. Until it is locked, another start may take it for abandoned and remove it; then this one tries again. */
@@ -188,23 +226,26 @@ static enum mcomp_status create_directory(struct workspace *workspace, struct er
         return err_sys(err, errno, "cannot create a directory in %s (set TMPDIR to use another)", parent);
     size_t bytes = strlen(path); /* below PATH_MAX, or mkdtemp() would have failed */
     memcpy(workspace->directory, path, bytes + 1);
-    if (pwrite(workspace->grid_lock_fd, path, bytes, 0) != (ssize_t)bytes)
+    size_t data_bytes = strlen(workspace->data_path);
+    if (pwrite(workspace->grid_lock_fd, workspace->data_path, data_bytes, DATA_PATH_OFFSET) != (ssize_t)data_bytes ||
+        pwrite(workspace->grid_lock_fd, path, bytes, 0) != (ssize_t)bytes)
         return err_sys(err, errno, "cannot write to " SHARED_MEMORY);
     return MCOMP_OK;
 }
 
-enum mcomp_status workspace_create(struct workspace *workspace, const char *grid, struct err *err)
+enum mcomp_status workspace_create(struct workspace *workspace, const char *grid, const char *data_path, struct err *err)
 {
     *workspace = (struct workspace){.command_lock_fd = -1, .grid_lock_fd = -1};
     snprintf(workspace->grid, sizeof workspace->grid, "%s", grid);
-    if (has_objects(grid)) /* for example of servers that were started by hand: they must not be removed with this workspace */
+    snprintf(workspace->data_path, sizeof workspace->data_path, "%s", data_path);
+    if (data_path[0] ? has_server(grid) : has_objects(grid)) /* the memory of servers that were started by hand must not be removed with this workspace */
         return refuse_running_grid(grid, err);
     enum mcomp_status code = create_owner_file(workspace, err);
     if (code != MCOMP_OK)
         return code;
     code = create_directory(workspace, err);
     if (code != MCOMP_OK) {
-        workspace_remove(workspace);
+        remove_files(workspace);
         close(workspace->command_lock_fd);
         close(workspace->grid_lock_fd);
     }
