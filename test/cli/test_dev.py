@@ -340,6 +340,18 @@ class Data(DevCase):
         self.assertNotIn("'mcompd --salvage-journal'", errors)
         self.follow_advice(errors, 0)
 
+    def test_a_grid_that_waits_for_a_decision_says_so(self):
+        self.start_with_data().stop()
+        self.delete("journal/*.1.*")
+        salvage = re.search(r"^  (.* --salvage-journal)$", self.refuse_start(), re.M).group(1)
+        subprocess.run(["bash", "-c", salvage], env=environment(), capture_output=True, check=True)
+        dev = Dev(self, "--free-ports", "--data", self.data)
+        wait_until(lambda: re.search(r"^  mcomp --config .* recover$", dev.read_errors(), re.M), what="the advice")
+        options = ("--config", self.data / "mcomp.cfg", "--timeout", PATIENCE)
+        self.assertEqual(run(*options, "recover", "--yes", "empty").returncode, 0)
+        self.assertIn("is ready", dev.process.stdout.readline())
+        self.assertEqual(run(*options, "add", 0, 0).stdout, "7\n")
+
 
 class Isolated(DevCase):
     """Tests in their own namespaces, which leave the machine's port 7100 and /dev/shm alone."""

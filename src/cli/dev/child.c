@@ -172,10 +172,11 @@ static _Noreturn void run_child(struct local_grid *grid, uint32_t index)
         if (i != index)
             close(grid->ports.fd[i]);
     if (index == CHILD_PROBE) {
-        if (probe_wait_until_ready(grid->config_path, &err) == MCOMP_OK)
+        enum mcomp_status code = probe_wait_until_ready(grid->config_path, !grid->has_requested_recovery, &err);
+        if (code == MCOMP_OK)
             _exit(CLI_DONE);
         fprintf(stderr, "%s\n", err.text);
-        _exit(CLI_FAILED);
+        _exit(code == MCOMP_DATA_LOSS && !grid->has_requested_recovery ? CHILD_EXIT_RECOVERY : CLI_FAILED);
     }
     struct plan_process process = plan_get_process(&grid->plan, index);
     if (process.program == PLAN_WEB)

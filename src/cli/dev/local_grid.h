@@ -19,6 +19,7 @@ struct local_grid {
     char config_path[PATH_MAX + 16];
     char server_path[PATH_MAX], snapd_path[PATH_MAX]; /* the executables */
     char web_token[WEB_TOKEN_TEXT_BYTES];
+    bool has_requested_recovery; /* the user has been told to run mcomp recover */
     uint64_t wanted_shm_mib; /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */
 };
 

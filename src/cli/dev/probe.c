@@ -3,11 +3,13 @@
 
 #include <inttypes.h>
 #include <poll.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "cli/snapshot/exchange.h"
 #include "mcomp.h"
 #include "mcomp_look.h"
+#include "mcomp_recover.h"
 
 #define READY_WAIT_NS UINT64_C(600000000000) /* allows time to replay large journals */
 #define CALL_TIMEOUT_MS 2000u
@@ -48,12 +50,23 @@ static enum mcomp_status check_snapd(const struct config *config, uint32_t node,
     return code;
 }
 
-static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, struct err *err)
+/** Returns true if the node has lost its data, and cannot recover by itself. It reports that only as a text. */
+static bool awaits_user(struct mcomp *grid, uint32_t node)
+{
+    struct mcomp_error ignored;
+    struct mcomp_recovery recovery;
+    return mcomp_node_recovery(grid, node, 0, &recovery, CALL_TIMEOUT_MS, &ignored) == MCOMP_OK && recovery.lost_ns &&
+           strstr(recovery.doing, "run 'mcomp recover'") && !strstr(recovery.doing, "will not come back"); /* that one waits for a node that is starting */
+}
+
+static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config *config, bool stop_for_recovery, struct err *err)
 {
     uint64_t deadline_ns = clock_mono_ns() + READY_WAIT_NS;
     for (uint32_t node = 0; node < config->nodes;) {
         if (check_server(grid, config, node, err) == MCOMP_OK && check_snapd(config, node, err) == MCOMP_OK)
             node++;
+        else if (stop_for_recovery && awaits_user(grid, node))
+            return err_set(err, MCOMP_DATA_LOSS, "node %" PRIu32 " waits for 'mcomp recover'", node);
         else if (clock_mono_ns() < deadline_ns)
             (void)poll(NULL, 0, RETRY_MS);
         else
@@ -62,7 +75,7 @@ static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config 
     return MCOMP_OK;
 }
 
-enum mcomp_status probe_wait_until_ready(const char *config_path, struct err *err)
+enum mcomp_status probe_wait_until_ready(const char *config_path, bool stop_for_recovery, struct err *err)
 {
     struct mcomp_error error = {0};
     struct config config;
@@ -71,7 +84,7 @@ enum mcomp_status probe_wait_until_ready(const char *config_path, struct err *er
     if (code != MCOMP_OK)
         return code;
     if (mcomp_open(&grid, config_path, &(struct mcomp_options){.client_name = "mcomp dev", .remote_only = 1}, &error) == MCOMP_OK) {
-        code = wait_for_nodes(grid, &config, err);
+        code = wait_for_nodes(grid, &config, stop_for_recovery, err);
         mcomp_close(grid);
     } else {
         code = err_set(err, error.status, "%s", error.text);

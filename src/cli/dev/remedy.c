@@ -30,6 +30,13 @@ void remedy_print_server_command(const struct local_grid *grid, uint32_t node, c
     fprintf(stderr, " --node %" PRIu32 " %s\n", node, option);
 }
 
+void remedy_print_recover_command(const struct local_grid *grid)
+{
+    fputs("  mcomp --config ", stderr);
+    print_word(grid->config_path);
+    fputs(" recover\n", stderr);
+}
+
 void remedy_print_start_command(const char *data_path)
 {
     fputs("  mcomp dev --data ", stderr);

@@ -8,6 +8,9 @@
 /** Prints the command that runs mcompd for a node with an option, such as "--reset". */
 void remedy_print_server_command(const struct local_grid *grid, uint32_t node, const char *option);
 
+/** Prints the command that shows the choices for a node that has lost its data. */
+void remedy_print_recover_command(const struct local_grid *grid);
+
 /** Prints the command that starts the grid of a data directory. */
 void remedy_print_start_command(const char *data_path);
 

@@ -90,6 +90,14 @@ static void start_process(struct supervisor *self, uint32_t index)
 static void handle_probe_exit(struct supervisor *self, int status)
 {
     struct err err;
+    if (WIFEXITED(status) && WEXITSTATUS(status) == CHILD_EXIT_RECOVERY) {
+        cli_message(self->grid->cli, "a node has lost its data, and the grid waits for your decision. Run this in another terminal:");
+        remedy_print_recover_command(self->grid);
+        self->grid->has_requested_recovery = true;
+        if (child_start(self->grid, CHILD_PROBE, &self->probe_pid, &err) != MCOMP_OK)
+            fail(self, &err);
+        return;
+    }
     if (status != 0) {
         child_describe_exit(self->grid, CHILD_PROBE, status, &err);
         fail(self, &err);
