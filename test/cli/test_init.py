@@ -170,13 +170,13 @@ class NextSteps(InitCase):
         return steps, client
 
     def test_snapshots_with_a_path_that_needs_quotes(self):
-        self.start_grid("snapshots", ["localhost"], "ana's $grid.cfg")
+        self.start_grid("snapshots", ["127.0.0.1"], "ana's $grid.cfg")
 
     def test_journal_1s(self):
         self.start_grid("journal-1s", MACHINES[:2])
 
     def test_journal_always_survives_a_power_cut(self):
-        steps, _ = self.start_grid("journal-always", ["localhost"])
+        steps, _ = self.start_grid("journal-always", ["127.0.0.1"])
         self.cut_power()
         self.assertEqual(self.follow_steps(steps)("add", "0x100", 0).stdout, "7\n")
 
