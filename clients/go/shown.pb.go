@@ -125,7 +125,7 @@ type ConnectedUser = pbConnectedUser
 //	FormatVersion  uint32 // 1
 //	Grid           string // name of the grid: 1 to 64 of A-Z a-z 0-9 . _ -, the first no dot
 //	SegmentSize    uint64 // k: bytes of each node, a multiple of page_bytes; node i has the addresses [i·k, (i+1)·k)
-//	Nodes          uint32 // N, 1 to 256; k·N is below 2^63
+//	Nodes          uint32 // N, including added nodes, 1 to 256; k·N is below 2^63
 //	PageBytes      uint32 // 4096
 //	ChunkBytes     uint32 // 262144: a chunk covers at most this many bytes of addresses
 //	Round          uint32 // number of the round: counter << 8 | number of the leader's node
@@ -140,5 +140,6 @@ type ConnectedUser = pbConnectedUser
 //	WrittenBy      string // name and version of the software, at most 255 printable ASCII characters
 //	LostBefore     []uint32 // for each node that lost its memory, the first round behind that: snapshots of lower rounds show bytes that were
 //	TakenFor       string // the user who asked for it; empty: the schedule, an administrator, or a grid without a section security
+//	InitialNodes   uint32 // F, if the grid has added nodes; 0 means the same as `nodes`. The region directory ends at address F·k
 //	Padding        []byte // zeros, so that the record fills its room
 type SnapshotHeader = snapHeader

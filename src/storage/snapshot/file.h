@@ -61,6 +61,12 @@ void snapshot_reader_close(struct snapshot_reader *reader);
 const Mcomp__Snapshot__V1__Header *snapshot_reader_header(const struct snapshot_reader *reader);
 uint64_t snapshot_reader_grid_bytes(const struct snapshot_reader *reader);
 
+/** Returns the number of nodes without the added ones. The region directory is at the end of the last of these. */
+static inline uint32_t snapshot_initial_nodes(const Mcomp__Snapshot__V1__Header *header)
+{
+    return header->initial_nodes ? header->initial_nodes : header->nodes;
+}
+
 /** The same, if the file's array fits into a grid of grid_bytes bytes. Errors: also OUT_OF_RANGE it does not (both sizes). */
 MUST_CHECK enum mcomp_status snapshot_reader_open_fitting(struct snapshot_reader **reader, const char *path, uint64_t grid_bytes, struct err *err);
 

@@ -109,6 +109,8 @@ static const char *header_fault(const Header *header)
         return "the grid's name";
     if (!format_shape_ok(header->segment_size, header->nodes))
         return "segment_size or nodes";
+    if (header->initial_nodes > header->nodes)
+        return "initial_nodes";
     if (header->page_bytes != SNAPSHOT_PAGE_BYTES)
         return "page_bytes";
     if (header->chunk_bytes != SNAPSHOT_CHUNK_BYTES)
