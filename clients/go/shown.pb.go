@@ -2,6 +2,16 @@
 
 package mcomp
 
+// A MigrationMode .
+type MigrationMode = pbMigrationMode
+
+const (
+	MigrationModeUnspecified MigrationMode = 0 // the server is too old
+	MigrationModeOff         MigrationMode = 1
+	MigrationModeCompatible  MigrationMode = 2
+	MigrationModeFull        MigrationMode = 3
+)
+
 // A JournalState says what a node's journal on disk is good for.
 type JournalState = pbJournalState
 
@@ -112,7 +122,22 @@ type OperationCount = pbOperationCount
 //	JournalWarning             string // a risk of the file system that holds the journal, with the remedy; for people
 //	SnapshotAddresses          []string // only on request: host:port of each node's snapshot process, in node order; empty if it has none
 //	SecondSnapshotAddresses    []string // only on request: host:port of the snapshot process next to each node's second process, or empty
+//	Migration                  *MigrationStatus // absent: the server is too old to migrate structures
 type StatusResult = pbStatusResult
+
+// A MigrationStatus . Its fields:
+//
+//	Mode        MigrationMode
+//	Region      string // name of the region that is being migrated; empty = none. The next four fields describe that migration
+//	TargetNode  uint32
+//	CopiedBytes uint64 // of total_bytes; pages that are copied again do not count
+//	TotalBytes  uint64
+//	IsSplit     bool
+//	Completed   uint64 // cutovers
+//	Failed      uint64 // migrations that ended before their cutover
+//	SealedNsMax uint64 // the longest time for which a seal blocked the writers of a part
+//	Problem     string // why the last part that needed space got none, with the remedy; empty again once one has grown
+type MigrationStatus = pbMigrationStatus
 
 // A ConnectedUser is a user of a secured grid, and where it connects from. Its fields:
 //

@@ -62,6 +62,13 @@ enum config_on_loss {
     CONFIG_ON_LOSS_JOURNAL   /* it gets all that its journal has */
 };
 
+/** What the servers may do with dictionaries, queues and logs. */
+enum config_migration {
+    CONFIG_MIGRATION_OFF,        /* nothing */
+    CONFIG_MIGRATION_COMPATIBLE, /* move those that run out of space, in ways that all clients follow */
+    CONFIG_MIGRATION_FULL        /* also split dictionaries, and use added nodes */
+};
+
 /** When changes are on the disk. */
 enum config_journal {
     CONFIG_JOURNAL_OFF,    /* never */
@@ -83,6 +90,7 @@ struct config {
     struct config_node *node; /* owned, nodes elements */
     char state[CONFIG_PATH_BYTES];      /* folder for what a node must remember across a reboot; absolute; need not exist. Default: config_parse() */
     enum config_on_loss on_loss; /* default ask */
+    enum config_migration migration; /* default compatible */
     uint32_t copies;             /* of each byte, 1 … 2; default 1 */
     struct {
         enum config_journal mode;          /* default off */
@@ -145,7 +153,7 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
 }
 
 #define CONFIG_PRESERVE_PAGES_MIN 64u /* some writers at once, each with a page or two */
-#define CONFIG_MINOR 3u /* version 0.N that was the last to get new settings */
+#define CONFIG_MINOR 4u /* version 0.N that was the last to get new settings */
 #define CONFIG_FILE_BYTES_MAX (1u << 20) /* 256 nodes need 30 KiB; what is larger is something else */
 
 /** An environment variable for tests: with "1", copies = 2 needs no three nodes. */

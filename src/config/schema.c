@@ -23,6 +23,7 @@ static const char *const records[] = {[CONFIG_RECORDS_MCOMP] = "mcomp", [CONFIG_
 static const char *const losses[] = {[CONFIG_ON_LOSS_ASK] = "ask", [CONFIG_ON_LOSS_SNAPSHOT] = "snapshot", [CONFIG_ON_LOSS_EMPTY] = "empty",
                                      [CONFIG_ON_LOSS_JOURNAL] = "journal", NULL};
 static const char *const journals[] = {[CONFIG_JOURNAL_OFF] = "off", [CONFIG_JOURNAL_ALWAYS] = "always", [CONFIG_JOURNAL_1S] = "1s", NULL};
+static const char *const migrations[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full", NULL};
 _Static_assert(sizeof(enum config_compression) == sizeof(uint32_t) && sizeof(enum config_on_loss) == sizeof(uint32_t),
                "a KIND_CHOICE is read and written as uint32_t");
 
@@ -44,6 +45,8 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .initial_path = "journal", .example = "\"/var/lib/mcomp/journal\""},
     {.section = SECTION_ROOT, .name = "journal_size", .kind = KIND_BYTES, .since = 3, .of_journal = true, .offset = FIELD(journal.bytes),
      .least = MIB, .most = INT64_MAX, .initial = INITIAL_BY_SUMS, .example = "\"8GiB\""},
+    {.section = SECTION_ROOT, .name = "migration", .kind = KIND_CHOICE, .since = 4, .offset = FIELD(migration), .choices = migrations,
+     .initial = CONFIG_MIGRATION_COMPATIBLE, .example = "\"full\""},
 
     {.section = SECTION_NODE, .name = "address", .kind = KIND_ENDPOINT, .required = true, .client = true, .offset = NODE_FIELD(address),
      .example = "\"192.0.2.1:7100\""},

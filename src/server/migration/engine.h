@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Migrates one part of a structure from this node to another region: copy, seal and cutover. docs/internals/migration.md has the rules.
+ *
+ *  The engine reads the source from the segment, and makes every change as an ordinary client. Call it only on the migration thread. All functions block. */
+#ifndef SERVER_MIGRATION_ENGINE_H
+#define SERVER_MIGRATION_ENGINE_H
+
+#include "client/regions/directory_access.h"
+#include "core/structures/dict.h"
+#include "server/request/node.h"
+
+struct migration_shared;
+
+/** What the migration thread works with. */
+struct migration_context {
+    const struct node *node;
+    struct migration_shared *shared;   /* state that other threads see (shared.h) */
+    struct region_call call;           /* a client of the grid; call.error has the reason for the last failure */
+    struct region_directory directory; /* as of the last migration_load_directory() */
+    uint64_t *zero_writes;             /* for each stripe of the segment, its write count when it was last found to be zero */
+    uint64_t peers_checked_ns;         /* when all servers were last found to support migration, or 0 */
+};
+
+/** A part of a structure on this node. */
+struct migration_part {
+    struct region_entry entry;
+    uint64_t offset; /* start of the region in the segment */
+    struct dict dict;
+};
+
+/** The writes of a cutover. The engine fills them in for a move, in which the part keeps its entry and the old region is dropped afterwards. */
+struct migration_cutover {
+    const struct region_directory *directory; /* the cutover commits only if this is still current */
+    uint8_t source_header[DICT_HEADER_BYTES]; /* a tombstone */
+    uint8_t target_header[DICT_HEADER_BYTES];
+    uint8_t live_header[DICT_HEADER_BYTES];   /* the source's header without its seal; not written */
+    struct region_entry source, target;       /* the two entries before the cutover; not written */
+    uint32_t entry_count;                     /* 2 */
+    struct region_entry entry[REGION_DICT_PARTS_MAX + 1]; /* [0]: the part, at its new address; [1]: "migration/I", at the old one */
+};
+
+/** Where a part goes. */
+struct migration_plan {
+    uint64_t address, bytes; /* from migration_find_target(); `bytes` is at least the part's length */
+    bool is_split;           /* the source stays in use. Needs `amend` */
+    /** Changes the cutover, for example to add hash ranges. Called before each attempt. An error ends the migration. May be NULL. */
+    enum mcomp_status (*amend)(struct migration_cutover *cutover, void *arg, struct err *err);
+    void *arg;
+};
+
+/** Rereads context->directory. */
+MUST_CHECK enum mcomp_status migration_load_directory(struct migration_context *context);
+
+/** Reads the header of the part in a region. Errors: NOT_FOUND if the region is not a structure on this node. */
+MUST_CHECK enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry, struct migration_part *part);
+
+/** Finds the lowest gap of `bytes` on a node in context->directory that the part may move to, and sets plan->address and plan->bytes. Every user has the
+ *  same rights to it as to the part, and the node has no data outside regions. Errors: RESOURCE_EXHAUSTED if there is none. */
+MUST_CHECK enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part, uint32_t node, uint64_t bytes,
+                                                   struct migration_plan *plan);
+
+/** Lengthens the part in place, by as much as possible up to a length of `max_bytes`. Errors: RESOURCE_EXHAUSTED if it cannot get `min_bytes`; ABORTED if
+ *  the directory has changed. */
+MUST_CHECK enum mcomp_status migration_extend(struct migration_context *context, const struct migration_part *part, uint64_t min_bytes, uint64_t max_bytes);
+
+/** Runs a migration to its end. Afterwards no request on this node still uses the source's earlier header, and context->directory is out of date.
+ *  Errors: ABORTED if the part or the directory changed in a way that needs a new plan; FAILED_PRECONDITION if a server is too old; those of the client. */
+MUST_CHECK enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part, const struct migration_plan *plan);
+
+#endif
