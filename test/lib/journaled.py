@@ -20,6 +20,30 @@ PROGRAMS["weak_disk"] = "test/integration/libweak_disk.so"
 PAGE = 4096
 
 
+def lose_unsynced(undo_path: str, journal: str, rng: random.Random) -> None:
+    """Reverts a random half of the journal's pages that a dead server wrote since its last sync, since a disk may write them in any order."""
+    if not os.path.exists(undo_path):
+        return
+    with open(undo_path, "rb") as file:
+        undo_log = file.read()
+    os.unlink(undo_path)
+    records, at = [], 0
+    while len(undo_log) - at >= 16:
+        offset, length = struct.unpack_from("<QQ", undo_log, at)
+        if len(undo_log) - at - 16 < length:
+            break  # the server was killed before this write
+        records.append((offset, undo_log[at + 16:at + 16 + length]))
+        at += 16 + length
+    if not records or not os.path.exists(journal):
+        return
+    with open(journal, "r+b") as file:
+        for offset, before in reversed(records):
+            for part in range(0, len(before), PAGE):
+                if rng.random() < .5:
+                    file.seek(offset + part)
+                    file.write(before[part:part + PAGE])
+
+
 class Journaled(Grid):
     """A Grid with journals.
 
@@ -80,7 +104,7 @@ class Journaled(Grid):
             server.wait()
         for node in nodes:
             self.forget_memory(node)
-            self.lose_unsynced(node)
+            lose_unsynced(f"{self.disk}/{self.servers[node].pid}", self.journal(node), self.rng)
 
     def restart_with_power_cuts(self, *nodes: int) -> int:
         """Starts nodes that have lost their memory, with random further power cuts during startup. Returns the number of those cuts."""
@@ -93,27 +117,3 @@ class Journaled(Grid):
             cuts += 1
         self.start(*nodes)
         return cuts
-
-    def lose_unsynced(self, node: int) -> None:
-        """Reverts a random half of the pages written since the last sync, since a disk may write them in any order."""
-        path = f"{self.disk}/{self.servers[node].pid}"
-        if not os.path.exists(path):
-            return
-        with open(path, "rb") as file:
-            undo_log = file.read()
-        os.unlink(path)
-        records, at = [], 0
-        while len(undo_log) - at >= 16:
-            offset, length = struct.unpack_from("<QQ", undo_log, at)
-            if len(undo_log) - at - 16 < length:
-                break  # the server was killed before this write
-            records.append((offset, undo_log[at + 16:at + 16 + length]))
-            at += 16 + length
-        if not records or not os.path.exists(self.journal(node)):
-            return
-        with open(self.journal(node), "r+b") as file:
-            for offset, before in reversed(records):
-                for part in range(0, len(before), PAGE):
-                    if self.rng.random() < .5:
-                        file.seek(offset + part)
-                        file.write(before[part:part + PAGE])

@@ -2,8 +2,13 @@
 /* An LD_PRELOAD library that lets tests simulate the loss of a server's unsynced journal writes.
  *
  * Before each write, the old bytes are appended to the undo log $MCOMP_TEST_DISK/PID, as a 64-bit offset, a 64-bit length and the data. A sync empties the undo
- * log. Syncs fail while $MCOMP_TEST_DISK/broken exists, and block while $MCOMP_TEST_DISK/stuck exists. $MCOMP_TEST_DISK_MS is added to the duration of each
- * sync. */
+ * log. $MCOMP_TEST_DISK_MS is added to the duration of each sync. Files in $MCOMP_TEST_DISK switch on faults while they exist:
+ *
+ *   broken   syncs fail with EIO
+ *   full     writes fail with ENOSPC, as on a copy-on-write file system
+ *   stuck    syncs block
+ *   slow     syncs take SLOW_MS longer
+ *   shared   these faults also hit the syncs of all other files, such as the council's log and the state file */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -17,10 +22,11 @@
 
 #define EXPORTED __attribute__((visibility("default")))
 #define SUFFIX ".mcjournal"
+#define SLOW_MS 150
 
 static int undo_log = -1;
 static int delay_ms;
-static char broken[4096], stuck[4096];
+static int controls = -1; /* the directory $MCOMP_TEST_DISK */
 
 __attribute__((constructor)) static void open_undo_log(void)
 {
@@ -30,10 +36,14 @@ __attribute__((constructor)) static void open_undo_log(void)
         return;
     const char *delay = getenv("MCOMP_TEST_DISK_MS");
     delay_ms = delay ? (int)strtol(delay, NULL, 10) : 0;
-    snprintf(broken, sizeof broken, "%s/broken", directory);
-    snprintf(stuck, sizeof stuck, "%s/stuck", directory);
+    controls = open(directory, O_PATH | O_CLOEXEC);
     snprintf(path, sizeof path, "%s/%d", directory, (int)getpid());
     undo_log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+}
+
+static int has_fault(const char *name)
+{
+    return controls >= 0 && faccessat(controls, name, F_OK, 0) == 0;
 }
 
 static int is_journal(int fd)
@@ -69,24 +79,41 @@ EXPORTED ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t off
     uint64_t length = 0;
     for (int i = 0; i < count; i++)
         length += parts[i].iov_len;
-    if (is_journal(fd))
+    int journal = is_journal(fd);
+    if (journal && has_fault("full")) {
+        errno = ENOSPC;
+        return -1;
+    }
+    if (journal)
         save_old_bytes(fd, (uint64_t)offset, length);
     return syscall(SYS_pwritev, fd, parts, count, offset, 0);
 }
 
-EXPORTED int fdatasync(int fd)
+static int sync_file(long call, int fd)
 {
-    int journal = is_journal(fd);
-    if (journal && access(broken, F_OK) == 0) {
-        errno = EIO;
+    int journal = is_journal(fd), affected = journal || has_fault("shared");
+    if (affected && (has_fault("broken") || (!journal && has_fault("full")))) {
+        errno = has_fault("broken") ? EIO : ENOSPC;
         return -1;
     }
-    while (journal && access(stuck, F_OK) == 0)
+    while (affected && has_fault("stuck"))
         (void)poll(NULL, 0, 10);
+    if (affected && has_fault("slow"))
+        (void)poll(NULL, 0, SLOW_MS);
     if (journal && delay_ms > 0)
         (void)poll(NULL, 0, delay_ms);
-    int rc = (int)syscall(SYS_fdatasync, fd);
+    int rc = (int)syscall(call, fd);
     if (journal && rc == 0 && ftruncate(undo_log, 0) != 0)
         abort();
     return rc;
+}
+
+EXPORTED int fdatasync(int fd)
+{
+    return sync_file(SYS_fdatasync, fd);
+}
+
+EXPORTED int fsync(int fd)
+{
+    return sync_file(SYS_fsync, fd);
 }

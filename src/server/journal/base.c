@@ -5,11 +5,19 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "base/lock_guard.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/segment.h"
 
 #define LEAD_BYTES (UINT64_C(64) << 20) /* how far the clients' records may run ahead of this thread's, in bytes */
+#define MILESTONES 256u /* number of points per job at which its progress is noted */
+
+/** A job's records for all stripes below `stripe` are before `position`. */
+struct milestone {
+    uint32_t stripe;
+    uint64_t position;
+};
 
 struct journal_base {
     struct segment *segment; /* borrowed */
@@ -24,6 +32,9 @@ struct journal_base {
     enum journal_job job;
     bool done;
     uint64_t end;
+    uint32_t first_stripe;
+    struct milestone milestones[MILESTONES];
+    uint32_t milestone_count;
 };
 
 /** Throttles clients to the rate of this thread, plus LEAD_BYTES. This bounds how much the journal grows before the base is complete. */
@@ -36,15 +47,25 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
     *held = hold;
 }
 
-static void run_job(struct journal_base *base, enum journal_job job)
+static void add_milestone(struct journal_base *base, uint32_t stripe)
+{
+    LOCK_GUARD(&base->lock);
+    MC_ASSERT(base->milestone_count < MILESTONES);
+    base->milestones[base->milestone_count++] = (struct milestone){stripe, segment_changes_end(base->segment)};
+}
+
+static void run_job(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
 {
     struct segment *segment = base->segment;
     uint64_t begin = segment_changes_end(segment), own = 0, stripe_bytes = segment_size(segment) / base->stripes;
     bool held = false;
-    for (uint32_t stripe = 0; stripe < base->stripes; stripe++) {
+    uint32_t step = base->stripes / MILESTONES + 1;
+    for (uint32_t stripe = first_stripe; stripe < base->stripes; stripe++) {
         if (job == JOURNAL_JOB_BASE && atomic_load(&base->stopping))
             break;
         atomic_store_explicit(&base->visited, stripe, memory_order_relaxed);
+        if (stripe % step == 0)
+            add_milestone(base, stripe);
         if (!(job == JOURNAL_JOB_GAP ? segment_journal_record_missing(segment, stripe) : segment_journal_record_base_stripe(segment, stripe)))
             continue;
         own += stripe_bytes;
@@ -65,8 +86,9 @@ static void *base_main(void *arg)
     for (;;) {
         if (base->job != JOURNAL_JOB_NONE && !base->done) {
             enum journal_job job = base->job;
+            uint32_t first_stripe = base->first_stripe;
             pthread_mutex_unlock(&base->lock);
-            run_job(base, job);
+            run_job(base, job, first_stripe);
             pthread_mutex_lock(&base->lock);
             base->done = job == JOURNAL_JOB_GAP || !atomic_load(&base->stopping);
             base->end = segment_changes_end(base->segment);
@@ -86,14 +108,25 @@ static void *base_main(void *arg)
     return NULL;
 }
 
-void journal_base_begin(struct journal_base *base, enum journal_job job)
+void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
 {
     pthread_mutex_lock(&base->lock);
     base->job = job;
     base->done = false;
-    atomic_store(&base->visited, 0);
+    base->first_stripe = first_stripe;
+    base->milestone_count = 0;
+    atomic_store(&base->visited, first_stripe);
     pthread_cond_signal(&base->changed);
     pthread_mutex_unlock(&base->lock);
+}
+
+uint32_t journal_base_progress(struct journal_base *base, uint64_t position)
+{
+    LOCK_GUARD(&base->lock);
+    uint32_t count = base->milestone_count;
+    while (count > 0 && base->milestones[count - 1].position > position)
+        count--;
+    return count > 0 ? base->milestones[count - 1].stripe : base->first_stripe;
 }
 
 bool journal_base_is_recorded(struct journal_base *base, uint64_t *end)

@@ -24,8 +24,11 @@ MUST_CHECK enum mcomp_status journal_base_start(struct journal_base **base, stru
 /** Stops and frees the thread. Abandons an unfinished base, but completes a gap while changes are still recorded. Accepts NULL. */
 void journal_base_stop(struct journal_base *base);
 
-/** Starts a job. Recording must be on, and the previous job must be complete. */
-void journal_base_begin(struct journal_base *base, enum journal_job job);
+/** Starts a job. Recording must be on, and the previous job must be complete. `first_stripe` is nonzero to resume an interrupted base. */
+void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe);
+
+/** Returns a stripe number such that the job's records for all lower stripes are before `position`. Any thread. */
+uint32_t journal_base_progress(struct journal_base *base, uint64_t position);
 
 /** Returns true if the job is complete, and then sets *end to the position after its last record. */
 bool journal_base_is_recorded(struct journal_base *base, uint64_t *end);

@@ -16,9 +16,11 @@
 #include "base/priority.h"
 #include "server/journal/base.h"
 #include "server/request/feed.h"
+#include "storage/journal/checkpoint.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
+#include "storage/segment/layout.h"
 #include "storage/segment/segment.h"
 
 #define IDLE_NS UINT64_C(1000000000)   /* longest sleep while idle */
@@ -267,6 +269,8 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
         (void)attach_marks(writer, *end + bytes);
         code = journal_append(writer->options.journal, flags, records, bytes, err);
         *end += bytes;
+        if (code == MCOMP_OK && writer->job == JOURNAL_JOB_BASE)
+            journal_checkpoint_advance(writer->options.journal, journal_base_progress(writer->base, *end));
     }
     if (code == MCOMP_OK && flags && journal_base_is_recorded(writer->base, &gap_end) && *end >= gap_end) {
         code = journal_append(writer->options.journal, flags | JOURNAL_GAP_END, NULL, 0, err);
@@ -460,7 +464,10 @@ static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t 
 
 bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes)
 {
-    return journal_free_bytes(journal) >= space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
+    struct journal_location begin;
+    uint32_t next_stripe;
+    (void)journal_checkpoint_get(journal, &begin, &next_stripe);
+    return journal_free_bytes(journal) + (uint64_t)next_stripe * STRIPE_BYTES >= space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
 }
 
 /** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the file, so a large journal needs
@@ -471,7 +478,8 @@ static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segm
     return part > least ? part : least;
 }
 
-/** Finishes the base (checkpoint) in progress, or starts a new one before space runs out. Older blocks are freed only when a base is complete. */
+/** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out. Older blocks are freed only
+ *  when a base is complete. */
 static void manage_bases(struct journal_writer *writer)
 {
     struct journal *journal = writer->options.journal;
@@ -481,11 +489,19 @@ static void manage_bases(struct journal_writer *writer)
     if (writer->job == JOURNAL_JOB_BASE)
         finish_base(writer);
     check_damage(writer);
-    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping) || (has_usable_base(writer) && has_room))
+    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping))
         return;
-    writer->begin = *journal_next_location(journal);
+    uint32_t first_stripe;
+    if (!journal_checkpoint_get(journal, &writer->begin, &first_stripe)) {
+        if (has_usable_base(writer) && has_room)
+            return;
+        writer->begin = *journal_next_location(journal);
+        journal_checkpoint_begin(journal);
+    } else {
+        log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32, first_stripe);
+    }
     writer->job = JOURNAL_JOB_BASE;
-    journal_base_begin(writer->base, JOURNAL_JOB_BASE);
+    journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe);
 }
 
 /* ---- the thread ---- */
@@ -636,7 +652,7 @@ enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait,
     if (code != MCOMP_OK)
         return code;
     if (writer->job != JOURNAL_JOB_NONE)
-        journal_base_begin(writer->base, writer->job);
+        journal_base_begin(writer->base, writer->job, 0);
     int rc = pthread_create(&writer->thread, NULL, writer_main, writer);
     if (rc != 0)
         return err_thread(err, rc, "start the thread for the journal");

@@ -30,8 +30,8 @@ struct journal_writer_options {
     uint64_t feed_capacity;  /* capacity of the feed, from feed_capacity() */
 };
 
-/** Returns true if the journal has space for a new base and for concurrent client writes. It may not if servers were repeatedly killed during a base; then
- *  it must be re-created. */
+/** Returns true if the journal has space for a new base, or the rest of an interrupted one, and for concurrent client writes. It may not if servers were
+ *  killed again and again under load; then it must be re-created. */
 bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes);
 
 /** Creates the writer and turns on the recording of changes. Errors: RESOURCE_EXHAUSTED. */

@@ -20,6 +20,13 @@ struct journal_stored_checkpoint {
     uint32_t follows_damage;
 };
 
+/** A struct journal_location, without implicit padding. */
+struct journal_stored_location {
+    uint64_t offset, position;
+    uint32_t previous_checksum;
+    uint32_t padding;
+};
+
 /** Timestamps of a checkpoint, stored separately because version 0.3.0 did not have them. */
 struct journal_stored_times {
     uint64_t served_ns, first_mark_ns;
@@ -54,7 +61,8 @@ struct journal_header {
     uint64_t file_bytes;        /* size of the file; a shorter file was truncated */
     uint64_t synced_position;   /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
     uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */
-    uint8_t unused[392];
+    uint8_t unused[368];
+    struct journal_stored_location unfinished; /* first block of the checkpoint in progress, or all zero */
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* all zero in files from development versions */
     struct journal_stored_times checkpoint_times[JOURNAL_CHECKPOINTS];
@@ -71,7 +79,7 @@ struct journal_block_header {
     uint32_t length;            /* length of the block, a multiple of JOURNAL_PAGE */
     uint32_t bytes;             /* length of the records */
     uint32_t flags;             /* enum journal_flags; readers refuse a journal with unknown flags */
-    uint32_t reserved;
+    uint32_t checkpoint_stripe; /* earlier blocks have all stripes below this one for the checkpoint in progress */
     uint64_t id;                /* id of the journal; clients do not know it, so their data cannot imitate a block */
     uint64_t position;
     uint64_t durable_position;  /* position up to which the journal was durable when this block was written; never inside an unfinished gap */

@@ -13,6 +13,8 @@ struct journal_cursor {
     struct journal_location next; /* location of the next block */
     uint64_t last; /* offset of the previous block, or 0 */
     bool in_gap;   /* the cursor is between JOURNAL_GAP_BEGIN and JOURNAL_GAP_END */
+    struct journal_location checkpoint; /* first block of the checkpoint that was started last, if known (checkpoint.h) */
+    uint32_t checkpoint_stripe;         /* first stripe that this checkpoint lacks */
 };
 
 struct journal {
@@ -72,6 +74,15 @@ MUST_CHECK enum mcomp_status journal_append_copy(struct journal *journal, const 
  *  Errors: UNIMPLEMENTED; those of read(2). */
 MUST_CHECK enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
                                           struct err *err);
+
+/** Returns the start of the unfinished checkpoint for a new header with `info`. */
+struct journal_stored_location journal_checkpoint_encode(const struct journal *journal, const struct journal_info *info);
+
+/** Returns true if the header must be written before the next block, because it does not name the right unfinished checkpoint. */
+bool journal_checkpoint_needs_header(const struct journal *journal);
+
+/** Restores the unfinished checkpoint from the header and the last block. */
+void journal_checkpoint_resume(struct journal *journal, const struct journal_block_header *last);
 
 /** Discards the read buffer, so that the next read sees the current file. */
 static inline void journal_drop_buffer(struct journal *journal)

@@ -175,6 +175,7 @@ static enum mcomp_status write_header(struct journal *journal, const struct jour
     struct journal_header header;
     encode_header(&header, info, sequence);
     header.clocks = journal->clocks;
+    header.unfinished = journal_checkpoint_encode(journal, info);
     header.file_bytes = journal->bytes;
     header.synced_position = advances ? journal->durable_position : old->synced_position;
     header.synced_ns = advances && journal->last_ns ? journal->last_ns : old->synced_ns;
@@ -395,6 +396,7 @@ static bool link_block(struct journal *journal, struct journal_block_header *blo
     block->id = journal->info.id;
     block->position = journal->cursor.next.position;
     block->durable_position = journal->durable_position;
+    block->checkpoint_stripe = journal->cursor.checkpoint_stripe;
     block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
     block->checksum = crc32c(crc32c(block->checksum, records, block->bytes), zeros, rest);
     struct iovec parts[3] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {(void *)(uintptr_t)zeros, rest}};
@@ -473,8 +475,8 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
     }
     (void)journal_now(journal);
-    /* Write the header first, since the block's timestamp depends on its timeline. */
-    if (journal->clocks_changed && journal_write_info(journal, &journal->info, err) != MCOMP_OK) {
+    /* Write the header first, since the block's timestamp depends on its timeline, and its stripe number on the checkpoint that it names. */
+    if ((journal->clocks_changed || journal_checkpoint_needs_header(journal)) && journal_write_info(journal, &journal->info, err) != MCOMP_OK) {
         discard_unsynced(journal);
         return err->code;
     }

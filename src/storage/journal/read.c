@@ -262,5 +262,6 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
     journal->durable_position = block->durable_position;
     journal->now_ns = block->time_ns;
     journal->newest_mark_ns = block->newest_mark_ns;
+    journal_checkpoint_resume(journal, block);
     return MCOMP_OK;
 }

@@ -2,6 +2,7 @@
 mcomp_unit_test(journal_file test_file.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_past test_seek.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_timeline test_timeline.c LINK mcomp_journal)
+mcomp_unit_test(journal_checkpoint test_checkpoint.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_cuts test_cuts.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_damage test_damage.c journal_fixture.c LINK mcomp_journal)
 mcomp_unit_test(journal_faults test_faults.c journal_fixture.c LINK mcomp_journal)
