@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/limits.h"
 #include "base/suggest.h"
 #include "base/text.h"
 
@@ -42,6 +43,9 @@ static enum mcomp_status decode_entries(struct region_directory *directory, cons
         enum mcomp_status status = region_entry_decode(bytes + (used - 1 - slot) * REGION_ENTRY_BYTES, region_directory_start(directory), entry, err);
         if (status != MCOMP_OK)
             return status;
+        if (entry->is_extended && (entry->info.address < directory->grid_bytes ||
+                                   (entry->info.address + entry->info.bytes - 1) / directory->segment_bytes >= GRID_NODES_MAX))
+            return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", slot);
         directory->count += entry->state != REGION_FREE;
     }
     qsort(directory->entries, directory->count, sizeof *directory->entries, compare_by_address);
@@ -122,7 +126,7 @@ enum mcomp_status region_lookup(const struct region_directory *directory, const 
                    named ? "'mcomp region list' shows those there are" : "the grid has none");
 }
 
-uint32_t region_find_free_slot(const struct region_directory *directory)
+uint32_t region_find_migration_slot(const struct region_directory *directory)
 {
     uint32_t slots = directory->header.slots;
     for (uint32_t slot = 0; slot < slots; slot++) {
@@ -133,4 +137,76 @@ uint32_t region_find_free_slot(const struct region_directory *directory)
             return slot;
     }
     return slots;
+}
+
+uint32_t region_find_free_slot(const struct region_directory *directory)
+{
+    uint32_t slots = directory->header.slots, slot = region_find_migration_slot(directory);
+    return slots >= REGION_SLOTS_MAX && slot >= slots - REGION_SLOTS_RESERVED ? slots : slot;
+}
+
+const struct region_entry *region_find_placeholder(const struct region_directory *directory)
+{
+    const struct region_entry *entry = region_find(directory, REGION_PLACEHOLDER_NAME);
+    return entry && region_is_placeholder(entry) ? entry : NULL;
+}
+
+bool region_set_address(const struct region_directory *directory, struct region_entry *entry, uint64_t address)
+{
+    bool is_extended = address >= directory->grid_bytes;
+    const struct region_entry *placeholder = is_extended ? region_find_placeholder(directory) : NULL;
+    if (is_extended && !placeholder)
+        return false;
+    if (entry->is_extended && !is_extended) /* Legacy clients can use the region again, unless it has a hash range. */
+        entry->is_protected = hash_range_is_set(entry->range);
+    entry->info.address = address;
+    entry->is_extended = is_extended;
+    entry->is_protected |= is_extended;
+    entry->placeholder = placeholder ? placeholder->info.address : 0;
+    return true;
+}
+
+/* ---- the parts of a dictionary ---- */
+
+static uint64_t part_order(const struct region_entry *entry)
+{
+    return hash_range_is_set(entry->range) ? entry->range.first : region_parse_part_name(entry->info.name, NULL);
+}
+
+static int compare_parts(const void *a, const void *b)
+{
+    uint64_t left = part_order(*(const struct region_entry *const *)a), right = part_order(*(const struct region_entry *const *)b);
+    return left < right ? -1 : left > right;
+}
+
+static bool ranges_cover_all_keys(const struct region_parts *parts)
+{
+    uint64_t next = 0;
+    for (uint32_t i = 0; i < parts->count; i++) {
+        if (parts->entry[i]->range.first != next)
+            return false;
+        next = parts->entry[i]->range.last + UINT64_C(1);
+    }
+    return next == UINT64_C(1) << 32;
+}
+
+enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name, struct region_parts *parts, struct err *err)
+{
+    char base_of_entry[MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = region_lookup(directory, base_name, &parts->entry[0], err);
+    if (status != MCOMP_OK)
+        return status;
+    parts->count = 1;
+    parts->is_ranged = hash_range_is_set(parts->entry[0]->range);
+    for (size_t i = 0; i < directory->count && parts->count < REGION_DICT_PARTS_MAX; i++) {
+        const struct region_entry *entry = &directory->entries[i];
+        if (entry->state == REGION_IN_USE && hash_range_is_set(entry->range) == parts->is_ranged && region_part_number(&entry->info, base_of_entry) &&
+            strcmp(base_of_entry, base_name) == 0)
+            parts->entry[parts->count++] = entry;
+    }
+    qsort(parts->entry, parts->count, sizeof(const struct region_entry *), compare_parts);
+    if (parts->is_ranged && !ranges_cover_all_keys(parts))
+        return err_set(err, MCOMP_DATA_LOSS, "the parts of %s in the region directory do not cover each key once: restore the dictionary from a snapshot, "
+                       "or drop it", base_name);
+    return MCOMP_OK;
 }

@@ -16,7 +16,8 @@ struct region_source {
 };
 
 struct region_directory {
-    uint64_t grid_bytes, segment_bytes;
+    uint64_t grid_bytes, segment_bytes; /* grid_bytes covers the initial nodes, and the directory is at its end */
+    uint32_t added_nodes;               /* number of added nodes on which regions may be placed; 0 until the caller sets it */
     struct region_header header;
     struct region_entry *entries; /* owned; all entries except free ones, sorted by address */
     size_t count;
@@ -36,7 +37,27 @@ const struct region_entry *region_find(const struct region_directory *directory,
 /** Like region_find(), but fails with NOT_FOUND and a message that suggests the closest name. */
 MUST_CHECK enum mcomp_status region_lookup(const struct region_directory *directory, const char *name, const struct region_entry **entry, struct err *err);
 
-/** Returns the index of a free directory slot, or header.slots if the directory is full. */
+/** Returns the index of the first free slot that is not reserved for migrations, or header.slots if there is none. */
 uint32_t region_find_free_slot(const struct region_directory *directory);
+
+/** Like region_find_free_slot(), but may return a reserved slot. */
+uint32_t region_find_migration_slot(const struct region_directory *directory);
+
+/** Returns the placeholder, or NULL. It must exist before a region is placed on an added node. */
+const struct region_entry *region_find_placeholder(const struct region_directory *directory);
+
+/** Sets the entry's address, and makes it extended if that is on an added node. Returns false if that needs the placeholder, and there is none. */
+MUST_CHECK bool region_set_address(const struct region_directory *directory, struct region_entry *entry, uint64_t address);
+
+/** The regions of one dictionary. */
+struct region_parts {
+    uint32_t count;
+    bool is_ranged; /* the entries have hash ranges */
+    const struct region_entry *entry[REGION_DICT_PARTS_MAX]; /* borrowed; sorted by hash range, or without ranges by part number */
+};
+
+/** Lists the regions of the structure whose first region has this name. Hash ranges cover all keys; part numbers may have gaps.
+ *  Errors: NOT_FOUND; DATA_LOSS if the hash ranges overlap or leave a gap. */
+MUST_CHECK enum mcomp_status region_list_parts(const struct region_directory *directory, const char *base_name, struct region_parts *parts, struct err *err);
 
 #endif

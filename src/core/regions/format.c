@@ -25,10 +25,23 @@ enum entry_offset {
     CREATED_AT = 40,
     TYPE_AT = 48,
     DIMENSIONS_AT = 72,
+    EXTENDED_DIMENSIONS_AT = 76,
     NAME_AT = 80,
-    SHAPE_AT = 144
+    SHAPE_AT = 144,
+    EXTENDED_ADDRESS_AT = REGION_EXTENDED_ADDRESS_AT,
+    EXTENDED_BYTES_AT = 216,
+    EXTENDED_TYPE_AT = 224,
+    HASH_FIRST_AT = 248,
+    HASH_LAST_AT = 252
 };
-enum entry_flag { IN_PLACE = 1, ONE_NODE = 2 };
+enum entry_flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8 };
+
+/** Offsets of the fields that an extended entry stores elsewhere. */
+struct entry_layout {
+    unsigned address, bytes, type, dimensions;
+};
+static const struct entry_layout plain_layout = {ADDRESS_AT, BYTES_AT, TYPE_AT, DIMENSIONS_AT};
+static const struct entry_layout extended_layout = {EXTENDED_ADDRESS_AT, EXTENDED_BYTES_AT, EXTENDED_TYPE_AT, EXTENDED_DIMENSIONS_AT};
 
 #define NAME_BYTES (MCOMP_REGION_NAME_BYTES - 1)
 #define TYPE_BYTES (MCOMP_REGION_TYPE_BYTES - 1)
@@ -111,19 +124,33 @@ static bool is_array_consistent(const struct mcomp_region_info *info)
            region_array_bytes(info->type, info->shape, info->dimensions, &bytes, &ignored) == MCOMP_OK && bytes == info->bytes;
 }
 
+static bool is_location_valid(const struct region_entry *entry, uint64_t limit)
+{
+    const struct mcomp_region_info *info = &entry->info;
+    if (entry->is_extended)
+        return entry->is_protected && entry->placeholder < limit && info->address > limit && info->bytes <= UINT64_MAX - info->address;
+    return info->address < limit && info->bytes <= limit - info->address;
+}
+
+bool region_entry_is_protected(const uint8_t *bytes)
+{
+    return le32_get(bytes + FLAGS_AT) & PROTECTED;
+}
+
 enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err)
 {
     struct mcomp_region_info *info = &entry->info;
     struct err ignored;
     uint32_t state = le32_get(bytes + STATE_AT), flags = le32_get(bytes + FLAGS_AT);
+    const struct entry_layout *layout = flags & EXTENDED ? &extended_layout : &plain_layout;
     *entry = (struct region_entry){.slot = entry->slot};
     *info = (struct mcomp_region_info){
         .id = le64_get(bytes + ID_AT),
-        .address = le64_get(bytes + ADDRESS_AT),
-        .bytes = le64_get(bytes + BYTES_AT),
+        .address = le64_get(bytes + layout->address),
+        .bytes = le64_get(bytes + layout->bytes),
         .alignment = le64_get(bytes + ALIGNMENT_AT),
         .created_ns = le64_get(bytes + CREATED_AT),
-        .dimensions = le32_get(bytes + DIMENSIONS_AT),
+        .dimensions = le32_get(bytes + layout->dimensions),
         .in_place = (flags & IN_PLACE) != 0,
         .one_node = (flags & ONE_NODE) != 0,
     };
@@ -132,9 +159,14 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
     for (uint32_t i = 0; i < MCOMP_REGION_DIMENSIONS_MAX; i++)
         info->shape[i] = le64_get(bytes + SHAPE_AT + i * sizeof(uint64_t));
     entry->state = (enum region_state)state;
-    bool valid = decode_text_field(info->name, bytes + NAME_AT, NAME_BYTES) && decode_text_field(info->type, bytes + TYPE_AT, TYPE_BYTES);
-    if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && info->address < limit &&
-        info->bytes <= limit - info->address && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
+    entry->is_protected = flags & PROTECTED;
+    entry->is_extended = flags & EXTENDED;
+    entry->placeholder = entry->is_extended ? le64_get(bytes + ADDRESS_AT) : 0;
+    if (entry->is_protected)
+        entry->range = (struct hash_range){le32_get(bytes + HASH_FIRST_AT), le32_get(bytes + HASH_LAST_AT)};
+    bool valid = decode_text_field(info->name, bytes + NAME_AT, NAME_BYTES) && decode_text_field(info->type, bytes + layout->type, TYPE_BYTES);
+    if (valid && info->id != 0 && (state == REGION_IN_USE || state == REGION_DROPPED) && info->bytes > 0 && is_location_valid(entry, limit) &&
+        hash_range_is_valid(entry->range) && region_check_name(info->name, &ignored) == MCOMP_OK && is_array_consistent(info))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS, "entry %" PRIu32 " of the region directory is damaged: a program wrote over it", entry->slot);
 }
@@ -142,16 +174,25 @@ enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], u
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES])
 {
     const struct mcomp_region_info *info = &entry->info;
+    const struct entry_layout *layout = entry->is_extended ? &extended_layout : &plain_layout;
+    bool is_protected = entry->is_protected || entry->is_extended || hash_range_is_set(entry->range);
     memset(bytes, 0, REGION_ENTRY_BYTES);
     le64_put(bytes + ID_AT, info->id);
     le32_put(bytes + STATE_AT, entry->state);
-    le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u));
-    le64_put(bytes + ADDRESS_AT, info->address);
-    le64_put(bytes + BYTES_AT, info->bytes);
+    le32_put(bytes + FLAGS_AT, (info->in_place ? IN_PLACE : 0u) | (info->one_node ? ONE_NODE : 0u) | (is_protected ? PROTECTED : 0u) |
+                                   (entry->is_extended ? EXTENDED : 0u));
+    if (entry->is_extended) { /* Legacy clients see a region of one byte, inside the placeholder. */
+        le64_put(bytes + ADDRESS_AT, entry->placeholder);
+        le64_put(bytes + BYTES_AT, 1);
+    }
+    le64_put(bytes + layout->address, info->address);
+    le64_put(bytes + layout->bytes, info->bytes);
+    le32_put(bytes + HASH_FIRST_AT, entry->range.first);
+    le32_put(bytes + HASH_LAST_AT, entry->range.last);
     le64_put(bytes + ALIGNMENT_AT, info->alignment);
     le64_put(bytes + CREATED_AT, info->created_ns);
-    le32_put(bytes + DIMENSIONS_AT, info->dimensions);
-    memcpy(bytes + TYPE_AT, info->type, strnlen(info->type, TYPE_BYTES));
+    le32_put(bytes + layout->dimensions, info->dimensions);
+    memcpy(bytes + layout->type, info->type, strnlen(info->type, TYPE_BYTES));
     memcpy(bytes + NAME_AT, info->name, strnlen(info->name, NAME_BYTES));
     for (uint32_t i = 0; i < info->dimensions; i++)
         le64_put(bytes + SHAPE_AT + i * sizeof(uint64_t), info->shape[i]);

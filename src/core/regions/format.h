@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/hash_range.h"
 #include "mcomp_region.h"
 
 #define REGION_PAGE_BYTES 4096u
@@ -23,6 +24,10 @@
 #define REGION_DICT_PARTS_MAX 256u /* parts of a multi-node dictionary: "dict/NAME", "dict-1/NAME", "dict-2/NAME" … */
 #define REGION_PART_ALIGNMENT ((uint64_t)64 << 10) /* minimum alignment that every client gives a part's region */
 #define REGION_SLOTS_MAX 1008u /* slots in a new directory: 256 KiB including the header */
+#define REGION_SLOTS_RESERVED 16u /* slots at the end of a full-size directory that only migrations use */
+#define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
+#define REGION_PLACEHOLDER_NAME "mcomp/placeholder" /* the region at which legacy clients see all extended entries */
+#define REGION_PLACEHOLDER_BYTES 64u
 
 /** Parses a name of the form "dict-N/NAME". Returns the part number N, and stores the name of part 0 in `base_name` unless that is NULL.
  *  Returns 0 for other names. */
@@ -57,7 +62,19 @@ struct region_entry {
     enum region_state state;
     uint32_t slot;
     struct mcomp_region_info info;
+    struct hash_range range; /* for a part of a dictionary whose header has a hash range: that range */
+    bool is_protected;       /* legacy clients may not change the entry; implied by `range` and `is_extended` */
+    bool is_extended;        /* the region is on added nodes, after the directory */
+    uint64_t placeholder;    /* with is_extended: the address of the placeholder */
 };
+
+/** Returns true if an encoded entry is protected. Needs only its first REGION_ADDRESS_PREFIX_BYTES. */
+bool region_entry_is_protected(const uint8_t *bytes);
+
+static inline bool region_is_placeholder(const struct region_entry *entry)
+{
+    return entry->is_protected && strcmp(entry->info.name, REGION_PLACEHOLDER_NAME) == 0;
+}
 
 /** Returns the address of the directory header. `grid_bytes` must be a multiple of the page size. */
 uint64_t region_header_address(uint64_t grid_bytes);
@@ -72,7 +89,8 @@ MUST_CHECK enum mcomp_status region_header_decode(const uint8_t bytes[REGION_HEA
                                                   struct err *err);
 void region_header_encode(const struct region_header *header, uint8_t bytes[REGION_HEADER_BYTES]);
 
-/** Decodes an entry. `limit` is the directory's start address, which no region may cross. Errors: DATA_LOSS if the entry is corrupt. */
+/** Decodes an entry. `limit` is the directory's start address: extended regions are after it, and all others before it.
+ *  Errors: DATA_LOSS if the entry is corrupt. */
 MUST_CHECK enum mcomp_status region_entry_decode(const uint8_t bytes[REGION_ENTRY_BYTES], uint64_t limit, struct region_entry *entry, struct err *err);
 void region_entry_encode(const struct region_entry *entry, uint8_t bytes[REGION_ENTRY_BYTES]);
 

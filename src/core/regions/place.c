@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/regions/place.h"
 
+#include "base/limits.h"
+
 /** Returns the lowest aligned address in [from, to) at which the region fits without overlapping anything, or UINT64_MAX. */
 static uint64_t first_fit(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                           uint64_t from, uint64_t to)
@@ -25,18 +27,52 @@ static uint64_t first_fit(const struct region_directory *directory, const struct
     }
 }
 
-bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
-                  uint64_t *address)
+struct region_span region_area(const struct region_directory *directory, bool added)
 {
-    uint64_t segment = directory->segment_bytes, end = region_directory_start(directory);
-    *address = UINT64_MAX;
-    for (uint64_t node = 0; node * segment < end && *address == UINT64_MAX && spec->bytes <= segment; node++) {
-        uint64_t node_end = (node + 1) * segment;
-        if (spec->node == MCOMP_NO_NODE || spec->node == node)
-            *address = first_fit(directory, spec, used, used_count, node * segment, node_end < end ? node_end : end);
+    uint64_t begin = directory->grid_bytes, bytes = directory->added_nodes * directory->segment_bytes;
+    if (!added)
+        return (struct region_span){0, region_directory_start(directory)};
+    /* The end of the last node stays free, because the directory moves there when the data is restored into a grid that starts with all these nodes. */
+    return (struct region_span){begin, bytes ? begin + bytes - directory_bytes_for(directory->segment_bytes) : begin};
+}
+
+struct region_span region_node_area(const struct region_directory *directory, uint32_t node)
+{
+    uint64_t from = node * directory->segment_bytes, to = from + directory->segment_bytes, end = region_area(directory, from >= directory->grid_bytes).to;
+    return (struct region_span){from, end < from ? from : end < to ? end : to};
+}
+
+uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node)
+{
+    const struct region_span area = region_node_area(directory, node);
+    uint64_t taken = 0;
+    for (size_t i = 0; i < directory->count; i++) {
+        uint64_t from = directory->entries[i].info.address, to = from + directory->entries[i].info.bytes;
+        from = from > area.from ? from : area.from;
+        to = to < area.to ? to : area.to;
+        taken += to > from ? to - from : 0;
     }
-    if (*address == UINT64_MAX && spec->node == MCOMP_NO_NODE)
-        *address = first_fit(directory, spec, used, used_count, 0, end);
+    return taken < area.to - area.from ? area.to - area.from - taken : 0;
+}
+
+static uint64_t choose_in_area(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
+                               struct region_span area)
+{
+    uint64_t segment = directory->segment_bytes, address = UINT64_MAX;
+    for (uint64_t node = area.from / segment; node * segment < area.to && address == UINT64_MAX && spec->bytes <= segment; node++) {
+        const struct region_span on_node = region_node_area(directory, (uint32_t)node);
+        if (spec->node == MCOMP_NO_NODE || spec->node == node)
+            address = first_fit(directory, spec, used, used_count, on_node.from, on_node.to);
+    }
+    return address == UINT64_MAX && spec->node == MCOMP_NO_NODE ? first_fit(directory, spec, used, used_count, area.from, area.to) : address;
+}
+
+bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
+                           uint64_t *address)
+{
+    *address = choose_in_area(directory, spec, used, used_count, region_area(directory, false));
+    if (*address == UINT64_MAX)
+        *address = choose_in_area(directory, spec, used, used_count, region_area(directory, true));
     return *address != UINT64_MAX;
 }
 

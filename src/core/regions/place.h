@@ -15,9 +15,18 @@ struct region_spec {
     uint32_t node;             /* required node, or MCOMP_NO_NODE for any (the region may then span nodes) */
 };
 
+/** Returns the addresses that regions may have: on the initial nodes, or with `added` on the added nodes. No region extends from one to the other. */
+struct region_span region_area(const struct region_directory *directory, bool added);
+
+/** Returns the addresses that regions may have on one node. */
+struct region_span region_node_area(const struct region_directory *directory, uint32_t node);
+
+/** Returns the number of bytes in region_node_area() that belong to no region. */
+uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node);
+
 /** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested, finds the lowest address
- *  overall. Avoids existing regions, dropped regions that are not yet zeroed, and the `used` ranges (in any order). Returns false if there
- *  is no space. */
+ *  overall. Tries both on the initial nodes first, and then on the added ones. Avoids existing regions, dropped regions that are not yet zeroed,
+ *  and the `used` ranges (in any order). Returns false if there is no space. */
 bool region_choose_address(const struct region_directory *directory, const struct region_spec *spec, const struct region_span *used, size_t used_count,
                   uint64_t *address);
 

@@ -20,6 +20,7 @@
 #define LOG_MAGIC "mcomplog"
 #define FORMAT 1u
 #define OPTION_CACHE 1u
+#define OPTION_FOREIGN_KEYS 2u    /* Only with DICT_NEEDS_RANGE. */
 #define SLOTS_MIN 8192u           /* Minimum number of slots. The header and a table of this size fit into one block. */
 #define SLOTS_FOR_BLOCK 64u
 #define INITIAL_BLOCKS 16u        /* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
@@ -33,8 +34,13 @@ struct stored_header {
     uint32_t format;
     uint32_t needs;         /* Required features, as DICT_NEEDS_… bits. */
     uint64_t id;
-    uint32_t unused_part;   /* Always 0. */
-    uint32_t parts;         /* As in struct dict. 1 for a queue or log. */
+    union {
+        struct {
+            uint32_t unused_part; /* Always 0. */
+            uint32_t parts;       /* As in struct dict. 1 for a queue or log. */
+        };
+        struct hash_range range;  /* With DICT_NEEDS_RANGE. */
+    };
     uint32_t options;       /* OPTION_… bits. For a queue, the maximum attempts per job. */
     uint32_t slots;
     uint32_t initial, used; /* As in struct dict. A log stores its current block in `initial`. */
@@ -43,7 +49,8 @@ struct stored_header {
 };
 _Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
                    offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
-                   offsetof(struct stored_header, initial) == EVENTS_RING_AT, "format");
+                   offsetof(struct stored_header, initial) == EVENTS_RING_AT && offsetof(struct stored_header, slots) == DICT_RANGE_FIELDS_BYTES,
+               "format");
 
 static uint32_t count_fitting_blocks(uint64_t bytes, uint64_t first)
 {
@@ -79,8 +86,12 @@ static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_
 
 bool dict_init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options)
 {
-    struct stored_header header = {.magic = MAGIC, .id = id, .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
-    return init_header(head, bytes, offset, &header);
+    struct stored_header header = {
+        .magic = MAGIC, .id = hash_range_toggle_id(options->range, id), .parts = options->parts, .options = options->cache ? OPTION_CACHE : 0};
+    bool fits = init_header(head, bytes, offset, &header);
+    if (hash_range_is_set(options->range))
+        dict_set_range(head, options->range, false);
+    return fits;
 }
 
 bool dict_init_queue_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts)
@@ -102,8 +113,8 @@ static enum mcomp_status parse_log_header(const struct stored_header *found, uin
 {
     if (found->format != FORMAT || found->needs || found->unused_part || found->parts != 1 || found->options)
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
-    *dict = (struct dict){.id = found->id, .first = found->first, .used = found->used, .blocks = count_fitting_blocks(bytes, found->first), .is_log = true,
-                          .current = found->initial};
+    *dict = (struct dict){.id = found->id, .seed = found->id, .first = found->first, .used = found->used,
+                          .blocks = count_fitting_blocks(bytes, found->first), .is_log = true, .current = found->initial};
     if (found->first < DICT_HEADER_BYTES || dict->current >= dict->used)
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
@@ -121,10 +132,21 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
         return parse_log_header(&found, bytes, dict, err);
     if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something other than a dictionary, a job queue or a log: choose another name");
+    struct hash_range range = {0};
+    bool has_foreign_keys = false;
+    if (!is_queue && found.needs & DICT_NEEDS_RANGE) { /* Take out the range, so that the checks below apply to both kinds of header. */
+        range = found.range;
+        has_foreign_keys = found.options & OPTION_FOREIGN_KEYS;
+        found.needs &= ~DICT_NEEDS_RANGE;
+        found.options &= ~OPTION_FOREIGN_KEYS;
+        found.unused_part = 0;
+        found.parts = range.first < range.last;
+    }
     if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
         found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
-    *dict = (struct dict){.id = found.id, .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
+    *dict = (struct dict){.id = hash_range_toggle_id(range, found.id), .seed = found.id, .range = range, .has_foreign_keys = has_foreign_keys,
+                          .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
                           .blocks = count_fitting_blocks(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
                           .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
                           .attempts = is_queue ? found.options : 0};
@@ -146,9 +168,24 @@ void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block)
     memcpy(header + DICT_USED_AT, &used, sizeof used);
 }
 
+void dict_set_range(uint8_t header[DICT_HEADER_BYTES], struct hash_range range, bool has_foreign_keys)
+{
+    struct stored_header stored;
+    memcpy(&stored, header, sizeof stored);
+    stored.needs |= DICT_NEEDS_RANGE;
+    stored.range = range;
+    stored.options |= has_foreign_keys ? OPTION_FOREIGN_KEYS : 0;
+    memcpy(header, &stored, sizeof stored);
+}
+
+void dict_clear_foreign_keys(uint8_t header[DICT_HEADER_BYTES])
+{
+    header[offsetof(struct stored_header, options)] &= (uint8_t)~OPTION_FOREIGN_KEYS;
+}
+
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
 {
-    return siphash_1_3(dict->id, 0, key, bytes);
+    return siphash_1_3(dict->seed, 0, key, bytes);
 }
 
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece)

@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/hash_range.h"
 
 #define DICT_KEY_BYTES_MAX 1024u
 #define DICT_VALUE_BYTES_MAX 4000u
@@ -29,7 +30,8 @@
 
 /** The parsed header of a structure's region. */
 struct dict {
-    uint64_t id;       /* Random id, chosen at creation. */
+    uint64_t id;       /* The id by which requests name the part: `seed` combined with `range`. */
+    uint64_t seed;     /* Seed of the hash function. Chosen at random, and the same in all parts of a dictionary. */
     uint64_t first;    /* Offset of block 0 in the region. */
     uint32_t slots;    /* Number of slots, a power of 2. */
     uint32_t initial;  /* Number of blocks over which a new dictionary spreads its slots. */
@@ -42,6 +44,8 @@ struct dict {
     uint32_t attempts; /* For a job queue (jobs.h), the maximum attempts per job. Otherwise 0. */
     bool is_log;       /* The region is an event log (event_log.h), and has no slots. */
     uint32_t current;  /* For a log, the block that is being filled. */
+    struct hash_range range; /* The keys that this part owns. Unset if `parts` in the first region determines them. */
+    bool has_foreign_keys;   /* Blocks may still hold entries outside `range`, left by a split. They count as expired. */
 };
 
 enum dict_status {
@@ -71,10 +75,11 @@ struct dict_piece {
 struct dict_options {
     bool cache;
     uint32_t parts;
+    struct hash_range range; /* If set, `parts` is ignored. */
 };
 
-/** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` should be random. Returns false if the
- *  region is too small. */
+/** Builds the header of a new dictionary whose region has `bytes` bytes and starts at `offset` in the segment. `id` is its part id, and should be
+ *  random. Returns false if the region is too small. */
 MUST_CHECK bool dict_init_header(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, const struct dict_options *options);
 /** Like dict_init_header(), for a job queue. `attempts` must not be 0. */
 MUST_CHECK bool dict_init_queue_header(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, uint64_t id, uint32_t attempts);
@@ -94,9 +99,17 @@ void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block);
 
 /** Offset of the header's 4-byte mask of required features. A node refuses a region with bits that it does not know. */
 #define DICT_NEEDS_AT 12u
-#define DICT_ID_AT 16u /* Offset of the 8-byte id in the header. */
+#define DICT_ID_AT 16u /* Offset of the 8-byte seed in the header. */
 #define DICT_NEEDS_PIECES 1u /* The region may hold pieces of long values. Set before the first is stored. */
 #define DICT_NEEDS_WINDOWS 2u /* The region may hold sliding windows of strict rate limiters. Set before the first is stored. */
+#define DICT_NEEDS_RANGE 4u /* The header has a hash range in place of the number of parts. */
+
+/** Size of the prefix of the header that contains all fields that the next two functions change. Steps change only its feature mask. */
+#define DICT_RANGE_FIELDS_BYTES 36u
+/** Gives a dictionary's header a hash range, which changes its part id. Set `has_foreign_keys` if the blocks may hold keys outside the new range. */
+void dict_set_range(uint8_t header[DICT_HEADER_BYTES], struct hash_range range, bool has_foreign_keys);
+/** Records in a header that the blocks hold no more keys outside its range. */
+void dict_clear_foreign_keys(uint8_t header[DICT_HEADER_BYTES]);
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */

@@ -108,6 +108,8 @@ void part_message_init(struct part_message *message, const struct dict *dict, co
         result->dict = &message->dict;
         message->dict_options.cache = dict->cache;
         message->dict_options.parts = dict->parts;
+        message->dict_options.hash_first = dict->range.first;
+        message->dict_options.hash_last = dict->range.last;
         message->dict.options = &message->dict_options;
         message->dict.entries = usage->entries;
         message->dict.used_bytes = usage->used_bytes;

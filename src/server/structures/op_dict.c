@@ -47,6 +47,8 @@ enum mcomp_status check_open_part(const struct node *node, const struct wire_req
         return err_set(err, MCOMP_INVALID_ARGUMENT, "attempts %" PRIu32 ": use 1 to %u", open->jobs->attempts, JOBS_ATTEMPTS_MAX);
     if (open->dict && open->dict->parts > DICT_PARTS_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", open->dict->parts, DICT_PARTS_MAX);
+    if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
     return dict_check_part(node, open->part, err);
 }
 
@@ -111,7 +113,9 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
     if (!may_create)
         return refuse_to_create(executor, structure, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
-    const struct dict_options options = {open->dict && open->dict->cache, open->dict && open->dict->parts ? open->dict->parts : 1};
+    struct dict_options options = {0};
+    if (open->dict)
+        options = (struct dict_options){.cache = open->dict->cache, .parts = open->dict->parts, .range = {open->dict->hash_first, open->dict->hash_last}};
     outcome = open->dict ? dictionary_create(executor, structure, &options, err) :
               open->jobs ? dictionary_create_queue(executor, structure, attempts, err) : dictionary_create_log(executor, structure, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;

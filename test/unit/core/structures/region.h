@@ -36,7 +36,7 @@ static inline void region_open(struct region *region, uint64_t length, bool cach
 {
     *region = (struct region){.bytes = calloc(1, length), .length = length, .compaction = malloc(sizeof *region->compaction)};
     MC_ASSERT(region->bytes && region->compaction);
-    MC_ASSERT(dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){cache, 1}));
+    MC_ASSERT(dict_init_header(region->bytes, length, 0, UINT64_C(0x0123456789abcdef), &(struct dict_options){.cache = cache, .parts = 1}));
     region_reload(region);
 }
 

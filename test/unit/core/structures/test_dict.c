@@ -268,9 +268,9 @@ static void test_headers(void **state)
     memcpy(header, region.bytes, sizeof header);
     header[36]++; /* The number of slots. */
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_DATA_LOSS);
-    assert_false(dict_init_header(header, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){false, 1}));
+    assert_false(dict_init_header(header, 2 * DICT_BLOCK_BYTES, 0, 1, &(struct dict_options){.cache = false, .parts = 1}));
     /* Blocks are aligned to the segment's stripes, wherever the region starts. */
-    assert_true(dict_init_header(header, SMALL_REGION, 12288, 1, &(struct dict_options){false, DICT_PARTS_MAX}));
+    assert_true(dict_init_header(header, SMALL_REGION, 12288, 1, &(struct dict_options){.cache = false, .parts = DICT_PARTS_MAX}));
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_OK);
     assert_int_equal(dict.parts, DICT_PARTS_MAX);
     assert_int_equal((12288 + dict_block_offset(&dict, 0)) % DICT_BLOCK_BYTES, 0);
