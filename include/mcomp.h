@@ -126,12 +126,22 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_connect(struct mcomp **grid, 
 /** Close the handle and its connections. No call on it may be running, and all queues must be closed. NULL is allowed. */
 MCOMP_API void mcomp_close(struct mcomp *grid);
 
-MCOMP_API uint64_t mcomp_size(const struct mcomp *grid);         /* bytes of the whole array, k·N */
+MCOMP_API uint64_t mcomp_size(const struct mcomp *grid);         /* bytes of the initial nodes, k·N */
 MCOMP_API uint64_t mcomp_segment_size(const struct mcomp *grid); /* k, bytes */
-MCOMP_API uint32_t mcomp_nodes(const struct mcomp *grid);        /* N */
+MCOMP_API uint32_t mcomp_nodes(const struct mcomp *grid);        /* N, the setting `nodes`; without added nodes */
 MCOMP_API uint64_t mcomp_max_message(const struct mcomp *grid);  /* bytes, from the configuration; a node may state less, which is obeyed */
 MCOMP_API const char *mcomp_name(const struct mcomp *grid);      /* borrowed, lives as long as grid */
 MCOMP_API const char *mcomp_node_address(const struct mcomp *grid, uint32_t node); /* "host:port"; NULL when there is no such node */
+
+/** Return the number of nodes and their size in bytes, including the added nodes that the handle knows to have joined. Both only grow. For current values,
+ *  call mcomp_refresh_nodes() first. Thread-safe; they never block. */
+MCOMP_API uint32_t mcomp_total_nodes(const struct mcomp *grid);
+MCOMP_API uint64_t mcomp_total_size(const struct mcomp *grid);
+
+/** Asks the grid which nodes have been added, and where they are. Regions and structures do this themselves when needed. A program that uses raw addresses on a
+ *  node that its mcomp.cfg does not list must call it first, or gets OUT_OF_RANGE. Blocks until any one node responds. Thread-safe.
+ *  Errors: UNAVAILABLE, DEADLINE_EXCEEDED, and the others of a connection. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_refresh_nodes(struct mcomp *grid, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- synchronous calls: return when done ----
  *

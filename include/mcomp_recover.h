@@ -87,6 +87,12 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_restore_lost(struct mco
                                                                       uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                                                       struct mcomp_error *error);
 
+/** Like mcomp_queue_restore_begin() or, if `lost` is set, mcomp_queue_restore_lost(), for a grid that may have added nodes, which refuses those two. Pass the
+ *  value of mcomp_total_nodes() that the restore was planned with. Errors: also FAILED_PRECONDITION if the grid has more nodes by now. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_restore_nodes(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore,
+                                                                       uint32_t node_count, int lost, uint32_t timeout_ms, mcomp_callback callback, void *arg,
+                                                                       struct mcomp_error *error);
+
 #ifdef __cplusplus
 }
 #endif

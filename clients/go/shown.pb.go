@@ -44,6 +44,14 @@ const (
 	RestoreStateLost        RestoreState = 4 // the node's memory is gone, and no restore is under way; the state outlives the server
 )
 
+// A AddedNode . Its fields:
+//
+//	Address               string
+//	SecondAddress         string
+//	SnapshotAddress       string
+//	SecondSnapshotAddress string
+type AddedNode = pbAddedNode
+
 // A OperationCount says how many operations of one kind a node has executed since its server started. Its fields:
 //
 //	Count  uint64 // requests answered since the server started, whatever the status
@@ -122,6 +130,11 @@ type OperationCount = pbOperationCount
 //	JournalWarning             string // a risk of the file system that holds the journal, with the remedy; for people
 //	SnapshotAddresses          []string // only on request: host:port of each node's snapshot process, in node order; empty if it has none
 //	SecondSnapshotAddresses    []string // only on request: host:port of the snapshot process next to each node's second process, or empty
+//	NodeCount                  uint32 // as in HelloResult
+//	AddedNodes                 []*AddedNode // only on request: the nodes from `nodes` to node_count-1
+//	Joining                    bool // the process belongs to an added node that has not joined yet, and has no data
+//	JoinText                   string // why this node, or the next added one, has not joined yet; human-readable; empty if no node is trying to
+//	JoinedNs                   uint64 // when this added node joined, nanoseconds since 1970; 0 for an initial node, or if unknown
 //	Migration                  *MigrationStatus // absent: the server is too old to migrate structures
 type StatusResult = pbStatusResult
 

@@ -73,16 +73,16 @@ enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *sourc
     made->unix_sockets &= !made->security; /* whoever is at the other end: we do not go on without TLS */
     if (status != MCOMP_OK)
         goto failed;
-    made->bytes = config_grid_bytes(&made->config);
+    made->bytes = made->config.segment_size * config_listed_nodes(&made->config);
     made->segment = split_size(made->config.segment_size);
     clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
     made->tick_ns = (uint64_t)tick.tv_sec * 1000000000u + (uint64_t)tick.tv_nsec;
     bool same_memory = options && options->same_memory;
     bool twofold = has_second_processes(&made->config);
     if (twofold)
-        made->address_cache = address_cache_open(made->config.nodes);
+        made->address_cache = address_cache_open(config_listed_nodes(&made->config));
     if (same_memory)
-        made->segment_ids = calloc(made->config.nodes, sizeof *made->segment_ids);
+        made->segment_ids = calloc(GRID_NODES_MAX, sizeof *made->segment_ids);
     if ((same_memory && !made->segment_ids) || (twofold && !made->address_cache)) {
         status = error_memory(error);
         goto failed;
@@ -111,6 +111,13 @@ void mcomp_close(struct mcomp *grid)
     free(grid);
 }
 
+void grid_select_process(const struct mcomp *grid, struct config_node *node)
+{
+    if (grid->targets_second)
+        node->address = node->second_address;
+    node->second_address = (struct config_endpoint){0};
+}
+
 void grid_set_end_usage(struct mcomp *grid, enum grid_end_usage use)
 {
     grid->end_use = (uint8_t)use;
@@ -118,7 +125,7 @@ void grid_set_end_usage(struct mcomp *grid, enum grid_end_usage use)
 
 uint64_t mcomp_size(const struct mcomp *grid)
 {
-    return grid->bytes;
+    return config_grid_bytes(&grid->config);
 }
 
 uint64_t mcomp_segment_size(const struct mcomp *grid)
@@ -143,5 +150,5 @@ const char *mcomp_name(const struct mcomp *grid)
 
 const char *mcomp_node_address(const struct mcomp *grid, uint32_t node)
 {
-    return node < grid->config.nodes ? grid->config.node[node].address.text : NULL;
+    return node < config_listed_nodes(&grid->config) ? grid->config.node[node].address.text : NULL;
 }

@@ -24,8 +24,8 @@ struct mcomp {
     /* Direct reader of each node, or reader_none if it is not local. Readers live as long as the handle. Placed near the start, for cheap
      * addressing. */
     struct reader *_Atomic reader[GRID_NODES_MAX + 1];
-    struct config config;                     /* does not change after mcomp_open() */
-    uint64_t bytes;                           /* size of the grid */
+    struct config config;                     /* constant after mcomp_open(), except for added nodes, which are appended under `lock` */
+    _Atomic uint64_t bytes;                   /* end of the valid addresses: the size of all listed nodes */
     struct split_size segment;                /* segment size, in the form that split.h needs */
     char client_name[GRID_CLIENT_NAME_BYTES + 1]; /* for logs */
     char program[GRID_CLIENT_NAME_BYTES + 1]; /* the name given by the user, or else the program's name */
@@ -42,6 +42,7 @@ struct mcomp {
     uint64_t tick_ns;                         /* maximum lag of the coarse clock */
     struct address_cache *address_cache;      /* owned; address cache for failover (route.h). NULL if nodes have one process */
     bool targets_processes;                   /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
+    bool targets_second;                      /* with targets_processes: connects to the second processes */
     struct discovery *discovery;              /* borrowed; like the next field, set only in the temporary handle that discovers the grid */
     /* Called for responses to Hello and to reads. */
     enum mcomp_status (*on_discovery_response)(const struct conn *conn, const struct wire_response *response, struct err *err);
@@ -66,6 +67,9 @@ struct grid_source {
 
 /** Opens a grid from a configuration file or text, like mcomp_open(). */
 enum mcomp_status grid_open(struct mcomp **grid, const struct grid_source *source, const struct mcomp_options *options, struct mcomp_error *error);
+
+/** Reduces a node's addresses to the one process that a handle from mcomp_open_processes() connects to. */
+void grid_select_process(const struct mcomp *grid, struct config_node *node);
 
 /* ---- error.c ---- */
 

@@ -114,7 +114,8 @@ bool multi_plan(struct op *op, const struct submission *wanted)
 {
     const struct mcomp *grid = op->queue->grid;
     struct split_slice of_node[GRID_NODES_MAX];
-    memset(of_node, 0, grid->config.nodes * sizeof *of_node);
+    uint32_t nodes = config_listed_nodes(&grid->config);
+    memset(of_node, 0, nodes * sizeof *of_node);
     size_t parts = measure(grid, wanted, of_node), ranges = wanted->operand;
     struct multi *multi = op->multi = malloc(sizeof *multi + ranges * sizeof *multi->ranges + parts * sizeof *multi->parts);
     if (!multi)
@@ -122,13 +123,13 @@ bool multi_plan(struct op *op, const struct submission *wanted)
     multi->range_count = ranges;
     multi->ranges = (struct span_range *)(multi + 1);
     multi->parts = (struct split_part *)(multi->ranges + ranges);
-    for (uint32_t node = 0, first = 0; node < grid->config.nodes; node++) {
+    for (uint32_t node = 0, first = 0; node < nodes; node++) {
         uint32_t count = of_node[node].first;
         of_node[node].first = first;
         first += count;
     }
     fill(multi, grid, wanted, of_node);
-    for (uint32_t node = 0, first = 0; node < grid->config.nodes; first = of_node[node++].first) {
+    for (uint32_t node = 0, first = 0; node < nodes; first = of_node[node++].first) {
         struct piece *piece = of_node[node].length > 0 ? plan_add_piece(op, node) : NULL;
         if (!piece && of_node[node].length > 0)
             return false;

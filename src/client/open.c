@@ -5,6 +5,16 @@
 #include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
 
+/** Opens a grid from a discovered configuration, which lists only nodes that have joined. */
+static enum mcomp_status open_discovered(struct mcomp **grid, const char *text, const struct url *url, const struct mcomp_options *options,
+                                         struct mcomp_error *error)
+{
+    enum mcomp_status status = grid_open(grid, &(struct grid_source){"the grid", text, url}, options, error);
+    if (status == MCOMP_OK)
+        config_raise_node_count(&(*grid)->config, config_listed_nodes(&(*grid)->config));
+    return status;
+}
+
 /** Discovers and opens the grid at the URL's addresses. Values in the URL fill in options that are unset. */
 static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, const struct mcomp_options *options, struct mcomp_error *error)
 {
@@ -16,7 +26,7 @@ static enum mcomp_status open_url(struct mcomp **grid, const struct url *url, co
     enum mcomp_status status = discover_config(url, &effective, &text, error);
     if (status != MCOMP_OK)
         return status;
-    status = grid_open(grid, &(struct grid_source){"the grid", text, url}, &effective, error);
+    status = open_discovered(grid, text, url, &effective, error);
     free(text);
     return status;
 }
@@ -39,7 +49,7 @@ static enum mcomp_status open_default_grid(struct mcomp **grid, const struct mco
     enum mcomp_status status = default_grid_discover(options, &text, error);
     if (status != MCOMP_OK)
         return status;
-    status = grid_open(grid, &(struct grid_source){"the grid", text, &(struct url){.addresses = DEFAULT_GRID_ADDRESS}}, options, error);
+    status = open_discovered(grid, text, &(struct url){.addresses = DEFAULT_GRID_ADDRESS}, options, error);
     free(text);
     return status;
 }

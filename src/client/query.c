@@ -15,10 +15,10 @@ struct query query_create(enum wire_op kind, void *message, query_taker *take, v
 
 enum mcomp_status query_check(const struct mcomp *grid, struct submission *wanted, struct mcomp_error *error)
 {
-    if (wanted->node < grid->config.nodes)
+    if (wanted->node < config_listed_nodes(&grid->config))
         return MCOMP_OK;
     return error_set(error, MCOMP_OUT_OF_RANGE, 0, MCOMP_NO_NODE, "node %" PRIu32 " does not exist; the last one is %" PRIu32, wanted->node,
-                     grid->config.nodes - 1);
+                     config_listed_nodes(&grid->config) - 1);
 }
 
 bool query_plan(struct op *op, const struct submission *wanted)

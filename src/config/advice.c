@@ -12,7 +12,7 @@
 static uint32_t count_colocated_nodes(const struct config *config, uint32_t *first)
 {
     uint32_t found = 0;
-    for (uint32_t i = config->nodes; i-- > 0;) {
+    for (uint32_t i = config_listed_nodes(config); i-- > 0;) {
         if (strcmp(config->node[i].address.host, config->node[i].second_address.host) == 0) {
             *first = i;
             found++;
@@ -35,11 +35,11 @@ static const char *find_majority_host(const struct config *config)
     return NULL;
 }
 
-/** Returns the first node that cannot take snapshots while its second process is primary, or config->nodes if there is none. */
+/** Returns the first node that cannot take snapshots while its second process is primary, or the number of nodes if there is none. */
 static uint32_t find_node_without_second_snapd(const struct config *config)
 {
     uint32_t i = 0;
-    while (i < config->nodes && (!config->node[i].snapshot_address.host[0] || config->node[i].second_snapshot_address.host[0]))
+    while (i < config_listed_nodes(config) && (!config->node[i].snapshot_address.host[0] || config->node[i].second_snapshot_address.host[0]))
         i++;
     return i;
 }
@@ -112,7 +112,7 @@ static enum host_match compare_hosts(const char *server, const char *snapshots)
  *  node uses one host name for both processes. */
 static bool is_likely_misconfigured(const struct config *config, const char *snapshots)
 {
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         const struct config_node *node = &config->node[i];
         if (strcmp(node->address.host, snapshots) == 0 || strcmp(node->address.host, node->snapshot_address.host) == 0)
             return true;
@@ -133,7 +133,7 @@ static void advise_on_host_pair(const struct config *config, struct advice_colle
 
 static void advise_on_snapshot_processes(const struct config *config, struct advice_collector *advice)
 {
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         const struct config_node *node = &config->node[i];
         advise_on_host_pair(config, advice, i, &node->address, &node->snapshot_address, "");
         if (config->copies > 1)
@@ -146,9 +146,9 @@ static void advise_on_snapshot_processes(const struct config *config, struct adv
 static void advise_on_single_copy(const struct config *config, struct advice_collector *advice)
 {
     uint32_t i = 0;
-    while (i < config->nodes && !config->node[i].second_address.host[0])
+    while (i < config_listed_nodes(config) && !config->node[i].second_address.host[0])
         i++;
-    if (i < config->nodes)
+    if (i < config_listed_nodes(config))
         add_advice(advice, "node %u has a second_address, but there is one copy of each byte: write copies = 2, or remove second_address", i);
 }
 
@@ -163,7 +163,7 @@ static void advise_on_two_copies(const struct config *config, struct advice_coll
         add_advice(advice,
             "without %s no process can take over, since the servers that decide are then in the minority: spread the first %u nodes over more machines",
             majority, config->nodes < VOTERS_MAX ? 3 : VOTERS_MAX);
-    if (without_snapd < config->nodes)
+    if (without_snapd < config_listed_nodes(config))
         add_advice(advice, "node %u has no second_snapshot_address, so there are no snapshots while its second process serves it", without_snapd);
 }
 

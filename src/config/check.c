@@ -33,6 +33,7 @@ struct map_node {
     struct config_node node;
     uint32_t section;                 /* index into reading->sections */
     uint32_t line;                    /* of that; 0: the file has no such node */
+    bool is_added;                    /* the section is an added_node */
     uint32_t address_line[ADDRESSES]; /* 0: not given, or not valid */
 };
 
@@ -69,7 +70,7 @@ static const char *label_of(const struct check *check, const struct setting *set
         char title[32];
         const char *text = check->reading->sections[setting->section].title;
         text_escape(title, sizeof title, text ? text : "?", text ? strlen(text) : 1);
-        snprintf(buf, LABEL_BYTES, "%s %s %s", schema_section_name(key->section), title, key->name);
+        snprintf(buf, LABEL_BYTES, "%s %s %s", check->reading->sections[setting->section].name, title, key->name);
     }
     return buf;
 }
@@ -292,7 +293,8 @@ static void check_node(struct check *check, const struct section *section)
         problems_add(check->problems, section->line, "node %llu is given twice, first on line %u: give each node a number of its own",
                      (unsigned long long)number, check->map[number].line);
     else
-        check->map[number] = (struct map_node){.section = (uint32_t)(section - check->reading->sections), .line = section->line};
+        check->map[number] = (struct map_node){.section = (uint32_t)(section - check->reading->sections), .line = section->line,
+                                               .is_added = strcmp(section->name, ADDED_NODE) == 0};
 }
 
 /** Any section but a node's. */
@@ -357,6 +359,27 @@ static void check_missing_nodes(struct check *check, uint32_t nodes, uint32_t no
                      nodes, missing, first, first);
 }
 
+static void check_added_node(struct check *check, uint32_t number, uint32_t nodes_line)
+{
+    uint32_t nodes = check->config->nodes, line = check->map[number].line;
+    if (number < nodes)
+        problems_add(check->problems, line,
+                     "added_node %u is among the first %u nodes (line %u: nodes = %u): nodes does not count added nodes, so keep the value that the grid "
+                     "began with, and number them from there", number, nodes, nodes_line, nodes);
+    else if (number > nodes && !check->map[number - 1].line && check->reading->complete)
+        problems_add(check->problems, line, "added_node %u leaves a gap, since there is no added_node %u: number the added nodes from %u on, in order",
+                     number, number - 1, nodes);
+}
+
+/** Returns the number of nodes in the file, including added ones. */
+static uint32_t count_listed_nodes(const struct check *check)
+{
+    uint32_t count = check->config->nodes;
+    while (count < GRID_NODES_MAX && check->map[count].is_added)
+        count++;
+    return count;
+}
+
 static void check_map(struct check *check)
 {
     uint32_t nodes = check->config->nodes, nodes_line = given_root(check, "nodes")->line;
@@ -365,10 +388,12 @@ static void check_map(struct check *check)
         struct map_node *node = &check->map[i];
         if (!node->line)
             continue;
-        if (nodes_known && i >= nodes)
+        if (nodes_known && node->is_added)
+            check_added_node(check, i, nodes_line);
+        else if (nodes_known && i >= nodes)
             problems_add(check->problems, node->line,
-                         "node %u is outside a grid of %u nodes (line %u: nodes = %u): number the nodes from 0 to %u, or correct nodes", i,
-                         nodes, nodes_line, nodes, nodes - 1);
+                         "node %u is outside a grid of %u nodes (line %u: nodes = %u): number the nodes from 0 to %u, or correct nodes. To add it to a "
+                         "grid that has data, write added_node %u instead", i, nodes, nodes_line, nodes, nodes - 1, i);
     }
     if (nodes_known && check->reading->complete)
         check_missing_nodes(check, nodes, nodes_line);
@@ -400,7 +425,7 @@ static bool concerns(const struct check *check, enum schema_section section, con
         return true;
     if (is_section)
         return strcasecmp(name, schema_section_name(SECTION_NODE)) == 0 || strcasecmp(name, schema_section_name(SECTION_SERVER)) == 0 ||
-               strcasecmp(name, schema_section_name(SECTION_SECURITY)) == 0;
+               strcasecmp(name, schema_section_name(SECTION_SECURITY)) == 0 || strcasecmp(name, ADDED_NODE) == 0;
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         if (schema_keys[i].client && schema_keys[i].section == section && strcasecmp(schema_keys[i].name, name) == 0)
             return true;
@@ -469,7 +494,7 @@ static void check_ranges(struct check *check)
             continue;
         struct config_ranges *ranges = (void *)((char *)user + setting->key->offset);
         free(ranges->item); /* of a key that is there twice */
-        if (!users_parse_ranges(setting->value, known ? config_grid_bytes(check->config) : 0, ranges, what, sizeof what)) {
+        if (!users_parse_ranges(setting->value, known ? check->config->segment_size * count_listed_nodes(check) : 0, ranges, what, sizeof what)) {
             char label[LABEL_BYTES];
             problems_add(check->problems, setting->line, "%s: %s", label_of(check, setting, label), what);
         }
@@ -660,10 +685,10 @@ static void check_journal(struct check *check)
     struct config *config = check->config;
     const struct given *mode = given_root(check, "journal"), *bytes = given_root(check, "journal_size"), *loss = given_root(check, "on_loss");
     uint64_t least = config_journal_bytes_min(config->segment_size, config->server.max_message);
-    if (config->journal.mode == CONFIG_JOURNAL_1S && given_root(check, "nodes")->valid && config->nodes > 1 && !loss->line)
+    if (config->journal.mode == CONFIG_JOURNAL_1S && given_root(check, "nodes")->valid && count_listed_nodes(check) > 1 && !loss->line)
         problems_add(check->problems, mode->line,
                      "journal = \"1s\" with %u nodes needs on_loss: if one of them loses power, its journal may lack a second that the others know of. Write "
-                     "on_loss = \"journal\" to let it go on with that, or on_loss = \"ask\" to decide when it happens", config->nodes);
+                     "on_loss = \"journal\" to let it go on with that, or on_loss = \"ask\" to decide when it happens", count_listed_nodes(check));
     if (config->on_loss == CONFIG_ON_LOSS_JOURNAL && config->journal.mode == CONFIG_JOURNAL_OFF)
         problems_add(check->problems, loss->line, "on_loss = \"journal\" needs a journal: write journal = \"1s\" or \"always\"");
     if (config->journal.mode != CONFIG_JOURNAL_OFF && config->copies > 1)
@@ -682,11 +707,12 @@ static void check_sums(struct check *check)
 {
     struct config *config = check->config;
     const struct given *size = given_root(check, "segment_size"), *nodes = given_root(check, "nodes");
-    if (size->valid && nodes->valid && config->segment_size > (uint64_t)INT64_MAX / config->nodes)
+    uint32_t listed = count_listed_nodes(check);
+    if (size->valid && nodes->valid && config->segment_size > (uint64_t)INT64_MAX / listed)
         problems_add(check->problems, size->line,
                      "segment_size = %llu bytes on %u nodes are more than 2^63-1 bytes: write at most %llu",
-                     (unsigned long long)config->segment_size, config->nodes,
-                     (unsigned long long)((uint64_t)INT64_MAX / config->nodes / PAGE_BYTES * PAGE_BYTES));
+                     (unsigned long long)config->segment_size, listed,
+                     (unsigned long long)((uint64_t)INT64_MAX / listed / PAGE_BYTES * PAGE_BYTES));
     /* One request lies inside one segment, so that a longer limit cannot be reached. */
     if (size->valid && config->server.max_message > config->segment_size)
         config->server.max_message = config->segment_size;
@@ -701,6 +727,19 @@ static void check_sums(struct check *check)
                      "server.max_buffers = %llu bytes do not hold one message of server.max_message = %llu bytes: write max_buffers = %llu or more",
                      (unsigned long long)config->server.max_buffers, (unsigned long long)config->server.max_message,
                      (unsigned long long)least);
+}
+
+/** Allocates config->node and config->growth. Returns false if out of memory. */
+static bool allocate_nodes(struct config *config, uint32_t listed)
+{
+    /* The array never moves, so readers need no lock. Its unused pages are never touched. */
+    config->node = calloc(GRID_NODES_MAX, sizeof *config->node);
+    config->growth = calloc(1, sizeof *config->growth);
+    if (!config->node || !config->growth)
+        return false;
+    atomic_init(&config->growth->listed, listed);
+    atomic_init(&config->growth->joined, config->nodes);
+    return true;
 }
 
 enum mcomp_status check_settings(struct config *config, const struct reading *reading, enum check_for reader, struct problems *problems, struct err *err)
@@ -724,10 +763,9 @@ enum mcomp_status check_settings(struct config *config, const struct reading *re
     }
     check_users(check);
     if (status == MCOMP_OK && problems->count == 0) {
-        config->node = calloc(config->nodes, sizeof *config->node);
-        if (!config->node)
+        if (!allocate_nodes(config, count_listed_nodes(check)))
             status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        for (uint32_t i = 0; config->node && i < config->nodes; i++)
+        for (uint32_t i = 0; status == MCOMP_OK && i < config_listed_nodes(config); i++)
             config->node[i] = check->map[i].node;
     }
     users_free(&check->users);

@@ -22,6 +22,7 @@ void config_free(struct config *config)
     }
     free(config->user);
     free(config->node);
+    free(config->growth);
     memset(config, 0, sizeof *config);
 }
 

@@ -3,6 +3,7 @@
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -81,13 +82,19 @@ enum config_records { CONFIG_RECORDS_MCOMP, CONFIG_RECORDS_OPENSSL };
 
 enum config_compression { CONFIG_COMPRESSION_NONE, CONFIG_COMPRESSION_ZSTD };
 
+/** The node numbers that rise while a program runs. Use config_listed_nodes() and config_node_count(). */
+struct config_growth {
+    _Atomic uint32_t listed, joined;
+};
+
 /** Everything that mcomp.cfg says, checked. All sizes in bytes, all times in nanoseconds. */
 struct config {
     char path[CONFIG_PATH_BYTES]; /* file it came from */
     char grid[GRID_NAME_BYTES_MAX + 1];
     uint64_t segment_size; /* k; a multiple of PAGE_BYTES */
-    uint32_t nodes;        /* N, 1 … GRID_NODES_MAX; segment_size · nodes fits 63 bits */
-    struct config_node *node; /* owned, nodes elements */
+    uint32_t nodes;        /* the initial node count, without added nodes; 1 … GRID_NODES_MAX */
+    struct config_node *node; /* owned; config_listed_nodes() elements, whose segments together fit 63 bits */
+    struct config_growth *growth; /* owned, and shared by shallow copies. NULL in a struct that was not parsed: it has no added nodes */
     char state[CONFIG_PATH_BYTES];      /* folder for what a node must remember across a reboot; absolute; need not exist. Default: config_parse() */
     enum config_on_loss on_loss; /* default ask */
     enum config_migration migration; /* default compatible */
@@ -141,7 +148,7 @@ struct config {
     uint64_t literal_paths;
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
-    uint32_t hash_start; /* the same without what a running server takes anew: security and users */
+    uint32_t hash_start; /* the same without what a running server takes anew: security, users and added nodes */
     uint32_t hash_0_1; /* the same as version 0.1 takes it, which counts the file's folder */
 };
 
@@ -243,10 +250,40 @@ const struct config_user *config_user_find(const struct config *config, const ch
 /** "0..64MiB, 0x5000000..80MiB", "all" or "none": as it may stand in the file. */
 void config_ranges_print(const struct config_ranges *ranges, uint64_t grid_bytes, FILE *out);
 
-/** Bytes of the whole grid, k·N. */
+/** Returns the size of the initial nodes in bytes. The region directory ends at this address. */
 static inline uint64_t config_grid_bytes(const struct config *config)
 {
     return config->segment_size * config->nodes;
 }
+
+/* ---- added nodes ---- */
+
+/** Returns the number of nodes whose addresses are known: the initial nodes, and the added nodes whether or not they have joined. Thread-safe. */
+static inline uint32_t config_listed_nodes(const struct config *config)
+{
+    return config->growth ? atomic_load(&config->growth->listed) : config->nodes;
+}
+
+/** Returns the node count: the initial nodes, and the added nodes that this process knows to have joined. It starts at config->nodes, and may rise
+ *  between two calls. The elements of config->node below it never change. Thread-safe. */
+static inline uint32_t config_node_count(const struct config *config)
+{
+    return config->growth ? atomic_load(&config->growth->joined) : config->nodes;
+}
+
+/** Returns the size of config_node_count() nodes in bytes. Thread-safe. */
+static inline uint64_t config_total_bytes(const struct config *config)
+{
+    return config->segment_size * config_node_count(config);
+}
+
+/** Sets the addresses of a node that has not joined: a listed one, or the next. Callers must serialize their calls. */
+void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses);
+
+/** Raises the node count to `count`, which must not exceed config_listed_nodes(). Does nothing if it is already that high. Thread-safe. */
+void config_raise_node_count(const struct config *config, uint32_t count);
+
+/** Gives `to` the node count of `from`, and the addresses that it lacks for that. Both must describe the same grid. */
+void config_copy_added_nodes(const struct config *to, const struct config *from);
 
 #endif

@@ -141,7 +141,7 @@ enum mcomp_status export_write(FILE *out, const struct config *config, const str
     for (uint32_t i = 0; i < reading->section_count; i++) {
         const struct section *section = &reading->sections[i];
         uint64_t node = 0;
-        if (!is_section_known(section->kind, minor)) {
+        if (!is_section_known(section->kind, minor) || (minor < 4 && strcmp(section->name, ADDED_NODE) == 0)) {
             fprintf(out, "\n# without %s\n", section->name);
             continue;
         }

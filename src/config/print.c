@@ -109,13 +109,13 @@ bool config_value(const struct config *config, size_t index, struct config_value
 static void print_seconds(const struct config *config, FILE *out)
 {
     int address_bytes = (int)strlen("second_address"), snapshot_bytes = (int)strlen("second_snapshot_address");
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         int a = (int)strlen(config->node[i].second_address.text), s = (int)strlen(config->node[i].second_snapshot_address.text);
         address_bytes = a > address_bytes ? a : address_bytes;
         snapshot_bytes = s > snapshot_bytes ? s : snapshot_bytes;
     }
     fprintf(out, "\n%4s  %-*s  %-*s  %s\n", "node", address_bytes, "second_address", snapshot_bytes, "second_snapshot_address", "shared memory");
-    for (uint32_t i = 0; i < config->nodes; i++)
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++)
         fprintf(out, "%4u  %-*s  %-*s  /mcomp.%s.%u.second\n", i, address_bytes, config->node[i].second_address.text, snapshot_bytes,
                 config->node[i].second_snapshot_address.text[0] ? config->node[i].second_snapshot_address.text : "-", config->grid, i);
 }
@@ -123,19 +123,19 @@ static void print_seconds(const struct config *config, FILE *out)
 static void print_nodes(const struct config *config, FILE *out)
 {
     int address_bytes = (int)strlen("address"), snapshot_bytes = (int)strlen("snapshot_address");
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         int a = (int)strlen(config->node[i].address.text), s = (int)strlen(config->node[i].snapshot_address.text);
         address_bytes = a > address_bytes ? a : address_bytes;
         snapshot_bytes = s > snapshot_bytes ? s : snapshot_bytes;
     }
     fprintf(out, "\n%4s  %-*s  %-*s  %-18s  %-18s  %s\n", "node", address_bytes, "address", snapshot_bytes, "snapshot_address", "first byte",
             "last byte", "shared memory");
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         const struct config_node *node = &config->node[i];
         uint64_t first = config->segment_size * i;
-        fprintf(out, "%4u  %-*s  %-*s  0x%-16llx  0x%-16llx  /mcomp.%s.%u\n", i, address_bytes, node->address.text, snapshot_bytes,
+        fprintf(out, "%4u  %-*s  %-*s  0x%-16llx  0x%-16llx  /mcomp.%s.%u%s\n", i, address_bytes, node->address.text, snapshot_bytes,
                 node->snapshot_address.text[0] ? node->snapshot_address.text : "-", (unsigned long long)first,
-                (unsigned long long)(first + config->segment_size - 1), config->grid, i);
+                (unsigned long long)(first + config->segment_size - 1), config->grid, i, i < config->nodes ? "" : "  (added)");
     }
 }
 
@@ -151,9 +151,9 @@ static void print_users(const struct config *config, FILE *out)
         if (i == 0)
             fprintf(out, "\n%-*s  %s\n", name_bytes, "user", "rights");
         fprintf(out, "%-*s  read ", name_bytes, user->name);
-        config_ranges_print(&user->read, config_grid_bytes(config), out);
+        config_ranges_print(&user->read, config->segment_size * config_listed_nodes(config), out);
         fputs("; write ", out);
-        config_ranges_print(&user->write, config_grid_bytes(config), out);
+        config_ranges_print(&user->write, config->segment_size * config_listed_nodes(config), out);
         fprintf(out, "; snapshots %s; monitor %s%s%s\n", user->snapshots ? "yes" : "no", user->monitor ? "yes" : "no",
                 user->serial[0] ? "; only the certificate " : "", user->serial);
     }
@@ -179,7 +179,7 @@ static void print(const struct config *config, const struct reading *reading, FI
     if (!config->security.on && !reading)
         fprintf(out, "%-*s none: anyone who can connect to the ports may do everything\n", name_bytes, "security");
     fprintf(out, "%-*s ", name_bytes, "whole grid");
-    print_bytes(out, config_grid_bytes(config));
+    print_bytes(out, config->segment_size * config_listed_nodes(config));
     fprintf(out, "\n");
     print_nodes(config, out);
     if (config->copies > 1 && (!reading || reading_find(reading, schema_find_key(SECTION_ROOT, "copies"))))
@@ -232,6 +232,7 @@ void print_hashes(struct config *config, const struct reading *reading)
     }
     other->security.on = false;
     other->users = 0;
+    other->growth = NULL;
     config->hash_start = hash(other, reading);
     free(other);
 }

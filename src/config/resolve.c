@@ -137,7 +137,7 @@ enum mcomp_status config_find_self(const struct config *config, uint32_t *node, 
         return err_sys(err, errno, "list the addresses of this machine");
     uint32_t found = 0, unresolved = 0, first = 0, second = 0;
     struct err last_unresolved = {0};
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         struct sockaddr_storage addresses[ADDRESSES_MAX];
         socklen_t lengths[ADDRESSES_MAX];
         size_t count;
@@ -176,9 +176,9 @@ enum mcomp_status config_self(const struct config *config, uint32_t *node, struc
         return config_find_self(config, node, err);
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
-    if (text[0] == '-' || units_parse_integer(text, &number, NULL) != MCOMP_OK || number >= config->nodes)
+    if (text[0] == '-' || units_parse_integer(text, &number, NULL) != MCOMP_OK || number >= config_listed_nodes(config))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the environment has MCOMP_NODE=%s: expected the number of a node of %s, 0 to %u",
-                       text_quote(text, quoted), config->path, config->nodes - 1);
+                       text_quote(text, quoted), config->path, config_listed_nodes(config) - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
 }

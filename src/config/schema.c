@@ -144,7 +144,7 @@ enum schema_section schema_find_section(const char *name)
         if (strcmp(name, section_names[s]) == 0)
             return s;
     }
-    return SECTION_UNKNOWN;
+    return strcmp(name, ADDED_NODE) == 0 ? SECTION_NODE : SECTION_UNKNOWN;
 }
 
 const struct schema_key *schema_find_key(enum schema_section section, const char *name)
@@ -242,6 +242,8 @@ const char *schema_suggest(enum schema_section section, const char *name, bool i
     }
     for (enum schema_section k = SECTION_NODE; section == SECTION_ROOT && k < SECTION_UNKNOWN; k++)
         add_candidate(&s, section_names[k]);
+    if (section == SECTION_ROOT)
+        add_candidate(&s, ADDED_NODE);
     add_near(&s);
     return buf;
 }

@@ -24,8 +24,8 @@ static void check_common(const struct config *config)
     MC_ASSERT(config->grid[0] && config->grid[0] != '.' && !strchr(config->grid, '/'));
     MC_ASSERT(config->segment_size > 0 && config->segment_size % PAGE_BYTES == 0);
     MC_ASSERT(config->nodes >= 1 && config->nodes <= GRID_NODES_MAX);
-    MC_ASSERT(config->segment_size <= (uint64_t)INT64_MAX / config->nodes);
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    MC_ASSERT(config->segment_size <= (uint64_t)INT64_MAX / config_listed_nodes(config));
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++) {
         check_endpoint(&config->node[i].address);
         if (config->node[i].snapshot_address.host[0])
             check_endpoint(&config->node[i].snapshot_address);
@@ -40,7 +40,7 @@ static void check_common(const struct config *config)
 static void check_ranges(const struct config *config, const struct config_ranges *ranges)
 {
     for (size_t i = 0; i < ranges->count; i++) {
-        MC_ASSERT(ranges->item[i].from < ranges->item[i].to && ranges->item[i].to <= config->segment_size * config->nodes);
+        MC_ASSERT(ranges->item[i].from < ranges->item[i].to && ranges->item[i].to <= config->segment_size * config_listed_nodes(config));
         MC_ASSERT(i == 0 || ranges->item[i].from > ranges->item[i - 1].to);
     }
 }
@@ -68,7 +68,7 @@ static void check_client(const struct config *config, const uint8_t *bytes, size
         MC_ASSERT(status == MCOMP_OK && client.nodes == config->nodes && client.segment_size == config->segment_size);
         MC_ASSERT(client.security.on == config->security.on && strcmp(client.security.ca, config->security.ca) == 0);
         MC_ASSERT(strcmp(client.grid, config->grid) == 0 && client.server.max_message == config->server.max_message);
-        MC_ASSERT(memcmp(client.node, config->node, config->nodes * sizeof *config->node) == 0);
+        MC_ASSERT(memcmp(client.node, config->node, config_listed_nodes(config) * sizeof *config->node) == 0);
     }
     config_free(&client);
 }

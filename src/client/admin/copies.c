@@ -52,12 +52,9 @@ enum mcomp_status mcomp_node_end_copies(struct mcomp *grid, uint32_t node, int *
 /** Restricts the handle to one process per node: the second if `second` is set, otherwise the home process. */
 static void select_process(struct mcomp *grid, bool second)
 {
-    for (uint32_t i = 0; i < grid->config.nodes; i++) {
-        struct config_node *node = &grid->config.node[i];
-        if (second)
-            node->address = node->second_address;
-        node->second_address = (struct config_endpoint){0};
-    }
+    grid->targets_second = second;
+    for (uint32_t i = 0; i < config_listed_nodes(&grid->config); i++)
+        grid_select_process(grid, &grid->config.node[i]);
     address_cache_close(grid->address_cache);
     grid->address_cache = NULL;
     grid->targets_processes = true;

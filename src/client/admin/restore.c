@@ -45,27 +45,28 @@ static enum mcomp_status submit_step(struct mcomp_queue *queue, enum wire_op kin
     return status;
 }
 
-static enum mcomp_status submit_begin(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore,
-                                      Mcomp__V1__Request__OpCase op_case, uint32_t timeout_ms, mcomp_callback callback, void *arg,
-                                      struct mcomp_error *error)
+enum mcomp_status mcomp_queue_restore_nodes(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore, uint32_t node_count, int lost,
+                                            uint32_t timeout_ms, mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
+    Mcomp__V1__Request__OpCase op_case = lost ? MCOMP__V1__REQUEST__OP_RESTORE_LOST : MCOMP__V1__REQUEST__OP_RESTORE_BEGIN;
     struct step step = {.begin = MCOMP__V1__RESTORE_BEGIN__INIT, .callback = callback, .arg = arg};
     step.begin.restore_id = restore->id;
     step.begin.file = restore->file;
     step.begin.round = restore->round;
+    step.begin.node_count = node_count;
     return submit_step(queue, WIRE_OP_RESTORE_BEGIN, node, &step, op_case, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_queue_restore_begin(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore, uint32_t timeout_ms,
                                             mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return submit_begin(queue, node, restore, MCOMP__V1__REQUEST__OP_RESTORE_BEGIN, timeout_ms, callback, arg, error);
+    return mcomp_queue_restore_nodes(queue, node, restore, 0, 0, timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_restore_lost(struct mcomp_queue *queue, uint32_t node, const struct mcomp_restore *restore, uint32_t timeout_ms,
                                            mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    return submit_begin(queue, node, restore, MCOMP__V1__REQUEST__OP_RESTORE_LOST, timeout_ms, callback, arg, error);
+    return mcomp_queue_restore_nodes(queue, node, restore, 0, 1, timeout_ms, callback, arg, error);
 }
 
 enum mcomp_status mcomp_queue_restore_end(struct mcomp_queue *queue, uint32_t node, uint64_t restore_id, enum mcomp_restore_phase phase,

@@ -33,6 +33,7 @@ struct discovery {
     char name[GRID_NAME_BYTES_MAX + 1];
     uint64_t segment_size, max_message;
     uint32_t nodes;                                /* node count, or 0 until a node has answered */
+    uint32_t initial_nodes;                        /* the setting `nodes` */
     uint32_t first;                                /* index of the address that answered first */
     struct config_endpoint node[GRID_NODES_MAX];   /* port 0 if not yet known */
     struct config_endpoint second[GRID_NODES_MAX]; /* addresses of the second processes; port 0 if there is none */
@@ -51,20 +52,25 @@ static void parse_address(struct config_endpoint *endpoint, const char *text)
 static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number, const Mcomp__V1__HelloResult *result, struct err *err)
 {
     const struct config *given = &discovery->grid->config;
-    if (result->nodes == 0 || result->nodes > GRID_NODES_MAX || result->node >= result->nodes || result->max_message < MESSAGE_BYTES_MIN ||
+    uint32_t count = result->node_count > result->nodes ? result->node_count : result->nodes;
+    if (result->nodes != 0 && result->node_count != 0 && result->node >= count)
+        return err_set(err, MCOMP_UNAVAILABLE, "it is node %" PRIu32 ", which has not joined the grid yet", result->node);
+    if (result->nodes == 0 || count > GRID_NODES_MAX || result->node >= count || result->max_message < MESSAGE_BYTES_MIN ||
         strlen(result->grid) > GRID_NAME_BYTES_MAX || strpbrk(result->grid, "\"\\\r\n"))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it says that it is node %" PRIu32 " of %" PRIu32 ", and this client does not understand the rest",
                        result->node, result->nodes);
     if (discovery->nodes)
         return MCOMP_OK;
-    bool all = given->nodes == result->nodes, has_two_processes = result->second_address[0] != 0;
+    bool all = given->nodes == count || (given->nodes == result->nodes && result->node == number);
+    bool has_two_processes = result->second_address[0] != 0;
     if (all && result->node != number)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "it is node %" PRIu32 ": give the addresses of all nodes in their order, or that of one node",
                        result->node);
     memcpy(discovery->name, result->grid, strlen(result->grid) + 1);
     discovery->segment_size = result->segment_size;
     discovery->max_message = result->max_message;
-    discovery->nodes = result->nodes;
+    discovery->nodes = count;
+    discovery->initial_nodes = result->nodes;
     discovery->first = number;
     if (has_two_processes) { /* use the addresses that the node reports for its two processes, whichever of them the user gave */
         parse_address(&discovery->node[result->node], result->address);
@@ -287,11 +293,11 @@ static enum mcomp_status write_config(const struct discovery *discovery, char **
     if (!out)
         return error_memory(discovery->error);
     fprintf(out, "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n%s", discovery->name,
-            discovery->segment_size, discovery->nodes, discovery->max_message, discovery->grid->security ? "security { }\n" : "");
+            discovery->segment_size, discovery->initial_nodes, discovery->max_message, discovery->grid->security ? "security { }\n" : "");
     if (discovery->second[0].port)
         fputs("copies = 2\n", out);
     for (uint32_t i = 0; i < discovery->nodes; i++) {
-        fprintf(out, "node %" PRIu32 " { address = \"%s\"", i, discovery->node[i].text);
+        fprintf(out, "%s %" PRIu32 " { address = \"%s\"", i < discovery->initial_nodes ? "node" : "added_node", i, discovery->node[i].text);
         if (discovery->second[i].port)
             fprintf(out, "  second_address = \"%s\"", discovery->second[i].text);
         fputs(" }\n", out);

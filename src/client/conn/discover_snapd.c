@@ -35,6 +35,10 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         parse_address(&config->node[i].snapshot_address, result->snapshot_addresses[i]);
         parse_address(&config->node[i].second_snapshot_address, result->second_snapshot_addresses[i]);
     }
+    for (uint32_t i = config->nodes; i < config_listed_nodes(config) && i - config->nodes < result->n_added_nodes; i++) {
+        parse_address(&config->node[i].snapshot_address, result->added_nodes[i - config->nodes]->snapshot_address);
+        parse_address(&config->node[i].second_snapshot_address, result->added_nodes[i - config->nodes]->second_snapshot_address);
+    }
     return true;
 }
 
@@ -52,7 +56,7 @@ enum mcomp_status discover_snapd_addresses(struct mcomp *grid, struct config *co
     Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
     struct query query = query_create(WIRE_OP_STATUS, &request, handle_status, &discovery);
     struct mcomp_queue *queue;
-    request.snapshot_addresses = true;
+    request.snapshot_addresses = request.added_nodes = true;
     enum mcomp_status status = mcomp_queue_open(grid, &queue, error);
     if (status != MCOMP_OK)
         return status;

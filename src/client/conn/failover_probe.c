@@ -57,7 +57,7 @@ static bool needs_probe(const struct conn *conn)
 static void start_probe(struct conn *conn)
 {
     if (!conn->probe.other)
-        conn->probe.other = conn_open(conn->queue, conn->node, conn->queue->grid->config.nodes + conn->node);
+        conn->probe.other = conn_open(conn->queue, conn->node, GRID_NODES_MAX + conn->node);
     struct conn *probe = conn->probe.other;
     if (!probe || probe->state != CONN_DOWN || probe->timer_ns != NEVER)
         return; /* out of memory, or the probe is already running */

@@ -30,6 +30,7 @@ void hello_send(struct conn *conn, uint64_t unix_key)
     hello.library = (char *)GRID_LIBRARY;
     hello.process_id = (uint64_t)getpid();
     hello.takes_farewell = true;
+    hello.supports_growth = true;
     hello.unix_key = unix_key;
     hello.end_use = (Mcomp__V1__EndUse)grid->end_use;
     request.id = ID_HELLO;
@@ -97,6 +98,8 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
         err_wrap(why, why->code, "configurations differ");
         return HELLO_REFUSED;
     }
+    uint32_t listed = config_listed_nodes(&grid->config);
+    config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     if (result->max_message > grid->config.server.max_message)
         conn->max_message = grid->config.server.max_message;
     return check_memory(conn, result, why) == MCOMP_OK ? HELLO_ACCEPTED : HELLO_REFUSED;

@@ -28,13 +28,15 @@ struct address_cache {
 
 struct address_cache *address_cache_open(uint32_t nodes)
 {
-    struct address_cache *cache = calloc(1, sizeof *cache + nodes * sizeof *cache->entry);
-    if (!cache)
-        return NULL;
-    cache->nodes = nodes;
-    for (uint32_t i = 0; i < nodes; i++)
-        pthread_mutex_init(&cache->entry[i].lock, NULL);
+    struct address_cache *cache = calloc(1, sizeof *cache + GRID_NODES_MAX * sizeof *cache->entry);
+    while (cache && cache->nodes < nodes)
+        address_cache_add_node(cache);
     return cache;
+}
+
+void address_cache_add_node(struct address_cache *cache)
+{
+    pthread_mutex_init(&cache->entry[cache->nodes++].lock, NULL);
 }
 
 void address_cache_close(struct address_cache *cache)

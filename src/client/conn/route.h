@@ -52,4 +52,7 @@ void route_record_failure(const struct mcomp *grid, uint32_t node, bool answered
 struct address_cache *address_cache_open(uint32_t nodes);
 void address_cache_close(struct address_cache *cache); /* accepts NULL */
 
+/** Prepares the entry of the next node. Callers must serialize their calls. */
+void address_cache_add_node(struct address_cache *cache);
+
 #endif

@@ -86,7 +86,7 @@ bool direct_multi_read(struct mcomp *grid, const struct mcomp_range *ranges, siz
     if (reader != &reader_none)
         return read_node_ranges(reader, grid, ranges, count) == count;
     size_t done = 0;
-    for (uint32_t node = 0; node < grid->config.nodes && done < count; node++)
+    for (uint32_t node = 0; node < config_listed_nodes(&grid->config) && done < count; node++)
         if ((reader = atomic_load(&grid->reader[node])) != &reader_none)
             done += read_node_ranges(reader, grid, ranges, count);
     return done == count;

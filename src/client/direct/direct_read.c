@@ -85,7 +85,7 @@ static void set_reader(struct mcomp *grid, uint32_t node, struct reader *reader)
     struct reader *only = &reader_none;
     uint32_t readers = 0;
     atomic_store(&grid->reader[node], reader);
-    for (uint32_t i = 0; i < grid->config.nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(&grid->config); i++) {
         struct reader *other = atomic_load(&grid->reader[i]);
         if (other != &reader_none) {
             only = other;
@@ -135,12 +135,12 @@ void direct_reads_revalidate(struct mcomp *grid, uint32_t node)
 
 int mcomp_node_is_local(struct mcomp *grid, uint32_t node)
 {
-    return node < grid->config.nodes && reader_revalidate(atomic_load(&grid->reader[node]));
+    return node < config_listed_nodes(&grid->config) && reader_revalidate(atomic_load(&grid->reader[node]));
 }
 
 int mcomp_node_uses_unix(struct mcomp *grid, uint32_t node)
 {
-    return node < grid->config.nodes && atomic_load_explicit(&grid->by_unix[node], memory_order_relaxed);
+    return node < config_listed_nodes(&grid->config) && atomic_load_explicit(&grid->by_unix[node], memory_order_relaxed);
 }
 
 /* ---- reading ---- */

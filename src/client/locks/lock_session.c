@@ -336,7 +336,7 @@ static void on_alarm(struct op *op, bool cancelled UNUSED)
     struct mcomp_lock *lock;
     uint64_t now_ns = lock_session->queue->now_ns, next_ns = NEVER;
     op->deadline_ns = NEVER;
-    for (uint32_t node = 0; node < lock_session->queue->grid->config.nodes; node++)
+    for (uint32_t node = 0; node < config_listed_nodes(&lock_session->queue->grid->config); node++)
         if (lock_session->node_states[node])
             next_ns = earlier(next_ns, maintain_node(lock_session->node_states[node], now_ns));
     TAILQ_FOREACH(lock, &lock_session->others, link)
@@ -351,8 +351,7 @@ static const struct role role_alarm = {.on_time = on_alarm};
 
 static struct lock_session *open_session(struct mcomp_queue *queue)
 {
-    uint32_t nodes = queue->grid->config.nodes;
-    struct lock_session *lock_session = calloc(1, sizeof *lock_session + nodes * sizeof(struct node_locks *));
+    struct lock_session *lock_session = calloc(1, sizeof *lock_session + GRID_NODES_MAX * sizeof(struct node_locks *));
     struct op *alarm = lock_session ? op_internal(queue, &role_alarm) : NULL;
     char host[64] = "";
     if (!alarm) {
@@ -534,7 +533,7 @@ void lock_session_close(struct mcomp_queue *queue)
     struct lock_session *lock_session = queue->lock_session;
     if (!lock_session)
         return;
-    for (uint32_t node = 0; node < queue->grid->config.nodes; node++) {
+    for (uint32_t node = 0; node < config_listed_nodes(&queue->grid->config); node++) {
         struct node_locks *node_state = lock_session->node_states[node];
         if (!node_state)
             continue;
@@ -551,7 +550,7 @@ bool lock_session_is_busy(const struct mcomp_queue *queue)
 {
     const struct lock_session *lock_session = queue->lock_session;
     bool busy = lock_session && !TAILQ_EMPTY(&lock_session->others);
-    for (uint32_t node = 0; lock_session && node < queue->grid->config.nodes; node++)
+    for (uint32_t node = 0; lock_session && node < config_listed_nodes(&queue->grid->config); node++)
         busy |= lock_session->node_states[node] && !TAILQ_EMPTY(&lock_session->node_states[node]->locks);
     return busy;
 }
@@ -560,7 +559,7 @@ bool lock_session_is_reclaiming(const struct mcomp_queue *queue)
 {
     const struct lock_session *lock_session = queue->lock_session;
     const struct mcomp_lock *lock = NULL;
-    for (uint32_t node = 0; lock_session && !lock && node < queue->grid->config.nodes; node++) {
+    for (uint32_t node = 0; lock_session && !lock && node < config_listed_nodes(&queue->grid->config); node++) {
         lock = lock_session->node_states[node] ? TAILQ_FIRST(&lock_session->node_states[node]->locks) : NULL;
         while (lock && !lock->background.op)
             lock = TAILQ_NEXT(lock, link);

@@ -75,6 +75,7 @@ static __attribute__((noinline)) void greet(struct conn *conn, const Mcomp__V1__
 {
     conn->caller.hello_done = true;
     conn->takes_farewell |= hello->takes_farewell;
+    conn->caller.supports_growth = hello->supports_growth;
     connected_users_set_hello(&conn->user, hello);
     conn_note_unusual(conn);
     char client[OPLOG_CLIENT_TEXT_BYTES], keys[OPLOG_CLIENT_TEXT_BYTES + 16], name[TEXT_QUOTE_BYTES];

@@ -27,6 +27,7 @@ struct connected_user {
     uint64_t since_ns;   /* monotonic */
     char program[CLIENT_TEXT_BYTES], library[CLIENT_TEXT_BYTES]; /* Escaped. Empty if the client did not send them. */
     uint64_t process_id;
+    bool supports_growth;
     stat_counter requests; /* Requests waiting or in progress. Updated once a second. */
     struct traffic traffic;
     struct traffic_meter meter; /* Used only by the connection's thread. */

@@ -62,6 +62,7 @@ static bool add_client(struct connected_user *user, void *arg)
     client->program = memcpy(entry->program, user->program, sizeof entry->program);
     client->library = memcpy(entry->library, user->library, sizeof entry->library);
     client->process_id = user->process_id;
+    client->supports_growth = user->supports_growth;
     client->connected_ms = (listing->now_ns - user->since_ns) / 1000000u;
     client->requests = (uint32_t)stat_get(&user->requests);
     fill_traffic(&entry->total, &user->traffic);

@@ -47,6 +47,7 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
     result.grid = (char *)node->config->grid;
     result.segment_size = node->size;
     result.nodes = node->config->nodes;
+    result.node_count = config_node_count(node->config);
     result.node = node->number;
     result.max_message = node->max_message;
     result.max_in_flight = IN_FLIGHT_MAX;
@@ -70,7 +71,8 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
 
 uint64_t status_reply_size(const struct wire_request *request)
 {
-    uint64_t addresses = request->full->status->snapshot_addresses ? 2u * GRID_NODES_MAX * STATUS_ADDRESS_BYTES : 0;
+    const Mcomp__V1__StatusQuery *query = request->full->status;
+    uint64_t addresses = (query->added_nodes ? 4u : query->snapshot_addresses ? 2u : 0u) * GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
     return small_reply_size(request) + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
 }
 
@@ -87,6 +89,7 @@ static void init_status(const struct node *node, Mcomp__V1__StatusResult *result
     result->grid = (char *)node->config->grid;
     result->node = node->number;
     result->nodes = node->config->nodes;
+    result->node_count = config_node_count(node->config);
     result->segment_size = node->size;
     result->server = (char *)SERVER_NAME;
 }
@@ -106,6 +109,27 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->partial = true;
 }
 
+/** Lists the added nodes among the first result->node_count. Returns false if out of memory. */
+static bool list_added_nodes(const struct config *config, struct arena *arena, Mcomp__V1__StatusResult *result)
+{
+    size_t count = result->node_count - config->nodes;
+    if (count == 0)
+        return true;
+    Mcomp__V1__AddedNode *added = arena_alloc(arena, count * sizeof *added);
+    result->added_nodes = arena_alloc(arena, count * sizeof(Mcomp__V1__AddedNode *));
+    if (!added || !result->added_nodes)
+        return false;
+    for (struct config_node *node = &config->node[config->nodes]; result->n_added_nodes < count; node++, added++) {
+        *added = (Mcomp__V1__AddedNode)MCOMP__V1__ADDED_NODE__INIT;
+        added->address = node->address.text;
+        added->second_address = node->second_address.text;
+        added->snapshot_address = node->snapshot_address.text;
+        added->second_snapshot_address = node->second_snapshot_address.text;
+        result->added_nodes[result->n_added_nodes++] = added;
+    }
+    return true;
+}
+
 enum execute_result run_status(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;
@@ -122,6 +146,8 @@ enum execute_result run_status(const struct executor *executor, const struct wir
         addresses[result.n_snapshot_addresses++] = node->config->node[i].snapshot_address.text;
         second_addresses[result.n_second_snapshot_addresses++] = node->config->node[i].second_snapshot_address.text;
     }
+    if (request->full->status->added_nodes && !list_added_nodes(node->config, executor->arena, &result))
+        return reply_fail_memory(node, request, reply);
     result.snapshot_addresses = addresses;
     result.second_snapshot_addresses = second_addresses;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &result);

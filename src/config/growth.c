@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The parts of a configuration that change while a program runs: the list of added nodes, and the node count. */
+#include "config/config.h"
+
+void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses)
+{
+    MC_ASSERT(node >= config_node_count(config) && node <= config_listed_nodes(config) && node < GRID_NODES_MAX);
+    config->node[node] = *addresses;
+    if (node == config_listed_nodes(config))
+        atomic_store(&config->growth->listed, node + 1);
+}
+
+void config_raise_node_count(const struct config *config, uint32_t count)
+{
+    MC_ASSERT(count <= config_listed_nodes(config));
+    uint32_t known = config_node_count(config);
+    while (known < count && !atomic_compare_exchange_weak(&config->growth->joined, &known, count))
+        continue;
+}
+
+void config_copy_added_nodes(const struct config *to, const struct config *from)
+{
+    uint32_t count = config_node_count(from);
+    for (uint32_t node = config_listed_nodes(to); node < count; node++)
+        config_set_added_node(to, node, &from->node[node]);
+    config_raise_node_count(to, count);
+}
