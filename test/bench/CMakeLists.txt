@@ -38,6 +38,9 @@ target_link_libraries(job_latency PRIVATE mcomp_client mcomp_base mcomp_flags)
 # Writes that a replica of Redis has, too; used by test/bench/copies.
 add_executable(replicated replicated.c)
 target_link_libraries(replicated PRIVATE mcomp_base mcomp_flags)
+# Puts to etcd; used by test/bench/copies --journal.
+add_executable(etcd_puts etcd_puts.c)
+target_link_libraries(etcd_puts PRIVATE mcomp_base mcomp_flags)
 # Reads from the memory of a node on this machine; used by test/bench/local.
 add_executable(local_bench local_bench.c)
 target_include_directories(local_bench PRIVATE ${PROJECT_SOURCE_DIR}/src)

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* usage: replicated PORT CONNECTIONS DEPTH SECONDS
+/* usage: replicated PORT CONNECTIONS DEPTH SECONDS [waitaof]
  *
  * Measures replicated writes to Redis. Each connection pipelines DEPTH SETs of 64 bytes and one WAIT 1, and sends the next batch once all replies have
  * arrived. After a warm-up of 0.2 s, counts the writes acknowledged within SECONDS, and prints one JSON
- * object. */
+ * object with the median latency of a batch. With `waitaof`, it sends WAITAOF 1 1 instead, which also waits for both disks. It
+ * does so after the replies to the SETs: in the same packet, the replica is asked before it has synced, and answers again only up to a second later. */
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/histogram.h"
 
 #define WARM_UP_NS UINT64_C(200000000)
 #define CONNECTIONS_MAX 64u
@@ -27,15 +30,20 @@
 #define WRITTEN "+OK\r\n"
 #define WAIT "*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
 #define WAITED ":1\r\n"
+#define WAIT_AOF "*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n"
+#define WAITED_AOF "*2\r\n:1\r\n:1\r\n"
 
 struct connection {
     int fd;
-    size_t got; /* reply bytes of the current batch */
+    size_t got;       /* reply bytes of the current batch */
+    uint64_t sent_ns; /* when it was sent */
 };
 
 static struct connection connections[CONNECTIONS_MAX];
-static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT], replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED];
+static char requests[DEPTH_MAX * sizeof WRITE + sizeof WAIT_AOF], replies[DEPTH_MAX * sizeof WRITTEN + sizeof WAITED_AOF];
+static struct histogram latency;
 static size_t requests_bytes, replies_bytes;
+static size_t late_request_bytes, late_reply_bytes; /* length of the WAITAOF at the end of `requests`, and of its reply; 0 with WAIT */
 
 static _Noreturn void fail(const char *what, const char *reason)
 {
@@ -51,14 +59,16 @@ static size_t append_text(char *to, const char *text)
     return length;
 }
 
-static void build_batch(uint64_t depth)
+static void build_batch(uint64_t depth, bool waits_for_disks)
 {
     for (uint64_t i = 0; i < depth; i++) {
         requests_bytes += append_text(requests + requests_bytes, WRITE);
         replies_bytes += append_text(replies + replies_bytes, WRITTEN);
     }
-    requests_bytes += append_text(requests + requests_bytes, WAIT);
-    replies_bytes += append_text(replies + replies_bytes, WAITED);
+    requests_bytes += append_text(requests + requests_bytes, waits_for_disks ? WAIT_AOF : WAIT);
+    replies_bytes += append_text(replies + replies_bytes, waits_for_disks ? WAITED_AOF : WAITED);
+    late_request_bytes = waits_for_disks ? sizeof WAIT_AOF - 1 : 0;
+    late_reply_bytes = waits_for_disks ? sizeof WAITED_AOF - 1 : 0;
 }
 
 static int connect_to(uint16_t port)
@@ -71,14 +81,20 @@ static int connect_to(uint16_t port)
     return fd;
 }
 
-static void send_all(const struct connection *connection)
+static void send_requests(const struct connection *connection, size_t from, size_t to)
 {
-    for (size_t at = 0; at < requests_bytes;) {
-        ssize_t n = send(connection->fd, requests + at, requests_bytes - at, MSG_NOSIGNAL);
+    for (size_t at = from; at < to;) {
+        ssize_t n = send(connection->fd, requests + at, to - at, MSG_NOSIGNAL);
         if (n < 0 && errno != EINTR)
             fail("send", strerror(errno));
         at += n > 0 ? (size_t)n : 0;
     }
+}
+
+static void send_all(struct connection *connection)
+{
+    connection->sent_ns = clock_mono_ns();
+    send_requests(connection, 0, requests_bytes - late_request_bytes);
 }
 
 /** Receives replies, and sends the next batch once all have arrived. Returns the number of completed writes. */
@@ -93,9 +109,12 @@ static uint64_t handle_replies(struct connection *connection, uint64_t depth)
     if (memcmp(in, replies + connection->got, (size_t)n) != 0)
         fail("an answer", "it is not what was expected: has the server one replica?");
     connection->got += (size_t)n;
+    if (connection->got == replies_bytes - late_reply_bytes)
+        send_requests(connection, requests_bytes - late_request_bytes, requests_bytes);
     if (connection->got < replies_bytes)
         return 0;
     connection->got = 0;
+    histogram_record(&latency, clock_mono_ns() - connection->sent_ns);
     send_all(connection);
     return depth;
 }
@@ -124,14 +143,16 @@ static uint64_t number(const char *text, uint64_t max)
 
 int main(int argc, char **argv)
 {
+    bool waits_for_disks = argc == 6 && strcmp(argv[5], "waitaof") == 0;
+    argc -= waits_for_disks;
     uint64_t port = argc == 5 ? number(argv[1], UINT16_MAX) : 0, count = argc == 5 ? number(argv[2], CONNECTIONS_MAX) : 0;
     uint64_t depth = argc == 5 ? number(argv[3], DEPTH_MAX) : 0;
     double seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
     if (!port || !count || !depth || !(seconds > 0 && seconds < 3600)) {
-        fprintf(stderr, "usage: replicated PORT CONNECTIONS DEPTH SECONDS\n");
+        fprintf(stderr, "usage: replicated PORT CONNECTIONS DEPTH SECONDS [waitaof]\n");
         return 2;
     }
-    build_batch(depth);
+    build_batch(depth, waits_for_disks);
     int epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (uint64_t i = 0; i < count; i++) {
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = &connections[i]};
@@ -142,6 +163,7 @@ int main(int argc, char **argv)
     }
     (void)run(epoll_fd, depth, clock_mono_ns() + WARM_UP_NS);
     uint64_t begin_ns = clock_mono_ns(), done = run(epoll_fd, depth, begin_ns + (uint64_t)(seconds * 1e9));
-    printf("{\"operations\": %" PRIu64 ", \"operations_per_second\": %.1f}\n", done, (double)done / ((double)(clock_mono_ns() - begin_ns) / 1e9));
+    printf("{\"operations\": %" PRIu64 ", \"operations_per_second\": %.1f, \"p50_ns\": %" PRIu64 "}\n", done,
+           (double)done / ((double)(clock_mono_ns() - begin_ns) / 1e9), histogram_percentile(&latency, 50));
     return 0;
 }

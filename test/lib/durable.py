@@ -17,7 +17,9 @@ from collections.abc import Iterator
 
 from lib.grid import program
 from lib.journaled import lose_unsynced
-from lib.replicated import SECOND, ReplicatedGrid
+from lib.pairs import segment_data
+from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.waiting import wait_until
 
 
 class DurableGrid(ReplicatedGrid):
@@ -71,6 +73,23 @@ class DurableGrid(ReplicatedGrid):
         for entry in os.scandir(self.disk(machine, "")):
             if entry.is_dir():
                 shutil.rmtree(entry.path)
+
+    def count_role_changes(self) -> int:
+        """Returns a number that grows whenever a server logs a change of its role or its partner's."""
+        return sum(server.log().count("mod=copies") for server in self.processes.values())
+
+    def assert_journals_match_memory(self) -> None:
+        """Cuts all power, and checks that each journal replays to the data that the memory had. No client may be writing. Leaves the machines off."""
+        self.assert_copies_are_equal()
+        expected = [segment_data(self.memory(node, HOME)) for node in range(self.nodes)]
+        self.cut_power(*range(self.nodes))
+        for machine in range(self.nodes):  # one machine is no majority, so no resync can hide a difference
+            self.start_processes(*self.processes_of(machine))
+            for process in self.processes_of(machine):
+                wait_until(lambda process=process: "has all its data again" in self.processes[process].log(), what=f"the replay of {process}")
+                if segment_data(self.memory(*process)) != expected[process[0]]:
+                    raise AssertionError(f"the journal of {process} replays to other data than the memory had")
+            self.cut_power(machine)
 
     def set_disk_fault(self, machine: int, kind: str, active: bool) -> None:
         path = f"{self.controls(machine)}/{kind}"

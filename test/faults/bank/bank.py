@@ -19,7 +19,8 @@ import subprocess
 import sys
 import time
 
-from faults.bank import tellers
+from faults.bank import power_cuts
+import tellers
 from lib import network
 from lib.grid import Grid, program
 from lib.snapshots import COLLECT, IDLE, Exchange, directory, status, take
@@ -235,6 +236,7 @@ def main():
     parser = argparse.ArgumentParser(description="Rounds of a grid whose clients are at work, and a check of every snapshot.")
     parser.add_argument("--transactions", action="store_true", help="transfer by transactions, and kill clients and servers")
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: transactions on machines that are killed, frozen and cut off")
+    parser.add_argument("--journal", action="store_true", help="with --copies 2: power cuts, and disks that are lost, full, slow or hung")
     parser.add_argument("--pages", action="store_true", help="stamp whole pages, in place of transfers between accounts")
     parser.add_argument("--kill", type=int, default=0, metavar="N", help="kill a process in every N-th round; default 0: never")
     parser.add_argument("--stop", type=int, default=0, metavar="N", help="stop a process for a while in every N-th round; default 0: never")
@@ -244,6 +246,11 @@ def main():
     parser.add_argument("--segment-size", type=int, default=MIB + 3 * 4096, help="bytes")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1, 1 << 40))
     given = parser.parse_args()
+    if given.journal:
+        if given.copies != 2:
+            parser.error("--journal needs --copies 2")
+        power_cuts.run(clients=given.clients or 4, faults=given.rounds, seed=given.seed)
+        return
     if given.copies == 2:
         why_not = network.enter()
         if why_not:

@@ -14,6 +14,8 @@ import sys
 import time
 
 from lib import network
+from lib.disk_faults import DiskFaults
+from lib.durable import DurableGrid
 from lib.faults import Faults
 from lib.grid import PROGRAMS, Grid, program
 from lib.journaled import Journaled
@@ -191,6 +193,26 @@ class PowerCampaign(Campaign):
         return self.client_kills and self.server_kills
 
 
+class DiskCampaign(Campaign):
+    """The same with copies = 2 and journals, during power cuts and on disks that are lost, full, slow or hung. Without snapshots."""
+
+    between = 300
+
+    def __init__(self, grid, seed):
+        super().__init__(grid, seed)
+        self.faults = DiskFaults(grid, self.seed(), lambda: self.wait_for_operations(self.between))
+
+    def round(self):
+        print(f"history: {self.faults.next()}", flush=True)
+
+    def is_through(self):
+        return True
+
+    def finish(self):
+        super().finish()
+        self.grid.assert_journals_match_memory()
+
+
 def go(*arguments):
     """Run Go on the checker. Its modules come from a network when they are needed first."""
     done = subprocess.run(["go", *arguments], cwd=CHECKER, env=dict(os.environ, GOFLAGS="-buildvcs=false"), stdout=subprocess.PIPE,
@@ -214,6 +236,8 @@ def check(checker, logs, pictures):
 
 
 def make_grid(nodes, copies, journal, seed):
+    if copies == 2 and journal:
+        return DurableGrid(segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10)
     if copies == 2:
         return Machines(segment_size="1MiB", server=SERVER)
     if journal:
@@ -226,7 +250,8 @@ def run(rounds=ROUNDS, nodes=3, seed=1, after=None, copies=1, journal=False):
     checker = build_checker()
     begin = time.monotonic()
     with make_grid(nodes, copies, journal, seed) as grid:
-        with (CopyCampaign if copies == 2 else PowerCampaign if journal else Campaign)(grid, seed) as campaign:
+        kinds = (CopyCampaign, DiskCampaign) if copies == 2 else (Campaign, PowerCampaign)
+        with kinds[journal](grid, seed) as campaign:
             while rounds > 0 or not campaign.is_through():
                 campaign.wait_for_operations(campaign.between)
                 campaign.round()
@@ -251,11 +276,11 @@ def main():
     parser.add_argument("--rounds", type=int, default=ROUNDS, help=f"each with a snapshot and a fault; every {ROUNDS} of them a fresh grid")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: on machines that are killed, frozen and cut off")
-    parser.add_argument("--journal", action="store_true", help="on machines that lose power (docs/run/durability.md)")
+    parser.add_argument("--journal", action="store_true", help="on machines that lose power; with --copies 2, their disks fail too")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("MCOMP_TEST_SEED") or time.time_ns() % 1000000))
     options = parser.parse_args()
     build_checker()  # before there is another network
-    why_not = network.enter() if options.copies == 2 else None
+    why_not = network.enter() if options.copies == 2 and not options.journal else None
     if why_not:
         sys.exit(f"history: {why_not}")
     while options.rounds > 0:
