@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Besides compose.yaml: two copies of each byte. docs/run/two-copies.md
+# Besides compose.yaml: two copies of each byte, each with a journal. This is the setup for production: docs/run/durability.md
 #
 #     docker compose --file docker/compose.yaml --file docker/compose.copies.yaml up --detach
 #
@@ -7,7 +7,8 @@
 # the second server of node 0 is where node 1 is at home.
 
 x-config: &config
-  volumes: ["${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro"]
+  environment: { MCOMP_CONFIG: /etc/mcomp/copies.cfg }
+  volumes: ["${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro"]
 
 x-second: &second
   image: ${MCOMP_IMAGE:-mcomp}
@@ -28,6 +29,7 @@ x-server: &server
 
 x-snapd: &snapd
   <<: *second
+  environment: { MCOMP_CONFIG: /etc/mcomp/copies.cfg }
   healthcheck: { disable: true }
 
 # For two segments and the pages that are preserved for their snapshots.
@@ -49,10 +51,10 @@ services:
   second-0:
     <<: *server
     command: ["mcompd", "--node", "0", "--second", "--listen", "0.0.0.0:7100"]
-    environment: { MCOMP_NODE: "0" }
+    environment: { MCOMP_NODE: "0", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_0:-7110}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -60,17 +62,18 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "0", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
+      - state-1:/var/lib/mcomp # the journal
       - snapshots-1:/var/lib/mcomp/snapshots
 
   second-1:
     <<: *server
     command: ["mcompd", "--node", "1", "--second", "--listen", "0.0.0.0:7100"]
-    environment: { MCOMP_NODE: "1" }
+    environment: { MCOMP_NODE: "1", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_1:-7111}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -78,17 +81,18 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "1", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
+      - state-2:/var/lib/mcomp # the journal
       - snapshots-2:/var/lib/mcomp/snapshots
 
   second-2:
     <<: *server
     command: ["mcompd", "--node", "2", "--second", "--listen", "0.0.0.0:7100"]
-    environment: { MCOMP_NODE: "2" }
+    environment: { MCOMP_NODE: "2", MCOMP_CONFIG: /etc/mcomp/copies.cfg }
     ports: ["127.0.0.1:${MCOMP_SECOND_PORT_2:-7112}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -96,8 +100,9 @@ services:
     <<: *snapd
     command: ["mcomp-snapd", "--node", "2", "--second", "--listen", "0.0.0.0:7200"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./copies.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/copies.cfg:ro
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
+      - state-0:/var/lib/mcomp # the journal
       - snapshots-0:/var/lib/mcomp/snapshots
 
 volumes:

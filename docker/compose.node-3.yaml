@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-# Besides compose.yaml: a fourth node. For the next one, write the same file with another number, which is the only 3 in it:
+# Adds node 3 to the grid of compose.yaml. For a further node, replace the number:
 #
 #     sed s/3/4/g docker/compose.node-3.yaml >docker/compose.node-4.yaml
 #
-# docs/run/containers.md, "Sizes", tells the rest.
+# See docs/run/containers.md, "Adding nodes".
 services:
   memory-3:
     image: ${MCOMP_BASE:-debian:bookworm-slim}
@@ -25,7 +25,7 @@ services:
     environment: { MCOMP_NODE: "3" }
     ports: ["127.0.0.1:${MCOMP_PORT_3:-7103}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-3, target: /dev/shm, volume: { nocopy: true } }
       - state-3:/var/lib/mcomp
       - snapshots-3:/var/lib/mcomp/snapshots

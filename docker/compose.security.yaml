@@ -4,21 +4,28 @@
 
 x-ca: &ca { source: ca.crt, target: /etc/mcomp/tls/ca.crt }
 
+# This directory now holds all keys, so containers get only the file.
+x-config: &config ["${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro"]
+
 services:
   mcompd-0: &node-0
     environment: { MCOMP_CERT: /etc/mcomp/tls/node-0.crt, MCOMP_KEY: /etc/mcomp/tls/node-0.key } # for health checks
+    volumes: *config
     secrets: [*ca, { source: node-0.crt, target: /etc/mcomp/tls/node-0.crt }, { source: node-0.key, target: /etc/mcomp/tls/node-0.key }]
   mcompd-1: &node-1
     environment: { MCOMP_CERT: /etc/mcomp/tls/node-1.crt, MCOMP_KEY: /etc/mcomp/tls/node-1.key }
+    volumes: *config
     secrets: [*ca, { source: node-1.crt, target: /etc/mcomp/tls/node-1.crt }, { source: node-1.key, target: /etc/mcomp/tls/node-1.key }]
   mcompd-2: &node-2
     environment: { MCOMP_CERT: /etc/mcomp/tls/node-2.crt, MCOMP_KEY: /etc/mcomp/tls/node-2.key }
+    volumes: *config
     secrets: [*ca, { source: node-2.crt, target: /etc/mcomp/tls/node-2.crt }, { source: node-2.key, target: /etc/mcomp/tls/node-2.key }]
   snapd-0: *node-0
   snapd-1: *node-1
   snapd-2: *node-2
   cli:
     environment: { MCOMP_CERT: /etc/mcomp/tls/own.crt, MCOMP_KEY: /etc/mcomp/tls/own.key }
+    volumes: *config
     secrets: [*ca, { source: own.crt, target: /etc/mcomp/tls/own.crt }, { source: own.key, target: /etc/mcomp/tls/own.key }]
 
 secrets:

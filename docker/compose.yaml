@@ -9,6 +9,8 @@
 # restarted, and replaced by those of another image, in any order or at once: the bytes stay.
 #
 # When all containers were stopped, as by `down`, the memory is gone. state-N tells the server so, and snapshots-N has what the grid comes back with, by itself.
+#
+# This directory is mounted in place of its mcomp.cfg, and the programs read the file from it. So running servers see an added node, with any editor.
 # docs/run/containers.md tells the rest. Valid for docker-compose 1.28 and later and for compose v2.
 
 x-common: &common
@@ -73,7 +75,7 @@ services:
     environment: { MCOMP_NODE: "0" }
     ports: ["127.0.0.1:${MCOMP_PORT_0:-7100}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -82,7 +84,7 @@ services:
     environment: { MCOMP_NODE: "1" }
     ports: ["127.0.0.1:${MCOMP_PORT_1:-7101}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -91,7 +93,7 @@ services:
     environment: { MCOMP_NODE: "2" }
     ports: ["127.0.0.1:${MCOMP_PORT_2:-7102}:7100"]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -101,7 +103,7 @@ services:
     environment: { MCOMP_NODE: "0" }
     depends_on: [mcompd-0]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-0, target: /dev/shm, volume: { nocopy: true } }
       - state-0:/var/lib/mcomp # the journal
       - snapshots-0:/var/lib/mcomp/snapshots
@@ -110,7 +112,7 @@ services:
     environment: { MCOMP_NODE: "1" }
     depends_on: [mcompd-1]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-1, target: /dev/shm, volume: { nocopy: true } }
       - state-1:/var/lib/mcomp # the journal
       - snapshots-1:/var/lib/mcomp/snapshots
@@ -119,7 +121,7 @@ services:
     environment: { MCOMP_NODE: "2" }
     depends_on: [mcompd-2]
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: memory-2, target: /dev/shm, volume: { nocopy: true } }
       - state-2:/var/lib/mcomp # the journal
       - snapshots-2:/var/lib/mcomp/snapshots
@@ -131,7 +133,7 @@ services:
     command: ["mcomp", "status"]
     healthcheck: { disable: true }
     volumes:
-      - ${MCOMP_CONFIG_FILE:-./mcomp.cfg}:/etc/mcomp/mcomp.cfg:ro
+      - ${MCOMP_CONFIG_FILE:-.}:/etc/mcomp/mcomp.cfg:ro
       - { type: volume, source: snapshots-0, target: /snapshots/0, read_only: true, volume: { nocopy: true } }
       - { type: volume, source: snapshots-1, target: /snapshots/1, read_only: true, volume: { nocopy: true } }
       - { type: volume, source: snapshots-2, target: /snapshots/2, read_only: true, volume: { nocopy: true } }

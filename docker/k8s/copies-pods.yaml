@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# MCOMP_NODE is the number of the pod, and of the node that is at home there. PREVIOUS is the one before it, with `nodes` = 3: write + 4 and % 5 for five.
+# MCOMP_NODE is the number of the pod, and of the node that is at home there. The script in FIND_SECOND prints the node whose second_address is this pod.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,12 +25,20 @@ spec:
           livenessProbe: { failureThreshold: 180 }
         - name: second
           image: mcomp:0.4.0
-          command: [sh, -c, "PREVIOUS=`expr \\( $MCOMP_NODE + 2 \\) % 3`; exec mcompd --node $PREVIOUS --second --listen 0.0.0.0:7110"]
+          command: [sh, -ec, 'node=`sh -c "$FIND_SECOND"`; exec mcompd --node $node --second --listen 0.0.0.0:7110']
           env: &node
             - name: MCOMP_NODE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             - { name: MCOMP_CERT, value: /etc/mcomp/tls/node-$(MCOMP_NODE).crt }
             - { name: MCOMP_KEY, value: /etc/mcomp/tls/node-$(MCOMP_NODE).key }
+            - name: FIND_SECOND
+              value: |
+                awk -v pod="mcomp-$MCOMP_NODE" '
+                  { sub(/#.*/, "") }
+                  $1 == "node" || $1 == "added_node" { node = $2 + 0 }
+                  $0 ~ "second_address *= *\"" pod "[.]" { print node; found = 1; exit }
+                  END { if (!found) { print "no second_address in mcomp.cfg names " pod ": add pods in pairs" >"/dev/stderr"; exit 1 } }
+                ' /etc/mcomp/mcomp.cfg
           ports: [{ name: second, containerPort: 7110 }, { name: second-metrics, containerPort: 7310 }]
           resources:
             requests: { cpu: 500m, memory: 512Mi }
@@ -41,7 +49,7 @@ spec:
             capabilities: { drop: [ALL] }
           readinessProbe:
             exec:
-              command: [sh, -c, "mcomp --json status --node `expr \\( $MCOMP_NODE + 2 \\) % 3` --timeout 4s | grep -q '\"copies\": *2'"]
+              command: [sh, -ec, 'node=`sh -c "$FIND_SECOND"`; mcomp --json status --node $node --timeout 4s | grep -q "\"copies\": *2"']
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:
@@ -57,7 +65,7 @@ spec:
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
         - name: second-snapd
           image: mcomp:0.4.0
-          command: [sh, -c, "PREVIOUS=`expr \\( $MCOMP_NODE + 2 \\) % 3`; exec mcomp-snapd --node $PREVIOUS --second --listen 0.0.0.0:7210"]
+          command: [sh, -ec, 'node=`sh -c "$FIND_SECOND"`; exec mcomp-snapd --node $node --second --listen 0.0.0.0:7210']
           env: *node
           ports: [{ name: second-snap, containerPort: 7210 }]
           resources:
@@ -67,6 +75,7 @@ spec:
           volumeMounts:
             - { name: memory, mountPath: /dev/shm }
             - { name: config, mountPath: /etc/mcomp, readOnly: true }
+            - { name: snapshots, mountPath: /var/lib/mcomp, subPath: state } # the journal
             - { name: snapshots, mountPath: /var/lib/mcomp/snapshots }
       volumes:
         - { name: memory, emptyDir: { medium: Memory, sizeLimit: 256Mi } } # for two segments

@@ -16,10 +16,12 @@ data:
     grid         = "kubernetes"
     segment_size = "64MiB"
     nodes        = 3
+    migration    = "full"
 
     node 0 { address = "mcomp-0.mcomp:7100"  snapshot_address = "mcomp-0.mcomp:7200" }
     node 1 { address = "mcomp-1.mcomp:7100"  snapshot_address = "mcomp-1.mcomp:7200" }
     node 2 { address = "mcomp-2.mcomp:7100"  snapshot_address = "mcomp-2.mcomp:7200" }
+    # added_node 3 { address = "mcomp-3.mcomp:7100"  snapshot_address = "mcomp-3.mcomp:7200" }    # with replicas: 4
 
     server   { metrics_port = 7300 } # also what the liveness probe asks
     snapshot { interval = "10min"  directory = "/var/lib/mcomp/snapshots"  keep = 5  compression = "zstd" }

@@ -149,6 +149,16 @@ static enum mcomp_status tell_unopened(const char *path, bool usual, int reason,
     return status;
 }
 
+/** If the directory has a name like "mcomp.cfg", opens the file of the same name in it. Otherwise returns -1 with errno set to ENOENT.
+ *
+ *  This lets a container mount the file's directory in place of the file: a mounted file goes stale when an editor replaces it on the host. */
+static int open_in_mounted_directory(int directory_fd, const char *path)
+{
+    const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path, *suffix = strrchr(name, '.');
+    errno = ENOENT;
+    return suffix && strcmp(suffix, ".cfg") == 0 ? openat(directory_fd, name, O_RDONLY | O_CLOEXEC | O_NOCTTY) : -1;
+}
+
 static enum mcomp_status open_file(const char *path, bool usual, int *fd, struct err *err)
 {
     do {
@@ -157,11 +167,15 @@ static enum mcomp_status open_file(const char *path, bool usual, int *fd, struct
     if (*fd < 0)
         return tell_unopened(path, usual, errno, err);
     struct stat stat;
-    if (fstat(*fd, &stat) == 0 && S_ISDIR(stat.st_mode)) {
-        close(*fd);
+    if (fstat(*fd, &stat) != 0 || !S_ISDIR(stat.st_mode))
+        return MCOMP_OK;
+    int directory_fd = *fd;
+    *fd = open_in_mounted_directory(directory_fd, path);
+    int reason = errno;
+    close(directory_fd);
+    if (*fd < 0 && reason == ENOENT)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: is a directory: name the file, such as %s/mcomp.cfg", path, path);
-    }
-    return MCOMP_OK;
+    return *fd < 0 ? tell_unopened(path, usual, reason, err) : MCOMP_OK;
 }
 
 /** What came from a pipe, for config_read_pipes_once(), or from config_keep(). */

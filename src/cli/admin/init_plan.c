@@ -210,7 +210,8 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     fprintf(out, "# Use this file on every machine of the grid. mcomp.cfg(5) describes all settings.\n# After editing it, run: mcomp config check\n");
     fprintf(out, "grid         = \"%s\"\nsegment_size = ", plan->grid);
     print_size(plan->segment_size, out);
-    fprintf(out, "  # memory that each node contributes\nnodes        = %u\n\n", plan->nodes);
+    fprintf(out, "  # memory that each node contributes\nnodes        = %u  # do not change: further nodes get an added_node section\n", plan->nodes);
+    fputs("migration    = \"full\"  # dictionaries, queues and logs may use all nodes; needs clients of 0.4 or later\n\n", out);
     fprintf(out, "# %s\n%s\n", init_plan_describe_durability(plan), durability_settings[plan->durability]);
     for (uint32_t i = 0; i < plan->nodes; i++) {
         const struct config_node *node = &plan->node[i];

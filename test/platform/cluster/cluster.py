@@ -9,6 +9,7 @@ exception, the logs are shown first.
 """
 import json
 import os
+import pathlib
 import subprocess
 import sys
 import tempfile
@@ -39,12 +40,12 @@ def inspect(container):
     return json.loads(docker("inspect", container))[0]
 
 
-def config_text(grid, k=K, nodes=NODES, options="", twofold=False):
+def config_text(grid, k=K, nodes=NODES, options="", twofold=False, added=0):
     """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml."""
-    lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", *(["copies = 2"] if twofold else [])]
-    for i in range(nodes):
+    lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", 'migration = "full"', *(["copies = 2"] if twofold else [])]
+    for i in range(nodes + added):
         others = f'second_address = "second-{i}:7100" second_snapshot_address = "second-snapd-{i}:7200" ' if twofold else ""
-        lines.append(f'node {i} {{ address = "mcompd-{i}:7100" snapshot_address = "snapd-{i}:7200" {others}}}')
+        lines.append(f'{"node" if i < nodes else "added_node"} {i} {{ address = "mcompd-{i}:7100" snapshot_address = "snapd-{i}:7200" {others}}}')
     lines.append(f'snapshot {{ interval = 0 directory = "/var/lib/mcomp/snapshots" takeover = "1s" {options} }}')
     return "\n".join(lines) + "\n"
 
@@ -66,8 +67,10 @@ class Cluster:
         self.files = [*(os.path.join(TOP, "docker", name) for name in files), os.path.join(TOP, "test", "platform", "cluster", "quick.yaml")]
         self.folder = tempfile.TemporaryDirectory(prefix="mcomp-cluster-")  # pylint: disable=consider-using-with
         self.config = os.path.join(self.folder.name, "mcomp.cfg")
+        self.added = 0
+        self.mounted = self.config if self.secure or self.twofold else self.folder.name  # the folder, as by default, unless it holds keys
         self.environment = dict(os.environ, COMPOSE_FILE=":".join(self.files), COMPOSE_PROJECT_NAME=self.name, MCOMP_IMAGE=ENGINE.image,
-                                MCOMP_BASE=ENGINE.base, MCOMP_CONFIG_FILE=self.config, MCOMP_MEMORY="192m" if self.twofold else "64m",
+                                MCOMP_BASE=ENGINE.base, MCOMP_CONFIG_FILE=self.mounted, MCOMP_MEMORY="192m" if self.twofold else "64m",
                                 MCOMP_TLS_FOLDER=os.path.join(self.folder.name, "tls"),
                                 **{f"MCOMP_{name}_{i}": "0" for name in ("PORT", "SECOND_PORT") for i in range(NODES)})
         self.network = f"{self.name}_default"
@@ -99,8 +102,23 @@ class Cluster:
     def write_config(self, options="", more=""):
         """The file is mounted by its inode: it is written anew in place."""
         with open(self.config, "w", encoding="utf-8") as file:
-            file.write(config_text(self.name, options=options, twofold=self.twofold) + ("security { }\n" if self.secure else "") + more)
+            file.write(config_text(self.name, options=options, twofold=self.twofold, added=self.added) + ("security { }\n" if self.secure else "") + more)
         os.chmod(self.config, 0o644)
+
+    def add_node(self):
+        """Prepares the next node as the manual says: its section in mcomp.cfg, and copies of the Compose files of node 3. up() starts it."""
+        node = NODES + self.added
+        self.added += 1
+        if self.mounted != self.config:
+            os.unlink(self.config)  # as an editor that replaces the file
+        self.write_config()
+        if self.secure:
+            self.cert(f"node {node} --owner 7100")
+        for kind in ["", *[".copies"] * self.twofold, *[".security"] * self.secure, *[".copies.security"] * (self.twofold and self.secure)]:
+            self.files.append(os.path.join(self.folder.name, f"compose.node-{node}{kind}.yaml"))
+            template = pathlib.Path(TOP, "docker", f"compose.node-3{kind}.yaml").read_text(encoding="utf-8")
+            pathlib.Path(self.files[-1]).write_text(template.replace("3", str(node)), encoding="utf-8")
+        self.environment |= {"COMPOSE_FILE": ":".join(self.files), f"MCOMP_PORT_{node}": "0", f"MCOMP_SECOND_PORT_{node}": "0"}
 
     def as_root(self, *command, check=True):
         """In a container that may change the files beside mcomp.cfg."""

@@ -98,6 +98,14 @@ class Copies(unittest.TestCase):
         self.assertTrue(found == data)
         self.assertEqual(self.cluster.mcomp("doctor").returncode, 0)
 
+    def test_then_a_node_is_added(self):
+        """Runs last, since the others expect three nodes."""
+        self.cluster.add_node()
+        self.cluster.up()
+        wait_until(lambda: sorted(self.roles()) == ["backup"] * (NODES + 1) + ["primary"] * (NODES + 1), what="two copies of the added node")
+        self.cluster.write(NODES * K, b"added")
+        self.assertEqual(self.cluster.read(NODES * K, 5), b"added")
+
     def test_snapshot_restores_the_grid_after_shutdown(self):
         data = os.urandom(MIB)
         self.wait_for_two_copies()

@@ -26,6 +26,11 @@ def kubernetes_config(name="mcomp.yaml"):
     return "\n".join(line.strip() for line in lines) + "\n"
 
 
+def with_added_nodes(text):
+    """Removes the comment signs before the sample added_node sections."""
+    return re.sub(r"^# (added_node|  \w*address|\}$)", r"\1", text, flags=re.M)
+
+
 class Files(unittest.TestCase):
     def test_it_bears_the_version_of_the_project(self):
         version = re.search(r"project\(mcomp VERSION (\S+)", text_of("CMakeLists.txt")).group(1)
@@ -36,10 +41,13 @@ class Files(unittest.TestCase):
     def test_compose_understands_its_files(self):
         for names in (("compose.yaml",), ("compose.yaml", "compose.host-memory.yaml"), ("compose.yaml", "compose.security.yaml"),
                       ("compose.yaml", "compose.copies.yaml"), ("compose.yaml", "compose.node-3.yaml"),
-                      ("compose.yaml", "compose.copies.yaml", "compose.security.yaml", "compose.copies.security.yaml")):
+                      ("compose.yaml", "compose.copies.yaml", "compose.security.yaml", "compose.copies.security.yaml", "compose.node-3.yaml",
+                       "compose.node-3.copies.yaml", "compose.node-3.security.yaml", "compose.node-3.copies.security.yaml")):
             files = [word for name in names for word in ("--file", os.path.join(TOP, "docker", name))]
             done = run(*containers.ENGINE.compose, *files, "config", "--quiet", check=False)
             self.assertEqual((done.returncode, done.stdout), (0, ""), names)
+            if "compose.security.yaml" in names:  # no container may see the directory, which then holds all keys
+                self.assertNotRegex(run(*containers.ENGINE.compose, *files, "config").stdout, r"/docker/?(:|\n *target:)")
 
     def test_every_configuration_is_sound(self):
         with tempfile.TemporaryDirectory(prefix="mcomp-cluster-") as folder:
@@ -49,10 +57,19 @@ class Files(unittest.TestCase):
                                ("compose-copies", text_of("docker", "copies.cfg")), ("kubernetes-copies", kubernetes_config("copies-config.yaml"))):
                 path = os.path.join(folder, name)
                 with open(path, "w", encoding="utf-8") as file:
-                    file.write(text)
+                    file.write(with_added_nodes(text))
                 shown = docker("run", "--rm", "--network", "none", "--volume", f"{path}:/etc/mcomp/mcomp.cfg:ro", containers.ENGINE.image,
                                "mcomp", "config", "check")
                 self.assertIn("64 MiB", shown)
+                self.assertIn("(added)", shown)
+
+    def test_each_pod_finds_the_node_whose_second_process_it_hosts(self):
+        script = text_of("docker", "k8s", "copies-pods.yaml").split("value: |\n")[1].split("          ports:")[0].replace("/etc/mcomp/mcomp.cfg", "-")
+        config = kubernetes_config("copies-config.yaml")
+        for text, expected in ((config, ["2", "0", "1", "", "", ""]), (with_added_nodes(config), ["2", "0", "1", "4", "3", ""])):
+            for pod, node in enumerate(expected):
+                done = subprocess.run(["sh", "-c", script], input=text, env=dict(os.environ, MCOMP_NODE=str(pod)), capture_output=True, text=True, check=False)
+                self.assertEqual((done.stdout.strip(), done.returncode), (node, 0 if node else 1), done.stderr)
 
     def test_the_machine_sees_the_same_grid(self):
         for key in ("grid", "segment_size", "nodes"):

@@ -92,6 +92,20 @@ static void directory_instead_of_file(void **state)
     check_unreadable(folder, MCOMP_INVALID_ARGUMENT, "is a directory", "/mcomp.cfg");
 }
 
+static void directory_mounted_in_place_of_the_file(void **state)
+{
+    (void)state;
+    assert_int_equal(mkdir("mounted.cfg", 0700), 0);
+    check_unreadable("mounted.cfg", MCOMP_INVALID_ARGUMENT, "is a directory", "name the file");
+    write_to("mounted.cfg/mounted.cfg", GOOD " state = \"state\"");
+    struct parsed parsed = load("mounted.cfg");
+    assert_string_equal(parsed.config.grid, "g");
+    assert_null(strstr(parsed.config.state, "mounted.cfg")); /* relative paths start next to the mount point */
+    parsed_free(&parsed);
+    assert_int_equal(unlink("mounted.cfg/mounted.cfg"), 0);
+    assert_int_equal(rmdir("mounted.cfg"), 0);
+}
+
 static void file_without_the_right_to_read_it(void **state)
 {
     (void)state;
@@ -314,6 +328,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(missing_file),
         cmocka_unit_test(directory_instead_of_file),
+        cmocka_unit_test(directory_mounted_in_place_of_the_file),
         cmocka_unit_test(file_without_the_right_to_read_it),
         cmocka_unit_test(empty_and_too_large),
         cmocka_unit_test(problems_name_the_file),
