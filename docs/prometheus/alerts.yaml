@@ -109,6 +109,33 @@ groups:
         annotations:
           summary: "The first certificate of {{ $labels.grid }} expires in {{ $value | humanizeDuration }}"
           description: "Then nobody can connect to its node any more. mcomp cert renew makes new ones; docs/run/security.md has the rest."
+  - name: mcomp-growth
+    rules:
+      - alert: McompGridNearlyFull
+        expr: |
+          min by (grid) ((mcomp_capacity_free_bytes / mcomp_capacity_bytes < 0.2 and on (job) mcomp_structure_room_bytes{kind=~"dictionary|queue"}
+            unless on (job) ALERTS{alertname="McompDictionaryFull", alertstate="firing"}) * on (instance) group_left (grid) mcomp_info)
+        for: 5m # a migration takes memory twice for a while
+        labels: { severity: warning }
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of {{ $labels.grid }} is free for dictionaries and queues to grow into"
+          description: "Add a node before they refuse entries, or drop regions: docs/run/growing.md."
+      - alert: McompNodeNotJoined
+        expr: max by (grid) ((mcomp_join_blocked > 0 unless on (job) ALERTS{alertname="McompNodeDown"}) * on (instance) group_left (grid) mcomp_info)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "An added node cannot join {{ $labels.grid }}"
+          description: "mcomp status says why."
+      - alert: McompMigrationsFail
+        expr: |
+          sum by (grid) ((increase(mcomp_migration_failures_total[30m]) > 5 unless increase(mcomp_migrations_total[30m]) > 0
+            unless on (job) ALERTS{alertname="McompNodeDown"}) * on (instance) group_left (grid) mcomp_info)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Migrations in {{ $labels.grid }} fail again and again"
+          description: "The logs of the servers say why. A part under very heavy writes may not finish migrating."
   - name: mcomp-snapshots
     rules:
       - alert: McompSnapshotOld
@@ -146,7 +173,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.name }} is full and refuses new entries"
-          description: "Its region cannot be doubled where it is. Move it to a larger one: mcomp doctor."
+          description: "The grid has no space for it to grow. Add a node, or drop regions; mcomp doctor has the details."
       - alert: McompDictionaryDamaged
         expr: |
           (mcomp_structure_damaged > 0) * on (job, address) group_left (name) max by (job, address, name) (mcomp_region_info)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cli/grid_nodes.h"
 #include "cli/snapshot/snapshot.h"
 #include "core/regions/directory.h"
 
@@ -46,8 +47,12 @@ enum cli_exit place_resolve(const struct cli *cli, struct mcomp *grid, struct ar
     char name[MCOMP_REGION_NAME_BYTES];
     struct mcomp_region *region;
     struct mcomp_error error;
-    if (!place->region)
-        return resolve_address(cli, mcomp_size(grid), place, length);
+    if (!place->region) {
+        uint64_t end;
+        bool is_open_ended = __builtin_add_overflow(place->address, length && *length ? *length : 1, &end) || (length && *length == ARG_ALL);
+        grid_nodes_cover(cli, grid, is_open_ended ? UINT64_MAX : end);
+        return resolve_address(cli, mcomp_total_size(grid), place, length);
+    }
     copy_region_name(place, name);
     if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
@@ -77,7 +82,8 @@ static void suggest_structure(const struct region_directory *directory, const ch
 
 enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
 {
-    struct region_source source = {snapshot_reader_grid_bytes(reader), snapshot_reader_header(reader)->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
+    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
+    struct region_source source = {snapshot_initial_nodes(header) * header->segment_size, header->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
     struct region_directory directory;
     const struct region_entry *entry;
     char when[SNAPSHOT_TIME_BYTES];

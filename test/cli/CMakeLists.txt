@@ -16,7 +16,7 @@ endfunction()
 
 set(names dev transfer bench watch lock map top dict dict_files jobs log structures)
 if(NOT MCOMP_SANITIZE STREQUAL thread) # these commands have one thread, and test/integration stresses the servers more
-  list(APPEND names usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip)
+  list(APPEND names usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth)
 endif()
 if(NOT MCOMP_SANITIZE) # man pages and shell completion use commands that the tests above already run
   list(APPEND names manuals completion examples)

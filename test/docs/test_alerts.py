@@ -196,6 +196,30 @@ class Alerts(unittest.TestCase):
         self.check(servers, {15: (), 24: ("McompDictionaryDamaged",), 28: ("McompDictionaryDamaged", "McompJobsFailed"), 38: ("McompJobsFailed",), 45: (),
                              58: (), 80: ("McompDictionaryFull",)})
 
+    def test_the_grid_fills_up(self):
+        servers = grid()
+        servers[2].set(capacity_bytes=1000, capacity_free_bytes=then(500, 100))
+        self.check(servers, {40: ()})  # nothing needs to grow
+        refused = " ".join(str(max(0, 5 * (i - 60))) for i in range(MINUTES))
+        servers[0].series |= {'mcomp_structure_room_bytes|address="0x20",kind="dictionary"': 100,
+                              'mcomp_structure_refused_total|address="0x20",kind="dictionary"': refused}
+        servers[2].series['mcomp_region_info|address="0x20",name="dict/sessions"'] = 1
+        self.check(servers, {15: (), 40: ("McompGridNearlyFull",), 80: ("McompDictionaryFull",)})
+
+    def test_a_node_cannot_join(self):
+        servers = grid()
+        for server in servers:
+            server.set(join_blocked=then(0, 1, 60))
+        self.check(servers, {25: (), 50: ("McompNodeNotJoined",), 65: ()})
+
+    def test_migrations_fail(self):
+        servers = grid()
+        rising = " ".join(str(max(0, i - BEGIN)) for i in range(MINUTES))
+        servers[0].set(migration_failures_total=rising, migrations_total=rising)
+        self.check(servers, {60: ()})
+        servers[0].set(migrations_total=3)
+        self.check(servers, {15: (), 60: ("McompMigrationsFail",)})
+
     def test_a_full_disk_of_two_processes(self):
         servers = grid_of_two()
         for server in (servers[1], servers[4]):

@@ -95,7 +95,7 @@ static bool fit_txn(const struct cli *cli, const struct mcomp *grid, struct benc
         return true;
     if (left / BENCH_TXN_BYTES < plan->places)
         plan->places = left / BENCH_TXN_BYTES;
-    if (plan->places > 0 && plan->address / segment + 1 < mcomp_nodes(grid))
+    if (plan->places > 0 && plan->address / segment + 1 < mcomp_total_nodes(grid))
         return true;
     struct err err;
     (void)err_set(&err, MCOMP_OUT_OF_RANGE, "--op txn2 needs another node after the one at --address, and at least %u bytes from there to the end of that one",

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cli/commands.h"
+#include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 
@@ -27,6 +28,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     enum cli_exit placed = at.region ? place_resolve(cli, grid, &at, &(uint64_t){8}) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
+    grid_nodes_cover(cli, grid, at.address + 8);
     uint32_t timeout_ms = cli_timeout_ms(cli);
     if (mcomp_compare_and_swap(grid, at.address, settings->expected, settings->desired, &found, timeout_ms, &error) != MCOMP_OK)
         return cli_fail(cli, &error, true);

@@ -238,7 +238,7 @@ const struct command command_region_grow = {
     .description = "Make region NAME longer: SIZE bytes in all. What it holds stays where it is and\n"
                    "can be used meanwhile; the new bytes are zero. If what follows is in use, the\n"
                    "message says how large the region can become. Of an array, the first dimension\n"
-                   "grows.",
+                   "grows. A dictionary, queue or log migrates if it cannot grow in place.",
     .examples = "  mcomp region grow jobs 2MiB",
     .operands = ARG_TABLE(grow_operands),
     .settings_bytes = sizeof(struct grow_settings),

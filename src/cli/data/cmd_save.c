@@ -78,7 +78,7 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
     struct mcomp_error error;
     if (mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return CLI_DONE; /* place_resolve() says why */
-    bool is_spread = structure_inspect(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.parts > 1;
+    bool is_spread = structure_inspect(grid, mcomp_region_info(region), &found, cli_timeout_ms(cli), &error) == MCOMP_OK && found.is_part;
     mcomp_region_close(region);
     if (!is_spread)
         return CLI_DONE;

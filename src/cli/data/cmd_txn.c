@@ -11,6 +11,7 @@
 #include "cli/commands.h"
 #include "cli/data/source.h"
 #include "cli/data/transfer.h"
+#include "cli/grid_nodes.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "mcomp_txn.h"
@@ -201,6 +202,7 @@ static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, stru
         if (placed != CLI_DONE)
             return placed;
         item->address = item->at.address;
+        grid_nodes_cover(cli, grid, item->address + item->length);
     }
     return CLI_DONE;
 }

@@ -92,7 +92,8 @@ static void list_node(const struct cli *cli, struct mcomp *grid, uint32_t node, 
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque UNUSED)
 {
     struct listing listing = {.table = {.columns = columns, .column_count = COLUMNS}, .array = json_array()};
-    for (uint32_t node = 0; node < mcomp_nodes(grid); node++)
+    (void)!mcomp_refresh_nodes(grid, cli_timeout_ms(cli), NULL); /* if no node responds, list_node() reports it */
+    for (uint32_t node = 0; node < mcomp_total_nodes(grid); node++)
         list_node(cli, grid, node, &listing);
     if (cli->json) {
         enum cli_exit printed = cli_json_done(cli, output_json(listing.array));

@@ -15,8 +15,11 @@
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "core/regions/format.h"
 #include "mcomp_look.h"
+#include "mcomp_region.h"
 
+#define FOLLOW_MS 1000 /* interval of the checks whether a structure has migrated */
 #define SHOWN_BYTES 8u /* of each side, in text */
 
 struct watch_settings {
@@ -47,6 +50,9 @@ struct watching {
     struct interrupt interrupt;
     struct source until; /* length 0: none */
     uint64_t seen;       /* changes */
+    struct mcomp *grid;
+    char structure[MCOMP_REGION_NAME_BYTES]; /* the watched region if it can migrate, else empty */
+    uint64_t address, length;                /* the watched range */
 };
 
 /* ---- printing ---- */
@@ -154,7 +160,7 @@ static bool wait_for_news(struct watching *watching)
 {
     struct pollfd fds[] = {{.fd = mcomp_watch_fd(watching->watch), .events = POLLIN}, {.fd = watching->interrupt.fd, .events = POLLIN},
                            {.fd = STDOUT_FILENO, .events = 0}};
-    while (poll(fds, 3, -1) < 0 && errno == EINTR)
+    while (poll(fds, 3, watching->structure[0] ? FOLLOW_MS : -1) < 0 && errno == EINTR)
         ;
     return !(fds[1].revents && interrupt_take(&watching->interrupt)) && !(fds[2].revents & OUT_GONE); /* nobody reads our output any more */
 }
@@ -181,14 +187,36 @@ static bool tell_all(struct watching *watching, enum cli_exit *code)
     }
 }
 
+/** Moves the watch if its structure has migrated. If the directory cannot be read now, the watch stays. */
+static enum cli_exit follow_migration(struct watching *watching)
+{
+    struct mcomp_region *region;
+    struct mcomp_watch *moved;
+    struct mcomp_error error;
+    if (!watching->structure[0] || mcomp_region_open(watching->grid, watching->structure, &region, cli_timeout_ms(watching->cli), &error) != MCOMP_OK)
+        return CLI_DONE;
+    uint64_t address = mcomp_region_info(region)->address + watching->settings->at.address;
+    mcomp_region_close(region);
+    if (address == watching->address)
+        return CLI_DONE;
+    if (mcomp_watch_open(watching->grid, address, watching->length, &moved, &error) != MCOMP_OK)
+        return cli_fail(watching->cli, &error, false);
+    cli_message(watching->cli, "%s has moved: now watching from 0x%" PRIx64 "; changes during the move are not shown", watching->structure, address);
+    mcomp_watch_close(watching->watch);
+    watching->watch = moved;
+    watching->address = address;
+    return CLI_DONE;
+}
+
 static enum cli_exit watch_range(struct watching *watching)
 {
     enum cli_exit code = CLI_DONE;
-    while (tell_all(watching, &code)) {
+    while (code == CLI_DONE && tell_all(watching, &code)) {
         if (is_reached(watching))
             return CLI_DONE;
         if (!wait_for_news(watching))
             return watching->interrupt.taken ? CLI_INTERRUPTED : cli_end_by_sigpipe();
+        code = follow_migration(watching);
     }
     return code;
 }
@@ -207,6 +235,11 @@ static enum cli_exit open_and_watch(struct watching *watching, struct mcomp *gri
         return cli_quit(watching->cli, CLI_USAGE, "--until has %" PRIu64 " bytes, but only %" PRIu64 " are watched", watching->until.length, length);
     if (mcomp_watch_open(grid, at.address, length, &watching->watch, &error) != MCOMP_OK)
         return cli_fail(watching->cli, &error, false);
+    if (settings->at.region && region_is_structure_name(settings->at.region))
+        snprintf(watching->structure, sizeof watching->structure, "%.*s", (int)strcspn(settings->at.region, "+"), settings->at.region);
+    watching->grid = grid;
+    watching->address = at.address;
+    watching->length = length;
     enum cli_exit code = CLI_FAILED;
     if (interrupt_open(&watching->interrupt, &err) == MCOMP_OK) {
         code = watch_range(watching);

@@ -152,8 +152,7 @@ enum cli_exit region_print_list(const struct cli *cli, const struct mcomp_region
         if (region_part_number(&list[i], base_name) && find_region(list, count, base_name))
             continue;
         mark_nodes(&summary, &list[i], segment_size);
-        if (structures[i].parts > 1)
-            add_parts(&summary, list, structures, count, segment_size);
+        add_parts(&summary, list, structures, count, segment_size);
         filled = fill_row(&table, &summary);
     }
     return cli_print_table(cli, &table, filled) ? CLI_DONE : CLI_FAILED;
@@ -175,6 +174,8 @@ enum cli_exit region_print(const struct cli *cli, const struct mcomp_region_info
         printf("holds      %s\n", structure_format_summary(structure, held));
     if (structure->parts > 1)
         printf("part       0 of %" PRIu32 ": 'mcomp dict status %s' shows the whole dictionary\n", structure->parts, strchr(info->name, '/') + 1);
+    else if (structure->is_part)
+        printf("part       one of several: 'mcomp dict status %s' shows the whole dictionary\n", strchr(info->name, '/') + 1);
     printf("alignment  %" PRIu64 "\n", info->alignment);
     printf("created    %s\n", clock_format_utc(info->created_ns, text));
     if (info->in_place)

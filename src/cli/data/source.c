@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/data/local_file.h"
+#include "cli/grid_nodes.h"
 #include "cli/place.h"
 
 enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)
@@ -109,6 +110,8 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     struct interrupt interrupt;
     struct err err;
     uint64_t length = source->length == TRANSFER_UNTIL_END ? 0 : source->length;
+    if (source->length == TRANSFER_UNTIL_END && !at.region)
+        grid_nodes_cover(cli, grid, UINT64_MAX);
     enum cli_exit placed = place_resolve(cli, grid, &at, &length);
     if (placed != CLI_DONE)
         return placed;

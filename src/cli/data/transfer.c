@@ -524,7 +524,7 @@ enum mcomp_status transfer_run(const struct cli *cli, struct mcomp *grid, const 
         .lock = PTHREAD_MUTEX_INITIALIZER,
         .changed = PTHREAD_COND_INITIALIZER,
         .next = plan->address,
-        .limit = plan->direction == TRANSFER_TO_GRID ? plan->room : mcomp_size(grid) - plan->address,
+        .limit = plan->direction == TRANSFER_TO_GRID ? plan->room : mcomp_total_size(grid) - plan->address,
     };
     struct err err;
     *result = (struct transfer_result){0};

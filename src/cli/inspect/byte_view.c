@@ -12,7 +12,9 @@ enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, cons
     if (!file) {
         if (cli_open(cli, 0, &view->grid) != MCOMP_OK)
             return CLI_FAILED;
-        view->size = mcomp_size(view->grid);
+        (void)!mcomp_refresh_nodes(view->grid, view->timeout_ms, NULL); /* if no node responds, the first read reports it */
+        view->size = mcomp_total_size(view->grid);
+        view->directory_end = mcomp_size(view->grid);
         view->segment_size = mcomp_segment_size(view->grid);
         snprintf(view->name, sizeof view->name, "grid %.56s", mcomp_name(view->grid));
         return CLI_DONE;
@@ -22,6 +24,7 @@ enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, cons
     const char *slash = strrchr(file, '/');
     view->size = snapshot_reader_grid_bytes(view->reader);
     view->segment_size = snapshot_reader_header(view->reader)->segment_size;
+    view->directory_end = snapshot_initial_nodes(snapshot_reader_header(view->reader)) * view->segment_size;
     snprintf(view->name, sizeof view->name, "snapshot %.52s", slash ? slash + 1 : file);
     return CLI_DONE;
 }

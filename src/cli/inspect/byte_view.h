@@ -12,6 +12,7 @@ struct byte_view {
     struct snapshot_reader *reader;  /* Owned. */
     uint32_t timeout_ms;
     uint64_t size, segment_size;     /* In bytes. */
+    uint64_t directory_end;          /* Address at which the region directory ends. */
     char name[64];                   /* Display name, such as "grid demo" or "snapshot FILE". */
 };
 

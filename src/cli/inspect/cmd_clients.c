@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/parallel.h"
 #include "cli/commands.h"
+#include "cli/grid_nodes.h"
 #include "cli/inspect/client_table.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot.h"
@@ -57,35 +57,47 @@ struct clients_query {
     uint32_t ended;
 };
 
-static enum cli_exit pick_node(const struct cli *cli, const char *node, uint32_t *first)
+static enum cli_exit pick_node(const struct cli *cli, struct mcomp *grid, const char *node, uint32_t *number)
 {
     struct config config;
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
-    enum cli_exit code = snapshot_pick_node(cli, &config, node, first);
+    enum cli_exit code = grid_nodes_pick(cli, grid, &config, node, number);
     config_free(&config);
     return code;
+}
+
+struct clients_queries {
+    struct clients_query prototype, *query;
+    void *(*worker)(void *);
+};
+
+static void query_node(void *arg, uint32_t node)
+{
+    const struct clients_queries *queries = arg;
+    queries->query[node] = queries->prototype;
+    queries->query[node].node = node;
+    (void)queries->worker(&queries->query[node]);
 }
 
 /** Runs `worker` in parallel for all nodes, or only for `node` if it is not NULL. On CLI_DONE, the caller must call free_queries(). */
 static enum cli_exit query_nodes(const struct cli *cli, struct mcomp *grid, const char *node, void *(*worker)(void *), struct clients_query prototype,
                                  struct clients_query **query, uint32_t *count)
 {
-    uint32_t first = 0;
-    enum cli_exit code = node ? pick_node(cli, node, &first) : CLI_DONE;
+    prototype.grid = grid;
+    prototype.timeout_ms = cli_timeout_ms(cli);
+    enum cli_exit code = node ? pick_node(cli, grid, node, &prototype.node) : CLI_DONE;
     if (code != CLI_DONE)
         return code;
-    *count = node ? 1 : mcomp_nodes(grid);
-    *query = calloc(*count, sizeof **query);
+    *count = 1;
+    *query = calloc(node ? 1 : GRID_NODES_MAX, sizeof **query);
     if (!*query)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < *count; i++) {
-        (*query)[i] = prototype;
-        (*query)[i].grid = grid;
-        (*query)[i].node = first + i;
-        (*query)[i].timeout_ms = cli_timeout_ms(cli);
-    }
-    run_parallel(worker, *query, sizeof **query, *count);
+    **query = prototype;
+    if (node)
+        (void)worker(*query);
+    else
+        *count = grid_nodes_query_all(grid, NULL, prototype.timeout_ms, query_node, &(struct clients_queries){prototype, *query, worker});
     return CLI_DONE;
 }
 

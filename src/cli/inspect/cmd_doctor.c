@@ -8,11 +8,12 @@
 #include <sys/stat.h>
 
 #include "base/clock.h"
-#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/commands.h"
+#include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
+#include "cli/inspect/growth_check.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/structure_check.h"
 #include "client/conn/discover_snapd.h"
@@ -34,6 +35,8 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     struct findings findings;
+    struct patient *patients;       /* owned; GRID_NODES_MAX elements, like the next */
+    struct node_growth *growth;
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
 };
 
@@ -113,6 +116,7 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
         patient->oplog_dropped = status.oplog_dropped;
         patient->restore_state = status.restore_state;
     }
+    growth_query(doctor->grid, patient->node, &doctor->growth[patient->node], timeout_ms);
     if (mcomp_node_delay(doctor->grid, patient->node, &patient->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
         patient->delay_ns = 0;
     if (doctor->config->copies < 2 || mcomp_node_copy(doctor->grid, patient->node, &patient->copy, timeout_ms, &ignored) != MCOMP_OK)
@@ -124,16 +128,18 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
         patient->journal_warning[0] = 0;
 }
 
-static void *ask(void *arg)
+static void ask(void *arg, uint32_t node)
 {
-    struct patient *patient = arg;
-    const struct doctor *doctor = patient->doctor;
+    const struct doctor *doctor = arg;
+    struct patient *patient = &doctor->patients[node];
     struct exchange exchange = {0};
     struct err err;
     uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
+    patient->doctor = doctor;
+    patient->node = node;
     ask_server(patient, timeout_ms);
     if (!doctor->config->node[patient->node].snapshot_address.host[0])
-        return NULL;
+        return;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
     if (exchange_open(&exchange, doctor->config, patient->node, deadline_ns, &err) != MCOMP_OK ||
         exchange_ask_round(&exchange, true, deadline_ns, &patient->round, &err) != MCOMP_OK) {
@@ -141,7 +147,6 @@ static void *ask(void *arg)
         patient->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
     }
     exchange_close(&exchange);
-    return NULL;
 }
 
 /* ---- checks; each has one finding if all is well ---- */
@@ -549,7 +554,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
         find(doctor, GRADE_HINT, "snapshots", "node %" PRIu32 ", the leader, has none: take one with 'mcomp snapshot now'", status->node);
         return;
     }
-    if (last->nodes != config->nodes || last->segment_size != config->segment_size) {
+    if (snapshot_initial_nodes(last) != config->nodes || last->segment_size != config->segment_size) {
         find(doctor, GRADE_HINT, "snapshots", "the last one is from before the grid was resized, so a replaced machine may start with zeros: take one with "
              "'mcomp snapshot now'");
         return;
@@ -562,7 +567,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
 
 static void check_snapshots(struct doctor *doctor, const struct patient *patients, uint32_t count)
 {
-    uint64_t need = config_grid_bytes(doctor->config);
+    uint64_t need = config_total_bytes(doctor->config);
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
     const char *denial = NULL;
@@ -610,25 +615,19 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
     for (uint32_t i = 0; i < count; i++)
         if ((patients[i].status != MCOMP_OK && !is_denied(&patients[i])) || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
             return;
-    structure_check(doctor->grid, cli_timeout_ms(doctor->cli), take_structure, doctor);
+    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), cli_timeout_ms(doctor->cli), take_structure, doctor);
 }
 
 /* ---- the command ---- */
 
 static enum cli_exit examine(struct doctor *doctor)
 {
-    uint32_t count = doctor->config->nodes;
-    struct patient *patients = calloc(count, sizeof *patients);
-    if (!patients)
-        return cli_quit(doctor->cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < count; i++) {
-        patients[i].doctor = doctor;
-        patients[i].node = i;
-    }
-    run_parallel(ask, patients, sizeof *patients, count);
+    struct patient *patients = doctor->patients;
+    uint32_t count = grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), ask, doctor);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, count);
         check_clocks(doctor, patients, count);
+        growth_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
     }
     for (uint32_t i = 0; i < count; i++)
         if (patients[i].status == MCOMP_OK)
@@ -645,7 +644,6 @@ static enum cli_exit examine(struct doctor *doctor)
     check_structures(doctor, patients, count);
     for (uint32_t i = 0; i < count; i++)
         mcomp__snapshot__v1__response__free_unpacked(patients[i].round, NULL);
-    free(patients);
     return findings_print(&doctor->findings, doctor->cli);
 }
 
@@ -659,7 +657,11 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     }
     if (cli->connect && discover_snapd_addresses(grid, &config, &doctor.snapd_error) == MCOMP_OK)
         doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
-    enum cli_exit code = examine(&doctor);
+    doctor.patients = calloc(GRID_NODES_MAX, sizeof *doctor.patients);
+    doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
+    enum cli_exit code = doctor.patients && doctor.growth ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(doctor.patients);
+    free(doctor.growth);
     config_free(&config);
     return code;
 }
@@ -671,8 +673,9 @@ const struct command command_doctor = {
     .description = "Check, and report in one line each: whether all servers answer and have the same\n"
                    "mcomp.cfg, clocks, shared memory, huge pages, limits, lost memory, copies,\n"
                    "journals, operation logs, the network between all nodes, the snapshot\n"
-                   "processes and their folder, the last snapshot, and whether dictionaries, queues\n"
-                   "and logs are damaged or full, or have failed jobs.\n"
+                   "processes and their folder, the last snapshot, added nodes, migrations, old\n"
+                   "clients, free memory, and whether dictionaries, queues and logs are damaged,\n"
+                   "cannot grow, or have failed jobs.\n"
                    "Exits 1 if a check finds a problem; hints alone do not count.",
     .examples = "  mcomp doctor\n"
                 "  mcomp --json doctor | jq '.[] | select(.state != \"ok\")'",

@@ -103,8 +103,8 @@ static bool print_json(const struct node_stats *nodes, uint32_t count, bool each
 static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
     bool each = ((const struct stats_settings *)opaque)->each;
-    uint32_t count = mcomp_nodes(grid);
-    struct node_stats *nodes = node_stats_ask(grid, cli_timeout_ms(cli));
+    uint32_t count;
+    struct node_stats *nodes = node_stats_ask(grid, cli_timeout_ms(cli), &count);
     struct node_stats all;
     if (!nodes)
         return cli_quit(cli, CLI_FAILED, "out of memory");

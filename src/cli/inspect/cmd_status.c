@@ -7,11 +7,12 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/commands.h"
+#include "cli/grid_nodes.h"
 #include "cli/inspect/connected_users.h"
 #include "cli/inspect/copies.h"
+#include "cli/inspect/growth.h"
 #include "cli/inspect/journal_state.h"
 #include "cli/inspect/node_stats.h"
 #include "cli/output/output.h"
@@ -43,15 +44,15 @@ struct asked {
     struct mcomp_security *security; /* owned; NULL: it has not told */
     struct mcomp_copy_state copy;    /* zero: the node has one copy of each byte, or has not told */
     struct mcomp_journal journal;    /* zero: the node has none, or has not told */
+    struct node_growth growth;
     const struct config *config;     /* borrowed */
     bool ask_snapshot;               /* its snapshot process, too */
     uint64_t snapshot_timeout_ns;
     json_t *snapshot;                /* owned; what that says */
 };
 
-static void *query_all_nodes(void *arg)
+static void query_node(struct asked *asked)
 {
-    struct asked *asked = arg;
     struct mcomp_error ignored;
     asked->outcome = mcomp_node_status(asked->grid, asked->node, &asked->status, asked->timeout_ms, &asked->error);
     asked->has_recovery =
@@ -66,15 +67,49 @@ static void *query_all_nodes(void *arg)
         asked->copy = (struct mcomp_copy_state){0};
     if (asked->outcome != MCOMP_OK || mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
         asked->journal = (struct mcomp_journal){0};
+    if (asked->outcome == MCOMP_OK)
+        growth_query(asked->grid, asked->node, &asked->growth, asked->timeout_ms);
     if (asked->ask_snapshot)
         asked->snapshot = snapshot_ask_node(asked->config, asked->node, asked->snapshot_timeout_ns);
-    return NULL;
+}
+
+/** The nodes that the command shows. */
+struct report {
+    struct asked prototype, *asked; /* `asked` is owned */
+    uint32_t count;
+    bool is_whole_grid;
+    struct pending_node *pending;   /* owned; the added nodes that have not joined */
+    uint32_t pending_count;
+};
+
+static void query_joined_node(void *arg, uint32_t node)
+{
+    const struct report *report = arg;
+    report->asked[node] = report->prototype;
+    report->asked[node].node = node;
+    query_node(&report->asked[node]);
+}
+
+static void query_whole_grid(struct report *report)
+{
+    const struct asked *prototype = &report->prototype;
+    const char *join_text = "";
+    bool has_response = false;
+    report->count = grid_nodes_query_all(prototype->grid, prototype->config, prototype->timeout_ms, query_joined_node, report);
+    for (uint32_t i = 0; i < report->count; i++) {
+        has_response |= report->asked[i].outcome == MCOMP_OK;
+        join_text = join_text[0] ? join_text : report->asked[i].growth.join_text;
+    }
+    if (has_response) /* otherwise it is unknown which nodes have joined */
+        report->pending = growth_find_pending(prototype->grid, prototype->config, report->count, join_text, prototype->timeout_ms, &report->pending_count);
 }
 
 static const char *state_name(const struct asked *asked)
 {
     switch (asked->outcome) {
     case MCOMP_OK:
+        if (asked->growth.is_joining)
+            return "joining";
         return asked->status.restore_state == MCOMP_RESTORE_STATE_NONE   ? "up"
                : asked->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "lost"
                                                                          : "restoring";
@@ -190,7 +225,7 @@ static void print_summary(const struct mcomp *grid, const struct asked *asked, u
         total += node_operations(&asked[i].status);
         partial |= asked[i].security && asked[i].security->partial;
     }
-    printf("grid %s: %" PRIu64 " of %" PRIu32 " nodes up, %s", mcomp_name(grid), up, count, units_format_bytes(mcomp_size(grid), size));
+    printf("grid %s: %" PRIu64 " of %" PRIu32 " nodes up, %s", mcomp_name(grid), up, count, units_format_bytes(count * mcomp_segment_size(grid), size));
     if (!partial)
         printf(", %" PRIu64 " connection%s, %s operation%s", connections, connections == 1 ? "" : "s", output_count(total, ops), total == 1 ? "" : "s");
     putchar('\n');
@@ -223,8 +258,20 @@ static void print_nodes(struct mcomp *grid, const struct asked *asked, uint32_t 
         putchar('\n');
 }
 
-static bool print_table(const struct cli *cli, struct mcomp *grid, const struct asked *asked, uint32_t count)
+static void print_growth(const struct report *report)
 {
+    char text[GROWTH_TEXT_BYTES];
+    for (uint32_t i = 0; i < report->pending_count; i++)
+        printf("node %" PRIu32 " has not joined: %s\n", report->pending[i].node, report->pending[i].reason);
+    for (uint32_t i = 0; i < report->count; i++)
+        if (growth_format_migration(&report->asked[i].growth, report->asked[i].node, text))
+            puts(text);
+}
+
+static bool print_table(const struct cli *cli, struct mcomp *grid, const struct report *report)
+{
+    const struct asked *asked = report->asked;
+    const uint32_t count = report->count;
     bool copies = asked[0].config->copies > 1, journal = asked[0].config->journal.mode != CONFIG_JOURNAL_OFF;
     for (uint32_t i = 0; i < count; i++)
         journal |= asked[i].journal.state != MCOMP_JOURNAL_STATE_NONE;
@@ -239,7 +286,7 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
             return cli_print_table(cli, &table, false);
         bool up = asked[i].outcome == MCOMP_OK;
         snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, asked[i].node);
-        bool serves = up && asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
+        bool serves = up && !asked[i].growth.is_joining && asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
         snprintf(row[COLUMN_STATE].text, TABLE_CELL_BYTES, "%s", state_name(&asked[i]));
         row[COLUMN_STATE].colour = serves ? COLOUR_GREEN : up ? COLOUR_YELLOW : COLOUR_RED;
         snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", address_of(&asked[i]));
@@ -253,8 +300,10 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
             hide_counts(row);
     }
     (void)cli_print_table(cli, &table, true);
-    if (count == mcomp_nodes(grid)) {
+    if (report->is_whole_grid)
         print_summary(grid, asked, count);
+    print_growth(report);
+    if (report->is_whole_grid) {
         print_nodes(grid, asked, count, "on this machine, read directly from memory: node ", mcomp_node_is_local);
         print_nodes(grid, asked, count, "connected through a Unix socket: node ", mcomp_node_uses_unix);
         print_seconds(asked, count);
@@ -359,10 +408,11 @@ static void add_recovery(json_t *object, const struct mcomp_recovery *recovery)
     json_object_set_new(object, "restore_in_progress", json_boolean(recovery->restoring));
 }
 
-static bool print_json(const struct cli *cli, struct mcomp *grid, const struct asked *asked, uint32_t count)
+static bool print_json(const struct cli *cli, struct mcomp *grid, const struct report *report)
 {
+    const struct asked *asked = report->asked;
     json_t *array = json_array();
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < report->count; i++) {
         json_t *object = json_pack("{s:i, s:s, s:s}", "node", (int)asked[i].node, "address", address_of(&asked[i]), "state",
                                    state_name(&asked[i]));
         if (!object)
@@ -375,6 +425,7 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct a
         json_object_set_new(object, "unix_socket", json_boolean(mcomp_node_uses_unix(grid, asked[i].node)));
         copies_add_json(object, &asked[i].copy);
         journal_state_add_json(object, &asked[i].journal);
+        growth_add_json(object, &asked[i].growth);
         if (asked[i].has_recovery)
             add_recovery(object, &asked[i].recovery);
         if (asked[i].security)
@@ -383,6 +434,9 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct a
             json_object_set(object, "snapshot", asked[i].snapshot);
         json_array_append_new(array, object);
     }
+    for (const struct pending_node *pending = report->pending; pending && pending < report->pending + report->pending_count; pending++)
+        json_array_append_new(array, json_pack("{s:i, s:s, s:s, s:o}", "node", (int)pending->node, "address", pending->address, "state", "joining", "join_text",
+                                               output_json_text(pending->reason)));
     return cli_json_done(cli, output_json(array)) == CLI_DONE;
 }
 
@@ -391,7 +445,9 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct a
 static void tell_trouble(const struct cli *cli, const struct asked *asked)
 {
     char when[CLOCK_TEXT_BYTES];
-    if (asked->outcome == MCOMP_OK && asked->status.restore_state == MCOMP_RESTORE_STATE_LOST)
+    if (asked->growth.is_joining)
+        cli_message(cli, "node %" PRIu32 " has not joined: %s", asked->node, asked->growth.join_text);
+    else if (asked->outcome == MCOMP_OK && asked->status.restore_state == MCOMP_RESTORE_STATE_LOST)
         cli_message(cli, "node %" PRIu32 " lost its memory (found at %s) and refuses requests; %s", asked->node,
                     clock_format_utc(asked->recovery.lost_ns, when), asked->recovery.doing[0] ? asked->recovery.doing : "see 'mcomp recover'");
     else if (asked->outcome == MCOMP_OK && asked->has_recovery && !asked->recovery.restoring)
@@ -434,28 +490,28 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
     return code;
 }
 
-/** Nodes first … first + count - 1. */
-static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, const struct config *config, uint32_t first, uint32_t count)
+/** Shows one node, or all if `node` is MCOMP_NO_NODE. */
+static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, const struct config *config, uint32_t node)
 {
-    struct asked *asked = calloc(count, sizeof *asked);
-    if (!asked)
+    struct report report = {.prototype = {.grid = grid, .node = node, .timeout_ms = cli_timeout_ms(cli), .config = config, .ask_snapshot = cli->json,
+                                          .snapshot_timeout_ns = snapshot_timeout_ns(cli)},
+                            .asked = calloc(node == MCOMP_NO_NODE ? GRID_NODES_MAX : 1, sizeof *report.asked), .count = 1};
+    if (!report.asked)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < count; i++) {
-        asked[i].grid = grid;
-        asked[i].node = first + i;
-        asked[i].timeout_ms = cli_timeout_ms(cli);
-        asked[i].config = config;
-        asked[i].ask_snapshot = cli->json;
-        asked[i].snapshot_timeout_ns = snapshot_timeout_ns(cli);
+    *report.asked = report.prototype;
+    if (node == MCOMP_NO_NODE)
+        query_whole_grid(&report);
+    else
+        query_node(report.asked);
+    report.is_whole_grid = node == MCOMP_NO_NODE || (config_listed_nodes(config) == 1 && report.asked->growth.node_count <= 1);
+    enum cli_exit code = judge(cli, report.asked, report.count);
+    bool printed = cli->json ? print_json(cli, grid, &report) : print_table(cli, grid, &report);
+    for (uint32_t i = 0; i < report.count; i++) {
+        json_decref(report.asked[i].snapshot);
+        free(report.asked[i].security);
     }
-    run_parallel(query_all_nodes, asked, sizeof *asked, count);
-    enum cli_exit code = judge(cli, asked, count);
-    bool printed = cli->json ? print_json(cli, grid, asked, count) : print_table(cli, grid, asked, count);
-    for (uint32_t i = 0; i < count; i++) {
-        json_decref(asked[i].snapshot);
-        free(asked[i].security);
-    }
-    free(asked);
+    free(report.asked);
+    free(report.pending);
     return code == CLI_DONE && !printed ? CLI_FAILED : code;
 }
 
@@ -463,14 +519,14 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 {
     const struct status_settings *settings = opaque;
     struct config config;
-    uint32_t first = 0;
+    uint32_t node = MCOMP_NO_NODE;
     if (snapshot_configure(cli, &config) != MCOMP_OK)
         return CLI_FAILED;
     /* "self" stands for all nodes of a local grid, so that the health check of the container image also works for `mcomp dev`. */
     bool is_single = settings->node && !(cli->is_default_grid && strcmp(settings->node, "self") == 0);
-    enum cli_exit code = is_single ? snapshot_pick_node(cli, &config, settings->node, &first) : CLI_DONE;
+    enum cli_exit code = is_single ? grid_nodes_pick(cli, grid, &config, settings->node, &node) : CLI_DONE;
     if (code == CLI_DONE)
-        code = show_status(cli, grid, &config, first, is_single ? 1 : mcomp_nodes(grid));
+        code = show_status(cli, grid, &config, node);
     config_free(&config);
     return code;
 }
@@ -486,7 +542,8 @@ const struct command command_status = {
                    "grid with a section security, which users are connected.\n"
                    "States: up; restoring (a restore of a snapshot is in progress or was\n"
                    "interrupted); lost (its memory is gone: see 'mcomp recover'); unreachable;\n"
-                   "mismatch (its configuration differs from this one); failed.\n"
+                   "mismatch (its configuration differs from this one); joining; failed.\n"
+                   "Lines below the table show migrations, and why an added node has not joined.\n"
                    "With --json, also show what each node's snapshot process reports. With --node,\n"
                    "report on that node alone, for use as a health check.\n"
                    "Exits 4 if a node is unreachable, 1 if one is not up for another reason; the\n"

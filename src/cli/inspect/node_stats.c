@@ -4,43 +4,35 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/parallel.h"
+#include "cli/grid_nodes.h"
 
-struct asked {
-    struct node_stats *stats;
+struct stats_query {
+    struct node_stats *nodes;
     struct mcomp *grid;
     uint32_t timeout_ms;
 };
 
-static void *query_all_nodes(void *arg)
+static void query_node(void *arg, uint32_t node)
 {
-    struct asked *asked = arg;
-    struct node_stats *stats = asked->stats;
-    stats->status = mcomp_node_stats(asked->grid, stats->node, stats->list, MCOMP_OPERATIONS_MAX, &stats->count, asked->timeout_ms, &stats->error);
-    return NULL;
+    const struct stats_query *query = arg;
+    struct node_stats *stats = &query->nodes[node];
+    stats->node = node;
+    stats->list = calloc(MCOMP_OPERATIONS_MAX, sizeof *stats->list);
+    if (stats->list)
+        stats->status = mcomp_node_stats(query->grid, node, stats->list, MCOMP_OPERATIONS_MAX, &stats->count, query->timeout_ms, &stats->error);
 }
 
-struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms)
+struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms, uint32_t *count)
 {
-    uint32_t count = mcomp_nodes(grid);
-    struct node_stats *nodes = calloc(count, sizeof *nodes);
-    struct asked *asked = calloc(count, sizeof *asked);
-    bool ok = nodes && asked;
-    for (uint32_t i = 0; ok && i < count; i++) {
-        nodes[i].node = i;
-        nodes[i].list = calloc(MCOMP_OPERATIONS_MAX, sizeof *nodes[i].list);
-        ok = nodes[i].list;
+    struct stats_query query = {.nodes = calloc(GRID_NODES_MAX, sizeof *query.nodes), .grid = grid, .timeout_ms = timeout_ms};
+    *count = query.nodes ? grid_nodes_query_all(grid, NULL, timeout_ms, query_node, &query) : 0;
+    for (uint32_t i = 0; i < *count; i++) {
+        if (!query.nodes[i].list) {
+            node_stats_free(query.nodes, *count);
+            return NULL;
+        }
     }
-    if (!ok) {
-        node_stats_free(nodes, count);
-        free(asked);
-        return NULL;
-    }
-    for (uint32_t i = 0; i < count; i++)
-        asked[i] = (struct asked){.stats = &nodes[i], .grid = grid, .timeout_ms = timeout_ms};
-    run_parallel(query_all_nodes, asked, sizeof *asked, count);
-    free(asked);
-    return nodes;
+    return query.nodes;
 }
 
 void node_stats_free(struct node_stats *nodes, uint32_t count)

@@ -15,8 +15,8 @@ struct node_stats {
     size_t count;
 };
 
-/** One for each node of the grid; the caller frees them with node_stats_free(). NULL: no memory. */
-struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms);
+/** Returns *count elements, one for each node of the grid; the caller frees them with node_stats_free(). NULL: no memory. */
+struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms, uint32_t *count);
 void node_stats_free(struct node_stats *nodes, uint32_t count);
 
 /** All nodes that have answered as one; the caller frees sum->list. false: no memory. */

@@ -28,7 +28,7 @@ static enum mcomp_status read_view(void *self, uint64_t address, void *bytes, si
 struct place_names *place_names_open(const struct byte_view *view)
 {
     struct place_names *names = malloc(sizeof *names);
-    const struct region_source source = {.grid_bytes = view->size, .segment_bytes = view->segment_size,
+    const struct region_source source = {.grid_bytes = view->directory_end, .segment_bytes = view->segment_size,
                                          .atomic_bytes = view->grid ? mcomp_max_message(view->grid) : UINT64_MAX, .read = read_view,
                                          .self = (void *)(uintptr_t)view};
     struct err err;

@@ -6,11 +6,13 @@
 
 #include "base/clock.h"
 #include "base/parallel.h"
+#include "cli/grid_nodes.h"
 #include "cli/inspect/node_stats.h"
 
 struct asked {
     struct sampler *sampler;
-    struct node_sample *sample; /* NULL: the process that leads is asked */
+    struct node_sample *sample;
+    bool is_for_leader; /* the leading snapshot process is asked, and no node */
     double seconds; /* since the look before; 0: there was none */
 };
 
@@ -85,14 +87,9 @@ static void ask_leader(struct sampler *sampler)
     exchange_close(&exchange);
 }
 
-static void *ask(void *arg)
+static void ask(struct asked *asked)
 {
-    struct asked *asked = arg;
     struct node_sample *sample = asked->sample;
-    if (!sample) {
-        ask_leader(asked->sampler);
-        return NULL;
-    }
     struct mcomp_node_status now;
     enum mcomp_status status = mcomp_node_status(asked->sampler->grid, sample->node, &now, asked->sampler->timeout_ms, &sample->error);
     sample->operations = sample->bytes_in = sample->bytes_out = sample->transactions = sample->errors = 0;
@@ -108,7 +105,6 @@ static void *ask(void *arg)
     } else {
         sample->state = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? NODE_AWAY : NODE_FAILED;
     }
-    return NULL;
 }
 
 static void remember(struct node_sample *sample)
@@ -148,20 +144,33 @@ static void add_up(struct sampler *sampler)
     }
 }
 
+static void sample_node(void *arg, uint32_t node)
+{
+    struct asked asked = *(const struct asked *)arg;
+    asked.sample = &asked.sampler->nodes[node];
+    asked.sample->node = node;
+    ask(&asked);
+    remember(asked.sample);
+}
+
+/** run_parallel() callback: samples all nodes, or asks the leading snapshot process. */
+static void *run_look(void *arg)
+{
+    struct asked *asked = arg;
+    struct sampler *sampler = asked->sampler;
+    if (asked->is_for_leader)
+        ask_leader(sampler);
+    else
+        sampler->count = grid_nodes_query_all(sampler->grid, sampler->config, sampler->timeout_ms, sample_node, asked);
+    return NULL;
+}
+
 void sampler_look(struct sampler *sampler)
 {
     uint64_t now_ns = clock_mono_ns();
-    struct asked *asked = calloc(sampler->count + 1, sizeof *asked);
-    for (uint32_t i = 0; asked && i <= sampler->count; i++) {
-        asked[i].sampler = sampler;
-        asked[i].sample = i < sampler->count ? &sampler->nodes[i] : NULL;
-        asked[i].seconds = sampler->looked_ns ? (double)(now_ns - sampler->looked_ns) / 1e9 : 0;
-    }
-    if (asked)
-        run_parallel(ask, asked, sizeof *asked, sampler->count + 1);
-    for (uint32_t i = 0; asked && i < sampler->count; i++)
-        remember(&sampler->nodes[i]);
-    free(asked);
+    struct asked asked[] = {{.sampler = sampler, .seconds = sampler->looked_ns ? (double)(now_ns - sampler->looked_ns) / 1e9 : 0},
+                            {.sampler = sampler, .is_for_leader = true}};
+    run_parallel(run_look, asked, sizeof *asked, sizeof asked / sizeof *asked);
     add_up(sampler);
     remember(&sampler->all);
     sampler->looked_ns = now_ns;
@@ -170,9 +179,7 @@ void sampler_look(struct sampler *sampler)
 bool sampler_open(struct sampler *sampler, struct mcomp *grid, const struct config *config, uint32_t timeout_ms)
 {
     *sampler = (struct sampler){.grid = grid, .config = config, .timeout_ms = timeout_ms, .count = mcomp_nodes(grid)};
-    sampler->nodes = calloc(sampler->count, sizeof *sampler->nodes);
-    for (uint32_t i = 0; sampler->nodes && i < sampler->count; i++)
-        sampler->nodes[i].node = i;
+    sampler->nodes = calloc(GRID_NODES_MAX, sizeof *sampler->nodes);
     return sampler->nodes;
 }
 

@@ -44,7 +44,7 @@ const char *top_latency_text(const struct node_sample *sample, double percent, c
 
 static void running_text(const struct sampler *sampler, const Mcomp__Snapshot__V1__RoundStatus *status, char *text, size_t room)
 {
-    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_grid_bytes(sampler->config));
+    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_total_bytes(sampler->config));
     char bar[BAR_CELLS + 1], left[UNITS_TEXT_BYTES], rate[TOP_RATE_BYTES];
     size_t full = estimate.total ? (size_t)((double)estimate.done / (double)estimate.total * BAR_CELLS) : 0;
     memset(bar, '#', full);

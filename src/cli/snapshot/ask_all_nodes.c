@@ -34,7 +34,7 @@ void query_each_node(struct node_query *node, const struct config *config, const
 {
     struct query_job query[GRID_NODES_MAX];
     uint32_t count = 0;
-    for (uint32_t i = 0; i < config->nodes; i++)
+    for (uint32_t i = 0; i < config_node_count(config); i++)
         if (requests[i])
             query[count++] = (struct query_job){.target = &node[i], .config = config, .node = i, .request = *requests[i], .result = result,
                                                 .timeout_ns = timeout_ns};
@@ -44,8 +44,8 @@ void query_each_node(struct node_query *node, const struct config *config, const
 void query_all_nodes(struct node_query *node, const struct config *config, const exchange_request *request, Mcomp__Snapshot__V1__Response__ResultCase result,
                   uint64_t timeout_ns)
 {
-    const exchange_request *requests[GRID_NODES_MAX];
-    for (uint32_t i = 0; i < config->nodes; i++)
+    const exchange_request *requests[GRID_NODES_MAX] = {0};
+    for (uint32_t i = 0; i < config_node_count(config); i++)
         requests[i] = request;
     query_each_node(node, config, requests, result, timeout_ns);
 }

@@ -68,7 +68,7 @@ static enum cli_exit tell_ready(const struct cli *cli, const struct serve_settin
 {
     const struct config *config = serve_config(serve);
     const Mcomp__Snapshot__V1__Header *header = serve_header(serve);
-    const char *first = config->node[0].address.text, *last = config->node[config->nodes - 1].address.text;
+    const char *first = config->node[0].address.text, *last = config->node[config_node_count(config) - 1].address.text;
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES], round[32] = "";
     FILE *out = settings->write_config && strcmp(settings->write_config, "-") == 0 ? stderr : stdout; /* the configuration stands alone */
     if (cli->json) {
@@ -82,8 +82,8 @@ static enum cli_exit tell_ready(const struct cli *cli, const struct serve_settin
     if (header->round)
         snprintf(round, sizeof round, " (round %08" PRIx32 ")", header->round);
     fprintf(out, "grid %s as of %s%s, read-only: %" PRIu32 " node%s with %s each on %s%s%s\n", config->grid,
-            snapshot_format_time(header->cut_utc_ns, when), round, config->nodes, config->nodes == 1 ? "" : "s",
-            units_format_bytes(config->segment_size, size), first, config->nodes == 1 ? "" : " to ", config->nodes == 1 ? "" : last);
+            snapshot_format_time(header->cut_utc_ns, when), round, config_node_count(config), config_node_count(config) == 1 ? "" : "s",
+            units_format_bytes(config->segment_size, size), first, config_node_count(config) == 1 ? "" : " to ", config_node_count(config) == 1 ? "" : last);
     if (!settings->write_config)
         fprintf(out, "clients need this mcomp.cfg (--write-config PATH writes it to a file):\n\n%s\n", serve_config_text(serve));
     fprintf(out, "press Ctrl-C to stop\n");

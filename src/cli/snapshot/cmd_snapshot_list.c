@@ -287,7 +287,7 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-    struct node_query *asked = calloc(config->nodes, sizeof *asked);
+    struct node_query *asked = calloc(config_node_count(config), sizeof *asked);
     if (!asked) {
         exchange_close(&exchange);
         return cli_quit(cli, CLI_FAILED, "out of memory");
@@ -297,8 +297,8 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
     if (status == MCOMP_OK)
         query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
-    enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config->nodes) : cli_fail_err(cli, &err);
-    node_query_close(asked, config->nodes);
+    enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config_node_count(config)) : cli_fail_err(cli, &err);
+    node_query_close(asked, config_node_count(config));
     free(asked);
     return code;
 }

@@ -135,7 +135,7 @@ static enum mcomp_status open_watch(struct taking *taking, uint32_t argument, st
     bool hurried = taking->timeout_ns > 0 && taking->timeout_ns < START_NS;
     uint64_t end_ns = clock_mono_ns() + (hurried ? taking->timeout_ns : START_NS);
     exchange_response *response = NULL;
-    if (argument < taking->config->nodes)
+    if (argument < config_node_count(taking->config))
         return exchange_open(&taking->watch, taking->config, argument, exchange_deadline(taking->timeout_ns), err);
     enum mcomp_status status = exchange_open_leader(&taking->watch, taking->config, taking->timeout_ns, &response, err);
     while (status != MCOMP_OK && err->sys_errno == ECONNREFUSED && clock_mono_ns() < end_ns) {
@@ -228,7 +228,7 @@ static enum cli_exit run_taking(struct taking *taking)
     exchange_response *response = NULL;
     struct err err;
     taking->title[0] = 0;
-    progress_begin(&taking->progress, taking->title, config_grid_bytes(taking->config), taking->cli->err_terminal, clock_mono_ns());
+    progress_begin(&taking->progress, taking->title, config_total_bytes(taking->config), taking->cli->err_terminal, clock_mono_ns());
     enum mcomp_status status = take(taking, &response, &err);
     progress_end(&taking->progress);
     enum cli_exit code = status == MCOMP_OK ? print_result(taking, response->take_snapshot) : cli_fail_err(taking->cli, &err);

@@ -52,7 +52,7 @@ static void fill_node(struct table_cell *row, size_t node, uint64_t bytes, uint6
 
 static bool print_running(const struct cli *cli, const struct config *config, const RoundStatus *status)
 {
-    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_grid_bytes(config));
+    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_total_bytes(config));
     struct table table = {.columns = columns, .column_count = COLUMNS};
     char a[UNITS_TEXT_BYTES], b[UNITS_TEXT_BYTES];
     for (size_t i = 0; i < status->n_node_bytes; i++) {

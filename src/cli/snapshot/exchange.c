@@ -334,7 +334,7 @@ enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct c
     bool silent[GRID_NODES_MAX] = {false}, answered = false;
     struct err first = {.code = MCOMP_OK}, *failure = &first, ignored;
     *round = NULL;
-    for (uint32_t asked = 0; asked < config->nodes; asked++) {
+    for (uint32_t asked = 0; asked < config_node_count(config); asked++) {
         /* The node that was asked, and then the one that it names. */
         uint32_t node = asked;
         for (unsigned step = 0; step < 2 && !silent[node]; step++) {
@@ -348,7 +348,7 @@ enum mcomp_status exchange_open_leader(struct exchange *exchange, const struct c
             if (leader == node)
                 return MCOMP_OK;
             drop(exchange, round);
-            if (leader >= config->nodes)
+            if (leader >= config_listed_nodes(config))
                 break;
             node = leader;
         }

@@ -80,7 +80,7 @@ static exchange_request *prepare_pull(struct fetcher *fetcher, uint32_t node, bo
 static void request_headers(struct fetcher *fetcher, uint64_t timeout_ns)
 {
     const exchange_request *requests[GRID_NODES_MAX];
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
         requests[i] = prepare_pull(fetcher, i, true);
     query_each_node(fetcher->node, fetcher->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, timeout_ns);
 }
@@ -163,7 +163,7 @@ static void format_nodes_without_file(const struct fetcher *fetcher, char text[N
 {
     size_t used = 0;
     text[0] = 0;
-    for (uint32_t i = 0; i < fetcher->config->nodes && used < NODES_TEXT_BYTES; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config) && used < NODES_TEXT_BYTES; i++)
         if (fetcher->node[i].err.code == MCOMP_NOT_FOUND)
             used += (size_t)snprintf(text + used, NODES_TEXT_BYTES - used, "%s%" PRIu32, used ? ", " : "", i);
 }
@@ -174,7 +174,7 @@ static enum mcomp_status set_no_source_error(const struct fetcher *fetcher, stru
     char missing[NODES_TEXT_BYTES];
     const struct err *cause = NULL;
     format_nodes_without_file(fetcher, missing);
-    for (uint32_t i = 0; i < fetcher->config->nodes && !cause; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config) && !cause; i++)
         if (fetcher->node[i].err.code != MCOMP_NOT_FOUND)
             cause = &fetcher->node[i].err;
     if (!cause)
@@ -186,7 +186,7 @@ static enum mcomp_status set_no_source_error(const struct fetcher *fetcher, stru
 static uint32_t count_responses(const struct fetcher *fetcher)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
         count += fetcher->node[i].response != NULL;
     return count;
 }
@@ -205,7 +205,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
         request_headers(fetcher, PROBE_TIMEOUT_NS);
     if (count_responses(fetcher) == 0)
         request_headers(fetcher, timeout_ns);
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
         struct node_query *node = &fetcher->node[i];
         const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
         if (!node->response || (header && matches_name(fetcher, header)))
@@ -218,7 +218,7 @@ static enum mcomp_status find_file(struct fetcher *fetcher, struct err *err)
     }
     if (count_responses(fetcher) == 0)
         return set_no_source_error(fetcher, err);
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
         if (!fetcher->node[i].response && fetcher->node[i].err.code == MCOMP_DATA_LOSS)
             cli_message(fetcher->cli, "warning: one copy is damaged, so another one is used: %s", fetcher->node[i].err.text);
     return MCOMP_OK;
@@ -243,7 +243,7 @@ static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progre
         uint64_t done = 0;
         request_headers(fetcher, fetcher->timeout_ns);
         ready = true;
-        for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+        for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
             struct node_query *node = &fetcher->node[i];
             uint32_t percent = 100;
             if (fetcher->pull[i].ranges.count && !node_header(fetcher, i)) {
@@ -265,12 +265,12 @@ static enum mcomp_status agree_on_time(struct fetcher *fetcher, struct err *err)
 {
     struct progress progress;
     enum mcomp_status status = MCOMP_OK;
-    progress_begin(&progress, "make", config_grid_bytes(fetcher->config), fetcher->cli->err_terminal, clock_mono_ns());
+    progress_begin(&progress, "make", config_total_bytes(fetcher->config), fetcher->cli->err_terminal, clock_mono_ns());
     for (bool same = false; !same && status == MCOMP_OK;) {
         uint64_t earliest_ns = UINT64_MAX, latest_ns = 0;
-        node_query_reset(fetcher->node, fetcher->config->nodes);
+        node_query_reset(fetcher->node, config_node_count(fetcher->config));
         status = wait_for_rebuild(fetcher, &progress, err);
-        for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
+        for (uint32_t i = 0; i < config_node_count(fetcher->config) && status == MCOMP_OK; i++) {
             const Mcomp__Snapshot__V1__Header *header = node_header(fetcher, i);
             earliest_ns = header && header->cut_utc_ns < earliest_ns ? header->cut_utc_ns : earliest_ns;
             latest_ns = header && header->cut_utc_ns > latest_ns ? header->cut_utc_ns : latest_ns;
@@ -290,10 +290,10 @@ static void read_grid_clock(struct fetcher *fetcher, uint64_t *now_ns)
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY, &query);
     uint64_t timeout_ns = fetcher->timeout_ns && fetcher->timeout_ns < PROBE_TIMEOUT_NS ? fetcher->timeout_ns : PROBE_TIMEOUT_NS;
     query_all_nodes(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, timeout_ns);
-    for (uint32_t i = fetcher->config->nodes; i-- > 0;)
+    for (uint32_t i = config_node_count(fetcher->config); i-- > 0;)
         if (fetcher->node[i].response && fetcher->node[i].response->round_status->clock_utc_ns)
             *now_ns = fetcher->node[i].response->round_status->clock_utc_ns;
-    node_query_reset(fetcher->node, fetcher->config->nodes);
+    node_query_reset(fetcher->node, config_node_count(fetcher->config));
 }
 
 /** Parses a time. Journals use the nodes' clocks, so those clocks define "now" and the future. On failure, *time_ns is 0 unless the time is
@@ -324,7 +324,7 @@ static void warn_if_stale(const struct cli *cli, uint64_t requested_ns, uint64_t
 /** Fails if a node has an unreadable snapshot that is newer than `best`, which may be NULL. */
 static enum mcomp_status check_no_newer_unreadable(const struct fetcher *fetcher, const Mcomp__Snapshot__V1__RoundStatus *best, struct err *err)
 {
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
         const Mcomp__Snapshot__V1__RoundStatus *status = fetcher->node[i].response ? fetcher->node[i].response->round_status : NULL;
         if (status && snapshot_is_name(status->damaged_file, fetcher->config->grid) && (!best || strcmp(status->damaged_file, best->newest_file) > 0))
             return err_set(err, MCOMP_DATA_LOSS, "the newest snapshot, %s on node %" PRIu32 ", is damaged or unreadable ('mcomp snapshot list' says why): %s%s",
@@ -342,7 +342,7 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
     const struct err *unreachable = NULL;
     query.newest = true;
     query_all_nodes(fetcher->node, fetcher->config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS, fetcher->timeout_ns);
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++) {
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
         const struct node_query *node = &fetcher->node[i];
         const Mcomp__Snapshot__V1__RoundStatus *status = node->response ? node->response->round_status : NULL;
         if (!status)
@@ -359,7 +359,7 @@ static enum mcomp_status find_newest(struct fetcher *fetcher, struct err *err)
         if (unreachable)
             cli_message(fetcher->cli, "%s is the newest snapshot of the nodes that answer; others may have a newer one: %s", fetcher->name, unreachable->text);
     }
-    node_query_reset(fetcher->node, fetcher->config->nodes);
+    node_query_reset(fetcher->node, config_node_count(fetcher->config));
     return status;
 }
 
@@ -407,7 +407,7 @@ static enum mcomp_status pull_batch(struct fetcher *fetcher, uint32_t number, bo
 static enum mcomp_status pull_segments(struct fetcher *fetcher, struct progress *progress, struct err *err)
 {
     enum mcomp_status status = MCOMP_OK;
-    for (uint32_t i = 0; i < fetcher->config->nodes && status == MCOMP_OK; i++) {
+    for (uint32_t i = 0; i < config_node_count(fetcher->config) && status == MCOMP_OK; i++) {
         fetcher->address = fetcher->config->segment_size * i;
         for (bool complete = false; !complete && status == MCOMP_OK && skip_unrequested_range(fetcher, fetcher->config->segment_size * (i + 1));) {
             status = pull_batch(fetcher, i, &complete, err);
@@ -425,7 +425,7 @@ static enum mcomp_status pull_snapshot(struct fetcher *fetcher, struct progress 
     fetcher->address = 0;
     while (!complete && skip_unrequested_range(fetcher, UINT64_MAX)) {
         while (!fetcher->node[at].response)
-            at = (at + 1) % fetcher->config->nodes;
+            at = (at + 1) % config_node_count(fetcher->config);
         if (pull_batch(fetcher, at, &complete, err) == MCOMP_OK) {
             failures = 0;
             progress_update(progress, snapshot_writer_pages(fetcher->writer) * SNAPSHOT_PAGE_BYTES, clock_mono_ns());
@@ -434,7 +434,7 @@ static enum mcomp_status pull_snapshot(struct fetcher *fetcher, struct progress 
         } else {
             if (err->code == MCOMP_DATA_LOSS)
                 cli_message(fetcher->cli, "warning: one copy is damaged, so another one is tried: %s", err->text);
-            at = (at + 1) % fetcher->config->nodes;
+            at = (at + 1) % config_node_count(fetcher->config);
         }
     }
     return MCOMP_OK;
@@ -455,7 +455,7 @@ static enum mcomp_status write_file(struct fetcher *fetcher, struct err *err)
     uint64_t bytes, pages = 0;
     struct progress progress;
     Mcomp__Snapshot__V1__Header header = *first_header(fetcher);
-    for (uint32_t i = 0; i < fetcher->config->nodes; i++)
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
         pages += node_header(fetcher, i) ? node_header(fetcher, i)->pages_stored : 0;
     pages = fetcher->is_time ? pages : header.pages_stored;
     enum mcomp_status status = snapshot_writer_open(&fetcher->writer, temporary.directory, fetcher->file->name, header.segment_size, header.nodes, err);
@@ -504,7 +504,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
     enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
     snapshot_name_time(fetcher->name, requested_ns);
     if (part)
-        snapshot_part_initial_ranges(part, config_grid_bytes(fetcher->config), &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0) {
         status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
@@ -545,13 +545,13 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
     enum mcomp_status status;
     *file = (struct fetched_file){.fd = -1};
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
-    fetcher.node = calloc(config->nodes, sizeof *fetcher.node);
-    fetcher.pull = calloc(config->nodes, sizeof *fetcher.pull);
+    fetcher.node = calloc(config_node_count(config), sizeof *fetcher.node);
+    fetcher.pull = calloc(config_node_count(config), sizeof *fetcher.pull);
     if (!fetcher.node || !fetcher.pull) {
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     } else {
         status = fetcher.is_time ? fetch_time(&fetcher, name + 1, part, err) : fetch_snapshot(&fetcher, name, part, err);
-        node_query_close(fetcher.node, config->nodes);
+        node_query_close(fetcher.node, config_node_count(config));
     }
     free(fetcher.node);
     free(fetcher.pull);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/grid_nodes.h"
 #include "cli/snapshot/snapshot.h"
 #include "client/conn/discover.h"
 #include "client/conn/discover_snapd.h"
@@ -38,7 +39,7 @@ static bool load_file_for_variable(const struct cli *cli, struct config *config)
     return false;
 }
 
-enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config)
+static enum cli_exit load_snapd_config(const struct cli *cli, struct config *config)
 {
     struct mcomp_error error = {0};
     struct mcomp *grid;
@@ -58,5 +59,13 @@ enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *con
         config_free(config);
     }
     mcomp_close(grid);
+    return code;
+}
+
+enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config)
+{
+    enum cli_exit code = load_snapd_config(cli, config);
+    if (code == CLI_DONE)
+        grid_nodes_update_config(cli, config);
     return code;
 }

@@ -29,9 +29,9 @@ enum cli_exit snapshot_pick_node(const struct cli *cli, const struct config *con
     char quoted[TEXT_QUOTE_BYTES];
     if (strcmp(text, "self") == 0)
         return config_self(config, node, &err) == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
-    if (text[0] == '-' || units_parse_integer(text, &number, &err) != MCOMP_OK || number >= config->nodes)
+    if (text[0] == '-' || units_parse_integer(text, &number, &err) != MCOMP_OK || number >= config_listed_nodes(config))
         return cli_quit(cli, CLI_USAGE, "--node: %s is not a node of %s: write a number from 0 to %" PRIu32 ", or self", text_quote(text, quoted), config->path,
-                        config->nodes - 1);
+                        config_listed_nodes(config) - 1);
     *node = (uint32_t)number;
     return CLI_DONE;
 }
@@ -124,7 +124,7 @@ static json_t *part_json(const Mcomp__Snapshot__V1__NodeRound *part)
 
 json_t *snapshot_status_json(const struct config *config, const Mcomp__Snapshot__V1__RoundStatus *status)
 {
-    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_grid_bytes(config));
+    struct snapshot_estimate estimate = snapshot_estimate_of(status, config_total_bytes(config));
     json_t *nodes = json_array();
     for (size_t i = 0; i < status->n_node_bytes; i++)
         json_array_append_new(nodes, json_pack("{s:i, s:o, s:o}", "node", (int)i, "bytes", output_json_number(status->node_bytes[i]), "of",

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "cli/grid_nodes.h"
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
 
@@ -52,6 +53,8 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
         (void)err_wrap(&err, MCOMP_NOT_FOUND, "the grid cannot be asked for %s", text);
         return cli_fail_err(cli, &err);
     }
+    if (!cli->connect)
+        grid_nodes_update_config(cli, &config);
     enum mcomp_status status = fetch(cli, &config, text, part, argument, &err);
     config_free(&config);
     return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);

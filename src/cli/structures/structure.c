@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/limits.h"
 #include "cli/output/output.h"
 #include "client/structures/dict_request.h"
 #include "core/regions/format.h"
@@ -120,25 +121,58 @@ static enum mcomp_status inspect_region(struct mcomp *grid, const struct mcomp_r
         return MCOMP_OK;
     info->kind = dict.is_log ? STRUCTURE_LOG : dict.attempts ? STRUCTURE_QUEUE : dict.cache ? STRUCTURE_CACHE : STRUCTURE_DICTIONARY;
     info->parts = dict.parts ? dict.parts : 1;
+    info->is_part = dict.parts > 1 || hash_range_is_set(dict.range);
     info->room_bytes = (uint64_t)dict.blocks * DICT_BLOCK_BYTES;
     status = (dict.is_log ? count_log : count_blocks)(grid, region->address, &dict, info, timeout_ms, error);
     memcpy(&clock, header + DICT_CLOCK_AT, sizeof clock);
     bool may_expire = !dict.is_log && !dict.attempts && !dict_clock_is_unused(&clock);
-    if (status != MCOMP_OK || !may_expire || info->entries == 0 || info->is_damaged)
+    if (status != MCOMP_OK || !(may_expire || dict.has_foreign_keys) || info->entries == 0 || info->is_damaged)
         return status;
     return count_unexpired(grid, region, info, count_timeout_ms, error);
+}
+
+/** Returns true if the structure has migrated since `region` was read from the directory, and then updates `region`. `info` is what was found there. */
+static bool follow_migration(struct mcomp *grid, struct mcomp_region_info *region, const struct structure *info, uint32_t timeout_ms)
+{
+    uint8_t header[DICT_CLOCK_END];
+    struct mcomp_region *current;
+    struct dict dict;
+    struct err err;
+    if (structure_kind_from_name(region) == STRUCTURE_NONE || region->type[0] || region->bytes < sizeof header)
+        return false;
+    if (info->kind != STRUCTURE_NONE && !info->is_damaged && (mcomp_read(grid, region->address, header, sizeof header, timeout_ms, NULL) != MCOMP_OK ||
+                                                              dict_parse_header(header, region->bytes, &dict, &err) == MCOMP_OK))
+        return false; /* A migration invalidates the header before it frees the memory. */
+    if (mcomp_region_open(grid, region->name, &current, timeout_ms, NULL) != MCOMP_OK)
+        return false;
+    bool has_changed = mcomp_region_info(current)->address != region->address || mcomp_region_info(current)->bytes != region->bytes;
+    *region = *mcomp_region_info(current);
+    mcomp_region_close(current);
+    return has_changed;
+}
+
+/** Like inspect_region(), but starts again if the structure migrates meanwhile. */
+static enum mcomp_status inspect_current(struct mcomp *grid, const struct mcomp_region_info *listed, struct structure *info, uint32_t timeout_ms,
+                                         uint32_t count_timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_region_info region = *listed;
+    enum mcomp_status status;
+    do
+        status = inspect_region(grid, &region, info, timeout_ms, count_timeout_ms, error);
+    while (status == MCOMP_OK && follow_migration(grid, &region, info, timeout_ms));
+    return status;
 }
 
 enum mcomp_status structure_inspect(struct mcomp *grid, const struct mcomp_region_info *region, struct structure *info, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    return inspect_region(grid, region, info, timeout_ms, timeout_ms, error);
+    return inspect_current(grid, region, info, timeout_ms, timeout_ms, error);
 }
 
 struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_region_info *regions, size_t count, uint32_t timeout_ms)
 {
     struct structure *all = calloc(count + 1, sizeof *all);
-    bool *node_is_down = calloc(mcomp_nodes(grid), sizeof *node_is_down);
+    bool *node_is_down = calloc(GRID_NODES_MAX, sizeof *node_is_down);
     for (size_t i = 0; all && node_is_down && i < count; i++) {
         bool *is_down = &node_is_down[regions[i].address / mcomp_segment_size(grid)];
         struct mcomp_error error;
@@ -147,7 +181,7 @@ struct structure *structure_inspect_all(struct mcomp *grid, const struct mcomp_r
             continue;
         }
         uint32_t probe_ms = timeout_ms < PROBE_TIMEOUT_MS ? timeout_ms : PROBE_TIMEOUT_MS;
-        enum mcomp_status status = inspect_region(grid, &regions[i], &all[i], probe_ms, timeout_ms, &error);
+        enum mcomp_status status = inspect_current(grid, &regions[i], &all[i], probe_ms, timeout_ms, &error);
         *is_down = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
         if (status != MCOMP_OK)
             all[i] = (struct structure){.read_status = status};

@@ -24,6 +24,7 @@ struct structure {
     uint64_t used_bytes;   /* Space used by the entries. */
     uint64_t room_bytes;
     uint32_t parts;        /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region only. */
+    bool is_part;          /* The region is the first part of a multi-node dictionary, or any part with a hash range. */
     uint64_t dropped;      /* Entries that a cache or log evicted to free space. */
     bool is_damaged;       /* The structure is corrupt at `damaged_at`. The counters cover only the readable blocks. */
     uint64_t damaged_at;   /* Grid address of the first corruption found. */

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "cli/structures/capacity.h"
 #include "cli/structures/structure.h"
 #include "client/regions/directory_access.h"
 #include "client/structures/dict_request.h"
@@ -20,6 +21,8 @@ struct checker {
     uint32_t timeout_ms;
     structure_report_fn *report;
     void *arg;
+    struct capacity capacity;
+    bool has_growing_structures; /* There is a queue, or a dictionary that is not a cache. */
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
 
@@ -35,26 +38,27 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     checker->report(checker->arg, grade, checks[category], text);
 }
 
-/** Warns if a nearly full dictionary or queue cannot grow in place. Caches and logs never need to grow. */
+/** Warns if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
                                         const struct structure *structure, struct mcomp_error *error)
 {
     const struct region_call call = {.grid = checker->grid, .timeout_ms = checker->timeout_ms, .error = error};
+    const enum config_migration mode = checker->capacity.mode;
     unsigned percent = structure_used_percent(structure);
     uint64_t next_bytes = dict_grown_length(entry->info.bytes), max_bytes;
     if (structure->kind == STRUCTURE_CACHE || structure->kind == STRUCTURE_LOG || percent < TIGHT_PERCENT)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
-    bool is_spread = structure->parts > 1 || region_parse_part_name(entry->info.name, NULL);
-    if (status == MCOMP_OK && max_bytes < next_bytes && is_spread)
-        report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
-               "%s, a part of a dictionary on several nodes, is %u %% full, and cannot grow where it is, so new keys are refused soon: "
-               "free the space after it, or create a larger dictionary (mcomp dict save, region drop, dict create, dict load)", entry->info.name, percent);
-    else if (status == MCOMP_OK && max_bytes < next_bytes)
-        report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
-               "%s is %u %% full, and cannot grow where it is, so new %s are refused soon: move it to a larger region (mcomp save, region drop, region "
-               "create, load)", entry->info.name, percent, structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys");
-    return status;
+    bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
+    if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes))
+        return status;
+    report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
+           "%s is %u %% full, and cannot grow where it is%s, so new %s are refused soon: %s", entry->info.name, percent,
+           mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys",
+           mode == CONFIG_MIGRATION_OFF    ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
+           : mode == CONFIG_MIGRATION_FULL ? "add a node, or drop regions"
+                                           : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions");
+    return MCOMP_OK;
 }
 
 /** Has the node scan all jobs, and reports corruption and failed jobs. */
@@ -92,6 +96,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
                region->name, region->name);
     if (status != MCOMP_OK || structure.kind == STRUCTURE_NONE)
         return status;
+    checker->has_growing_structures |= structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE;
     if (!region_parse_part_name(region->name, base_name))
         checker->count[category]++;
     else if (!region_find(directory, base_name))
@@ -113,7 +118,7 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
+void structure_check(struct mcomp *grid, enum config_migration mode, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
 {
     struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg};
     struct region_directory directory;
@@ -125,6 +130,8 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_f
         report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: %s", error.text);
     if (status != MCOMP_OK)
         return;
+    directory.added_nodes = mcomp_total_nodes(grid) - mcomp_nodes(grid);
+    checker.capacity = (struct capacity){.call = &call, .directory = &directory, .mode = mode};
     for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
         if (directory.entries[i].state != REGION_IN_USE)
             continue;
@@ -134,8 +141,11 @@ void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_f
     for (enum structure_kind kind = STRUCTURE_DICTIONARY; kind < STRUCTURE_KINDS; kind++)
         if (denied[kind])
             report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
+    bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    if (!is_unreachable && checker.has_growing_structures)
+        capacity_check(&checker.capacity, report_finding, arg);
     region_directory_free(&directory);
-    if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
+    if (is_unreachable)
         return;
     if (checker.count[STRUCTURE_DICTIONARY] && !checker.problems[STRUCTURE_DICTIONARY])
         report(&checker, STRUCTURE_GRADE_OK, STRUCTURE_DICTIONARY, "%" PRIu32 ", undamaged and with free space", checker.count[STRUCTURE_DICTIONARY]);

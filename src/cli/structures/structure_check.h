@@ -7,15 +7,16 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "config/config.h"
 #include "mcomp.h"
 
 enum structure_grade { STRUCTURE_GRADE_OK, STRUCTURE_GRADE_HINT, STRUCTURE_GRADE_BAD };
 
-/** Receives one finding. `check` is "dictionaries", "queues" or "logs". */
+/** Receives one finding. `check` is "dictionaries", "queues", "logs" or "capacity". */
 typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);
 
 /** Reports each problem, and one summary line for each kind of structure that has no problems. Reports nothing if there are no structures
- *  or the grid is unreachable. */
-void structure_check(struct mcomp *grid, uint32_t timeout_ms, structure_report_fn *report, void *arg);
+ *  or the grid is unreachable. `mode` is the servers' setting. */
+void structure_check(struct mcomp *grid, enum config_migration mode, uint32_t timeout_ms, structure_report_fn *report, void *arg);
 
 #endif

@@ -77,6 +77,26 @@ static enum mcomp_status list_regions(struct mcomp *grid, struct changed_regions
     return regions->region ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
 }
 
+/** Records the nonzero bytes of a snapshot from `address` on: its data on nodes that the other snapshot lacks. */
+static enum mcomp_status record_added_nodes(struct snapshot_reader *reader, uint64_t address, struct changes *changes, struct err *err)
+{
+    static const uint8_t zeros[CHANGES_PAGE_BYTES];
+    uint8_t page[CHANGES_PAGE_BYTES];
+    for (; address < snapshot_reader_grid_bytes(reader); address += sizeof page) {
+        enum mcomp_status code = snapshot_reader_read(reader, address, sizeof page, page, err);
+        if (code != MCOMP_OK)
+            return code;
+        if (memcmp(page, zeros, sizeof page) == 0)
+            continue;
+        for (size_t at = 0, end; at < sizeof page; at = end + 1) {
+            end = at + strnlen((const char *)page + at, sizeof page - at);
+            if (end > at)
+                record_range(changes, address + at, end - at);
+        }
+    }
+    return MCOMP_OK;
+}
+
 static enum mcomp_status compare_past_states(const struct past_state *from, const struct past_state *to, struct changes *changes, struct err *err)
 {
     struct snapshot_reader *left = NULL, *right = NULL;
@@ -89,6 +109,10 @@ static enum mcomp_status compare_past_states(const struct past_state *from, cons
         code = snapshot_reader_open(&right, to->path, err);
     if (code == MCOMP_OK)
         code = snapshot_diff(left, right, record_range, changes, err);
+    if (code == MCOMP_OK)
+        code = record_added_nodes(right, snapshot_reader_grid_bytes(left), changes, err);
+    if (code == MCOMP_OK)
+        code = record_added_nodes(left, snapshot_reader_grid_bytes(right), changes, err);
     snapshot_reader_close(left);
     snapshot_reader_close(right);
     return code == MCOMP_OK && changes->out_of_memory ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;

@@ -16,7 +16,7 @@
 #include "cli/output/out.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/ask_all_nodes.h"
-#include "cli/snapshot/snapshot.h"
+#include "client/handle.h"
 
 #define PROGRAM "/proc/self/exe"
 #define PEM_BYTES_MAX 65536u
@@ -60,20 +60,21 @@ static enum mcomp_status read_pem(const char *path, char **text, struct err *err
     return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: this is not a PEM file", path);
 }
 
-/** Implements web_find_journal_start. `arg` is a struct config. */
+/** Implements web_find_journal_start. `arg` is the configuration of the grid's handle, whose node count may rise at any time. */
 static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns, struct err *err)
 {
     const struct config *config = arg;
     Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
     exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
-    struct node_query *queries = calloc(config->nodes, sizeof *queries);
+    uint32_t count = config_node_count(config);
+    struct node_query *queries = calloc(GRID_NODES_MAX, sizeof *queries);
     enum mcomp_status code = MCOMP_OK;
     if (!queries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     query_all_nodes(queries, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
     uint64_t latest_ns = 0;
     bool all_have_one = true;
-    for (uint32_t i = 0; code == MCOMP_OK && i < config->nodes; i++) {
+    for (uint32_t i = 0; code == MCOMP_OK && i < count; i++) {
         uint64_t node_ns = queries[i].response ? queries[i].response->list->past_since_ns : 0;
         if (!queries[i].response)
             code = err_set(err, queries[i].err.code, "%s", queries[i].err.text);
@@ -81,7 +82,7 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
         latest_ns = node_ns > latest_ns ? node_ns : latest_ns;
     }
     *start_ns = all_have_one ? latest_ns : 0;
-    node_query_close(queries, config->nodes);
+    node_query_close(queries, GRID_NODES_MAX);
     free(queries);
     return code;
 }
@@ -103,22 +104,21 @@ static enum cli_exit serve_until_stopped(const struct cli *cli, const struct web
 
 static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web_options *options)
 {
-    struct config config;
     struct interrupt interrupt;
     struct web *web;
     struct err err;
     char program[4096];
     ssize_t n = readlink(PROGRAM, program, sizeof program - 1);
-    if (n < 0 || snapshot_configure(cli, &config) != MCOMP_OK)
+    if (n < 0)
         return CLI_FAILED;
     program[n] = '\0';
     options->grid_args[0] = cli->connect ? "--connect" : "--config";
     options->grid_args[1] = cli->connect ? cli->connect : cli->config_path ? cli->config_path : config_default_path();
     options->grid = grid;
-    options->grid_name = config.grid;
+    options->grid_name = mcomp_name(grid);
     options->program = program;
     options->find_journal_start = find_journal_start;
-    options->journal_arg = &config;
+    options->journal_arg = &grid->config;
     enum cli_exit code = CLI_DONE;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK) {
         code = cli_fail_err(cli, &err);
@@ -127,7 +127,6 @@ static enum cli_exit serve(const struct cli *cli, struct mcomp *grid, struct web
         web_close(web);
         interrupt_close(&interrupt);
     }
-    config_free(&config);
     return code;
 }
 

@@ -45,12 +45,13 @@ static void add_ranges(json_t *list, uint64_t address, const uint8_t *before, co
     }
 }
 
-static enum mcomp_status read_both_states(const struct past_state_pair *moments, uint64_t address, uint64_t bytes, uint8_t *before, uint8_t *after,
-                                          struct err *err)
+/** Reads bytes within one page of a past state. A node that had not joined yet reads as zeros. */
+static enum mcomp_status read_past_state(const struct past_state *moment, uint64_t address, size_t bytes, uint8_t *buffer, struct err *err)
 {
     struct mcomp_error error;
-    if (mcomp_read(moments->from->grid, address, before, bytes, TIMEOUT_MS, &error) != MCOMP_OK ||
-        mcomp_read(moments->to->grid, address, after, bytes, TIMEOUT_MS, &error) != MCOMP_OK)
+    if (address >= mcomp_total_size(moment->grid))
+        memset(buffer, 0, bytes);
+    else if (mcomp_read(moment->grid, address, buffer, bytes, TIMEOUT_MS, &error) != MCOMP_OK)
         return err_set(err, error.status, "%s", error.text);
     return MCOMP_OK;
 }
@@ -58,17 +59,19 @@ static enum mcomp_status read_both_states(const struct past_state_pair *moments,
 enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint64_t address, uint64_t length, json_t **json, struct err *err)
 {
     uint8_t before[CHANGES_PAGE_BYTES], after[CHANGES_PAGE_BYTES];
-    uint64_t end = address + length, all = mcomp_size(moments->from->grid), other = mcomp_size(moments->to->grid);
+    uint64_t end = address + length, all = mcomp_total_size(moments->from->grid), other = mcomp_total_size(moments->to->grid);
     size_t hint = 0;
-    all = all < other ? all : other;
+    all = all > other ? all : other;
     if (end > all || end < address)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "address, length: both moments have only %" PRIu64 " bytes", all);
+        return err_set(err, MCOMP_OUT_OF_RANGE, "address, length: the grid has only %" PRIu64 " bytes", all);
     json_t *list = json_array();
     enum mcomp_status code = MCOMP_OK;
     uint64_t page = changes_next_page(moments->changes, address, &hint);
     while (code == MCOMP_OK && page < end && json_array_size(list) < DETAILS_MAX) {
         uint64_t first = page > address ? page : address, last = page + CHANGES_PAGE_BYTES < end ? page + CHANGES_PAGE_BYTES : end;
-        code = read_both_states(moments, first, last - first, before, after, err);
+        code = read_past_state(moments->from, first, last - first, before, err);
+        if (code == MCOMP_OK)
+            code = read_past_state(moments->to, first, last - first, after, err);
         if (code == MCOMP_OK)
             add_ranges(list, first, before, after, last - first);
         page = changes_next_page(moments->changes, page + CHANGES_PAGE_BYTES, &hint);

@@ -48,7 +48,7 @@ static bool parse_runs(const struct tile_cache *tiles, const char *text, uint64_
     query->run = run;
     for (bool more = true; more; query->runs++) {
         struct tile_run *current = &run[query->runs];
-        if (query->runs == RUNS_MAX || !parse_number(&text, &node, ":", &end) || end != ':' || node >= tiles->nodes ||
+        if (query->runs == RUNS_MAX || !parse_number(&text, &node, ":", &end) || end != ':' || node >= mcomp_total_nodes(tiles->grid) ||
             !parse_range(&text, &current->first, &current->count, &more) || current->first >= all || current->count > all - current->first ||
             current->count > TILES_MAX - *count)
             return false;
@@ -149,7 +149,7 @@ static void read_pages(struct mcomp *grid, uint64_t first, uint64_t count, uint3
 
 enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct web_response *response, struct err *err)
 {
-    uint64_t all = mcomp_size(grid) / MCOMP_PAGE_BYTES, node_pages = mcomp_segment_size(grid) / MCOMP_PAGE_BYTES, first, count;
+    uint64_t all = mcomp_total_size(grid) / MCOMP_PAGE_BYTES, node_pages = mcomp_segment_size(grid) / MCOMP_PAGE_BYTES, first, count;
     const size_t capacity = (size_t)MEMORY_PAGES_MAX * (1 + MCOMP_PAGE_BYTES);
     uint32_t unreachable = UINT32_MAX;
     *response = (struct web_response){.code = 200, .text = malloc(capacity)};

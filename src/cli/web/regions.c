@@ -73,7 +73,7 @@ enum mcomp_status regions_count_written(struct mcomp *grid, uint32_t since_round
     json_t *list = json_array();
     enum mcomp_status code = list_written(grid, since_round, list, &named, err);
     if (code == MCOMP_OK)
-        code = count_written(grid, 0, mcomp_size(grid), since_round, &all, err);
+        code = count_written(grid, 0, mcomp_total_size(grid), since_round, &all, err);
     json_t *json = json_pack("{s:o, s:I}", "regions", list, "unnamed_pages", (json_int_t)(all > named ? all - named : 0));
     *response = (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
     response->bytes = response->text ? strlen(response->text) : 0;

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/limits.h"
 #include "base/parallel.h"
 
 #define FRESH_NS UINT64_C(900000000)
@@ -37,8 +38,8 @@ struct tile {
 
 bool tile_cache_open(struct tile_cache *tiles, struct mcomp *grid)
 {
-    *tiles = (struct tile_cache){.grid = grid, .nodes = mcomp_nodes(grid), .segment_bytes = mcomp_segment_size(grid)};
-    tiles->node = calloc(tiles->nodes, sizeof *tiles->node);
+    *tiles = (struct tile_cache){.grid = grid, .segment_bytes = mcomp_segment_size(grid)};
+    tiles->node = calloc(GRID_NODES_MAX, sizeof *tiles->node);
     pthread_mutex_init(&tiles->lock, NULL);
     return tiles->node != NULL;
 }

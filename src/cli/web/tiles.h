@@ -45,7 +45,6 @@ struct tile_node {
 /** The tile cache. Owned by struct web. */
 struct tile_cache {
     struct mcomp *grid;              /* borrowed */
-    uint32_t nodes;
     uint64_t segment_bytes;
     pthread_mutex_t lock;
     uint64_t lru_clock;              /* number of queries so far; the LRU clock */

@@ -34,6 +34,7 @@
 #define TOKEN_BYTES (WEB_TOKEN_TEXT_BYTES / 2)
 #define TOKEN_HEADER "X-Mcomp-Token"
 #define WATCH_MS 15000u /* long-poll timeout of /api/seconds */
+#define REFRESH_MS 1000u /* the page must also load while all nodes are down */
 #define ROWS_FRESH_MS 1000u
 #define JOURNAL_FRESH_MS 5000u
 #define JSON "application/json"
@@ -168,8 +169,9 @@ static enum MHD_Result handle_grid_info(const struct web *web, struct MHD_Connec
 {
     char size[32];
     snprintf(size, sizeof size, "%llu", (unsigned long long)mcomp_segment_size(web->options.grid));
-    json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_nodes(web->options.grid), "segment_size", size,
-                             "write", web->options.write, "version", MCOMP_VERSION);
+    (void)!mcomp_refresh_nodes(web->options.grid, REFRESH_MS, NULL); /* the page asks again if its samples have more nodes */
+    json_t *json = json_pack("{s:s, s:i, s:s, s:b, s:s}", "grid", web->options.grid_name, "nodes", (int)mcomp_total_nodes(web->options.grid), "segment_size",
+                             size, "write", web->options.write, "version", MCOMP_VERSION);
     return send_json(connection, response_from_json(MHD_HTTP_OK, json));
 }
 

@@ -197,6 +197,22 @@ static void put_state(FILE *out, const Mcomp__V1__StatusResult *status)
     put_figures(out, figures, status->secure ? 3 : 2);
 }
 
+static void put_growth(FILE *out, const struct config *config, const Mcomp__V1__StatusResult *status)
+{
+    const Mcomp__V1__MigrationStatus none = MCOMP__V1__MIGRATION_STATUS__INIT, *migration = status->migration ? status->migration : &none;
+    bool is_migrating = migration->region[0];
+    const struct figure figures[] = {
+        {"mcomp_nodes", "gauge", "Nodes of the grid, including the added nodes that have joined.", config_node_count(config)},
+        {"mcomp_join_blocked", "gauge", "1: an added node tries to join, and cannot.", status->join_text[0] != 0},
+        {"mcomp_migrations_total", "counter", "Migrations and splits that the node has completed as their source.", migration->completed},
+        {"mcomp_migration_failures_total", "counter", "Migrations that it started and aborted.", migration->failed},
+        {"mcomp_migration_bytes", "gauge", "Size of the running migration; 0 if there is none.", is_migrating ? migration->total_bytes : 0},
+        {"mcomp_migration_copied_bytes", "gauge", "The part of it that has been copied.", is_migrating ? migration->copied_bytes : 0},
+        {"mcomp_sealed_seconds_max", "gauge", "The longest time for which a migration blocked the writers of a part.", seconds(migration->sealed_ns_max)},
+    };
+    put_figures(out, figures, sizeof figures / sizeof *figures);
+}
+
 /** The newest file; a process of a version that does not tell of it tells of the last that it has written itself. */
 static void put_last_snapshot(FILE *out, const RoundStatus *status, const RoundStatus *newest)
 {
@@ -267,6 +283,7 @@ static void put_server(FILE *out, struct server *server, struct structure_counte
     put_operations(out, all);
     put_users(out);
     put_state(out, &status);
+    put_growth(out, &server->config, &status);
     if (!status.restore_state && !status.lost_ns)
         structure_metrics_put(out, &server->node, counter);
     const struct figure copies[] = {

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/regions/directory.h"
+#include "core/regions/place.h"
 
 /* ---- names ---- */
 
@@ -15,6 +16,20 @@ static enum mcomp_status read_local(void *self, uint64_t address, void *bytes, s
     if (segment_read(node->segment, address - node->base, length, bytes, true) == SEGMENT_DONE)
         return MCOMP_OK;
     return err_set(err, MCOMP_UNAVAILABLE, "the region directory cannot be read now");
+}
+
+/** Writes the size and the free memory of the nodes that structures may migrate to. */
+static void write_capacity(FILE *out, const struct config *config, struct region_directory *directory)
+{
+    uint32_t nodes = config->migration == CONFIG_MIGRATION_FULL ? config_node_count(config) : config->nodes;
+    uint64_t free_bytes = 0;
+    directory->added_nodes = nodes - config->nodes;
+    for (uint32_t i = 0; i < nodes; i++)
+        free_bytes += region_free_bytes(directory, i);
+    fprintf(out, "# HELP mcomp_capacity_bytes Memory of the nodes that dictionaries and queues may grow into.\n# TYPE mcomp_capacity_bytes gauge\n"
+            "mcomp_capacity_bytes %" PRIu64 "\n", nodes * config->segment_size);
+    fprintf(out, "# HELP mcomp_capacity_free_bytes The part of it that belongs to no region.\n# TYPE mcomp_capacity_free_bytes gauge\n"
+            "mcomp_capacity_free_bytes %" PRIu64 "\n", free_bytes);
 }
 
 /** Writes mcomp_region_info, which maps addresses to names. Also registers this node's structures, so that they are counted even if no client has used them
@@ -29,6 +44,7 @@ static void write_names(FILE *out, const struct node *node)
     if (region_header_address(source.grid_bytes) < node->base || region_header_address(source.grid_bytes) >= node->base + node->size ||
         region_directory_read(&directory, &source, &err) != MCOMP_OK)
         return;
+    write_capacity(out, node->config, &directory);
     fputs("# HELP mcomp_region_info Names of dictionaries, queues and logs, by the address of their region.\n# TYPE mcomp_region_info gauge\n", out);
     for (size_t i = 0; i < directory.count; i++) {
         const struct region_entry *entry = &directory.entries[i];

@@ -277,6 +277,7 @@ static struct outgoing *answer_hello(struct answering *answering)
     result.grid = (char *)config->grid;
     result.segment_size = config->segment_size;
     result.nodes = config->nodes;
+    result.node_count = config_node_count(config);
     result.node = node;
     result.max_message = config->server.max_message;
     result.max_in_flight = 1;
@@ -285,6 +286,23 @@ static struct outgoing *answer_hello(struct answering *answering)
     response.hello = &result;
     answering->conn->hello_done = true;
     return finish(&response, answering->request, MCOMP__V1__RESPONSE__RESULT_HELLO);
+}
+
+/** Lists the snapshot's added nodes. Returns false if out of memory. */
+static bool list_added_nodes(struct answering *answering, Mcomp__V1__StatusResult *result)
+{
+    const struct config *config = answering->config;
+    size_t count = result->node_count - config->nodes;
+    Mcomp__V1__AddedNode *added = arena_alloc(&answering->thread->arena, count * sizeof *added + 1);
+    result->added_nodes = arena_alloc(&answering->thread->arena, count * sizeof(Mcomp__V1__AddedNode *) + 1);
+    if (!added || !result->added_nodes)
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        added[i] = (Mcomp__V1__AddedNode)MCOMP__V1__ADDED_NODE__INIT;
+        added[i].address = config->node[config->nodes + i].address.text;
+        result->added_nodes[result->n_added_nodes++] = &added[i];
+    }
+    return true;
 }
 
 static struct outgoing *answer_status(struct answering *answering)
@@ -301,6 +319,7 @@ static struct outgoing *answer_status(struct answering *answering)
     result.grid = (char *)serve->config.grid;
     result.node = node->number;
     result.nodes = serve->config.nodes;
+    result.node_count = config_node_count(&serve->config);
     result.segment_size = serve->config.segment_size;
     result.segment_id = serve->identity + node->number;
     result.server = (char *)SERVE_NAME;
@@ -308,6 +327,8 @@ static struct outgoing *answer_status(struct answering *answering)
     result.attach_count = 1;
     result.connections = node->connections;
     result.connections_accepted = node->accepted;
+    if (answering->request->full->status->added_nodes && !list_added_nodes(answering, &result))
+        return NULL;
     response.node_status = &result;
     return finish(&response, answering->request, MCOMP__V1__RESPONSE__RESULT_NODE_STATUS);
 }

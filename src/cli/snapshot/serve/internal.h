@@ -53,7 +53,7 @@ struct serve {
     uint64_t identity; /* of the file */
     uint64_t start_ns;
     struct serve_thread *thread; /* owned, threads */
-    struct serve_node *node;     /* owned, config.nodes */
+    struct serve_node *node;     /* owned; one for each node */
     unsigned threads;
 };
 

@@ -27,9 +27,10 @@ static enum mcomp_status write_config(FILE *out, const char *path, const Mcomp__
     fprintf(out, "# Read-only grid with the data of snapshot %s, round %08" PRIx32 ".\n", text_quote(path, quoted), header->round);
     fprintf(out, "grid         = \"%s\"\n", header->grid);
     fprintf(out, "segment_size = \"%" PRIu64 "KiB\"\n", header->segment_size / 1024);
-    fprintf(out, "nodes        = %" PRIu32 "\n\n", header->nodes);
+    fprintf(out, "nodes        = %" PRIu32 "\n\n", snapshot_initial_nodes(header));
     for (uint32_t i = 0; i < header->nodes; i++)
-        fprintf(out, "node %" PRIu32 " { address = \"%s%s%s:%" PRIu32 "\" }\n", i, is_ipv6 ? "[" : "", first->host, is_ipv6 ? "]" : "", first->port + i);
+        fprintf(out, "%s %" PRIu32 " { address = \"%s%s%s:%" PRIu32 "\" }\n", i < snapshot_initial_nodes(header) ? "node" : "added_node", i,
+                is_ipv6 ? "[" : "", first->host, is_ipv6 ? "]" : "", first->port + i);
     return ferror(out) ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_OK;
 }
 
@@ -46,7 +47,10 @@ static enum mcomp_status make_config(struct serve *serve, const char *path, cons
     enum mcomp_status code = write_config(out, path, header, first);
     if (fclose(out) != 0 || code != MCOMP_OK)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a configuration");
-    return config_parse_client(&serve->config, path, serve->text, bytes, err); /* only clients know folders */
+    code = config_parse_client(&serve->config, path, serve->text, bytes, err); /* only clients know folders */
+    if (code == MCOMP_OK)
+        config_raise_node_count(&serve->config, header->nodes);
+    return code;
 }
 
 /* ---- opening ---- */
@@ -107,11 +111,11 @@ static void sweep(const struct config_endpoint *endpoint)
 static enum mcomp_status open_nodes(struct serve *serve, struct err *err)
 {
     const struct config *config = &serve->config;
-    serve->node = calloc(config->nodes, sizeof *serve->node);
+    serve->node = calloc(config_node_count(config), sizeof *serve->node);
     if (!serve->node)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     enum mcomp_status code = MCOMP_OK;
-    for (uint32_t i = 0; i < config->nodes && code == MCOMP_OK; i++) {
+    for (uint32_t i = 0; i < config_node_count(config) && code == MCOMP_OK; i++) {
         serve->node[i] = (struct serve_node){.thread = &serve->thread[i % serve->threads], .number = i, .listener.spare_fd = -1};
         sweep(&config->node[i].address);
         code = listener_bind(&serve->node[i].listener, &config->node[i].address, err);
@@ -129,7 +133,7 @@ static enum mcomp_status open_all(struct serve *serve, const char *path, const s
     if (code != MCOMP_OK)
         return code;
     code = make_config(serve, path, serve_header(serve), first, err);
-    for (unsigned threads = code == MCOMP_OK ? threads_for(serve->config.nodes) : 1; serve->threads < threads && code == MCOMP_OK;)
+    for (unsigned threads = code == MCOMP_OK ? threads_for(config_node_count(&serve->config)) : 1; serve->threads < threads && code == MCOMP_OK;)
         code = open_thread(serve, &serve->thread[serve->threads++], path, err);
     return code == MCOMP_OK ? open_nodes(serve, err) : code;
 }
@@ -188,9 +192,9 @@ static enum mcomp_status start_threads(struct serve *serve, struct err *err)
 
 enum mcomp_status serve_start(struct serve *serve, struct err *err)
 {
-    daemon_need_descriptors(serve->config.nodes * 2 + SERVE_CONNECTIONS_MAX + DESCRIPTORS_BESIDES,
+    daemon_need_descriptors(config_node_count(&serve->config) * 2 + SERVE_CONNECTIONS_MAX + DESCRIPTORS_BESIDES,
                             "the limit of open files is low: some clients may be refused; raise it (ulimit -n)");
-    for (uint32_t i = 0; i < serve->config.nodes; i++) {
+    for (uint32_t i = 0; i < config_node_count(&serve->config); i++) {
         struct serve_node *node = &serve->node[i];
         struct listener_calls calls = {.serve = serve_conn_open, .refuse = serve_conn_refuse, .arg = node};
         enum mcomp_status code = listener_start(&node->listener, &calls, node->thread->loop, err);
@@ -204,7 +208,7 @@ enum mcomp_status serve_start(struct serve *serve, struct err *err)
 
 static void close_nodes(struct serve *serve, struct serve_counts *counts)
 {
-    for (uint32_t i = 0; serve->node && i < serve->config.nodes; i++) {
+    for (uint32_t i = 0; serve->node && i < config_node_count(&serve->config); i++) {
         struct serve_node *node = &serve->node[i];
         if (node->thread) {
             listener_close(&node->listener);

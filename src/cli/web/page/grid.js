@@ -96,7 +96,7 @@ export const nodesDown = () => (grid.seconds.at(-1)?.nodes ?? []).filter((/** @t
 /** Returns the query parameters that select the shown moment. @returns {Record<string, string>} */
 export const momentParams = () => (grid.moment ? { at: grid.moment.file } : {});
 
-/** @type {Set<(what: string) => void>} called with "seconds", "regions", "moment", "problem", or "tick" once a second */
+/** @type {Set<(what: string) => void>} called with "seconds", "nodes", "regions", "moment", "problem", or "tick" once a second */
 const listeners = new Set();
 /** Registers a listener for state changes. @param {(what: string) => void} listener */
 export const listen = (listener) => { listeners.add(listener); };
@@ -220,6 +220,10 @@ export function pollGrid() {
     next = update.next;
     for (const node of update.seconds.flatMap((/** @type {any} */ second) => second.nodes))
       node.operations = node.operations_per_s + node.transactions_per_s; // transactions include changes to dictionaries, queues and logs
+    if ((update.seconds.at(-1)?.nodes.length ?? 0) > grid.nodes) {
+      await loadGridInfo();
+      notify("nodes");
+    }
     if (update.seconds.length) {
       grid.seconds = [...grid.seconds, ...update.seconds].slice(-MAX_SAMPLES);
       grid.last_sample_ms = update.now_ms - update.age_ms;

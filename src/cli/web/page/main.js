@@ -2,8 +2,8 @@
 /** The page's entry point: connects the map, the panel and the timeline, and handles keyboard and pointer input. */
 import { pollGrid, initToken, grid, isLive, listen, loadGridInfo, regionAt, sleep, setProblem } from "./grid.js";
 import { pollHealth } from "./health.js";
-import { addressAtScreen, centreAddress, describeAddress, focusedRange, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, showAll,
-  showRange, showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
+import { addressAtScreen, centreAddress, describeAddress, focusedRange, initMap, isZoomedOut, kinds, mapCallbacks, pan, ramp, recolour, redraw, resize,
+  showAll, showRange, showsBytes, showsUnknown, squareBytes, zoom } from "./map.js";
 import { pollSoon, colouredBy, pollMemory, memory } from "./memory.js";
 import { drawPanel, initPanel, openTab, rebuildPanel, shown } from "./panel.js";
 import { $, bytes, dateTime, el, hex, errorText, setText, escapeText } from "./text.js";
@@ -259,6 +259,10 @@ function update(what) {
     if (places.drawn !== names.join()) // update the options only if they changed, since that closes an open list
       places.replaceChildren(...names.map((value) => el("option", { value })));
     places.drawn = names.join();
+    drawCrumbs();
+  }
+  if (what === "nodes") {
+    resize();
     drawCrumbs();
   }
   if (what === "moment") {

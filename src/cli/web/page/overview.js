@@ -68,6 +68,23 @@ function drawNodes(nodes_table, caption, statuses) {
   }));
 }
 
+/** Lists the running migrations, and the added nodes that have not joined. @param {any} box @param {any[]} statuses */
+function drawGrowth(box, statuses) {
+  const lines = (isLive() ? statuses : []).flatMap(({ node, state, join_text, migration }) => {
+    const running = migration?.running;
+    if (state === "joining")
+      return [`node ${node} has not joined: ${escapeText(join_text, 600)}`];
+    if (!running)
+      return [];
+    const percent = Math.floor(100 * running.copied_bytes / Math.max(1, running.total_bytes));
+    return [`node ${node} is migrating ${running.split ? "a part of " : ""}${escapeText(running.region)} ${
+      running.node === node ? "within the node" : `to node ${running.node}`}: ${percent} % of ${bytes(running.total_bytes)}`];
+  });
+  if (box.drawn !== lines.join())
+    box.replaceChildren(...lines.map((line) => el("p", { className: "muted small" }, line)));
+  box.drawn = lines.join();
+}
+
 /** Lists the timeline's events in a table. @param {any} events_table @param {any} caption */
 function drawEvents(events_table, caption) {
   const all = listEvents();
@@ -81,13 +98,14 @@ function drawEvents(events_table, caption) {
 export function createOverviewTab() {
   const [checked, minutes, up, newest, taken] = Array.from({ length: 5 }, () => el("span"));
   const findings = el("div"), charts = CHARTS.map(createChart), nodes = table("Nodes"), events = table("Events"), snapshots = table("Snapshots");
-  const snapshots_problem = el("p", { className: "muted small" }), suffix = grid.moment ? ", now" : "";
+  const growth = el("div"), snapshots_problem = el("p", { className: "muted small" }), suffix = grid.moment ? ", now" : "";
   let /** @type {any[]} */ statuses = [];
   const draw = () => {
     drawFindings(findings, checked);
     for (const chart of charts)
       chart.draw();
     drawNodes(nodes, up, statuses);
+    drawGrowth(growth, statuses);
     drawEvents(events, newest);
     fillSnapshots(snapshots, taken, snapshots_problem);
     setText(minutes, lacksMonitorRight() ? "not shown: needs the right monitor" : `${Math.ceil(grid.seconds.length / 60)} min`);
@@ -95,7 +113,8 @@ export function createOverviewTab() {
   return {
     nodes: [
       heading(`To do${suffix}`, checked), findings, heading(`Work${suffix}`, minutes), el("div", { className: "charts" }, charts.map(({ node }) => node)),
-      heading(`Nodes${suffix}`, up), nodes, heading("Snapshots", taken), snapshots_problem, snapshots, snapshotButton(), heading("Events", newest), events,
+      heading(`Nodes${suffix}`, up), nodes, growth, heading("Snapshots", taken), snapshots_problem, snapshots, snapshotButton(),
+      heading("Events", newest), events,
     ],
     draw,
     load: async () => { statuses = (await fetchJson("status", {}, true)).items; },

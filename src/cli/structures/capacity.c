@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/structures/capacity.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/units.h"
+
+#define FREE_PERCENT_MIN 20u /* as in the alert McompGridNearlyFull */
+#define SEARCH_STEP_BYTES (UINT64_C(64) << 20)
+#define SEARCH_MAX_NS UINT64_C(500000000) /* the web page runs these checks again and again, so they must not read whole nodes */
+
+static uint32_t count_initial_nodes(const struct region_directory *directory)
+{
+    return (uint32_t)(directory->grid_bytes / directory->segment_bytes);
+}
+
+/** Returns the number of nodes that structures may migrate to. */
+static uint32_t count_usable_nodes(const struct capacity *capacity)
+{
+    return count_initial_nodes(capacity->directory) + (capacity->mode == CONFIG_MIGRATION_FULL ? capacity->directory->added_nodes : 0);
+}
+
+/** Finds the first range in [gap->to, end) that belongs to no region, and stores it in *gap. Returns false if there is none. */
+static bool next_gap(const struct region_directory *directory, uint64_t end, struct region_span *gap)
+{
+    *gap = (struct region_span){gap->to, end};
+    for (size_t i = 0; i < directory->count && gap->to == end; i++) {
+        const struct mcomp_region_info *region = &directory->entries[i].info;
+        if (region->address > gap->from)
+            gap->to = region->address < end ? region->address : end;
+        else if (region->address + region->bytes > gap->from)
+            gap->from = region->address + region->bytes;
+    }
+    return gap->from < end;
+}
+
+/** Returns true if no region was created, moved or dropped since the directory was read. */
+static bool is_directory_current(const struct capacity *capacity)
+{
+    struct region_directory now;
+    if (region_load_directory(capacity->call, &now) != MCOMP_OK)
+        return false;
+    bool is_same = now.header.generation == capacity->directory->header.generation;
+    region_directory_free(&now);
+    return is_same;
+}
+
+/** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up when the time for all searches is used. */
+static bool find_raw_data(struct capacity *capacity, uint32_t node, uint64_t *address)
+{
+    const struct region_span area = region_node_area(capacity->directory, node);
+    uint64_t searched = 0;
+    for (struct region_span gap = {.to = area.from}; next_gap(capacity->directory, area.to, &gap);) {
+        if (searched >= SEARCH_STEP_BYTES && capacity->search_ns >= SEARCH_MAX_NS)
+            return false;
+        gap.to = gap.to - gap.from < SEARCH_STEP_BYTES ? gap.to : gap.from + SEARCH_STEP_BYTES;
+        uint64_t start_ns = clock_mono_ns();
+        if (region_find_used(capacity->call, gap.from, gap.to, address) != MCOMP_OK)
+            return false;
+        capacity->search_ns += clock_mono_ns() - start_ns;
+        searched += gap.to - gap.from;
+        if (*address < gap.to)
+            return is_directory_current(capacity); /* otherwise the byte may belong to a new region */
+    }
+    return false;
+}
+
+static bool has_raw_data(struct capacity *capacity, uint32_t node)
+{
+    struct capacity_node *state = &capacity->node[node];
+    if (!state->is_searched)
+        state->has_raw_data = find_raw_data(capacity, node, &state->raw_address);
+    state->is_searched = true;
+    return state->has_raw_data;
+}
+
+bool capacity_has_target(struct capacity *capacity, uint64_t bytes)
+{
+    for (uint32_t node = 0; capacity->mode != CONFIG_MIGRATION_OFF && node < count_usable_nodes(capacity); node++) {
+        const struct region_span area = region_node_area(capacity->directory, node);
+        for (struct region_span gap = {.to = area.from}; next_gap(capacity->directory, area.to, &gap);)
+            if (gap.to - gap.from >= bytes && !has_raw_data(capacity, node))
+                return true;
+    }
+    return false;
+}
+
+/** Returns the first added node that has no regions, or MCOMP_NO_NODE. Searches the empty ones for raw data if structures may migrate to them. */
+static uint32_t find_empty_added_node(struct capacity *capacity)
+{
+    const struct region_directory *directory = capacity->directory;
+    uint32_t first = MCOMP_NO_NODE;
+    for (uint32_t node = count_initial_nodes(directory); node < count_initial_nodes(directory) + directory->added_nodes; node++) {
+        const struct region_span area = region_node_area(directory, node);
+        if (region_free_bytes(directory, node) < area.to - area.from)
+            continue;
+        first = first < node ? first : node;
+        if (capacity->mode == CONFIG_MIGRATION_FULL)
+            (void)has_raw_data(capacity, node);
+    }
+    return first;
+}
+
+static void report_free_memory(const struct capacity *capacity, structure_report_fn *report, void *arg)
+{
+    char text[ERR_TEXT_BYTES], free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES];
+    uint64_t free_bytes = 0, total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
+    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++)
+        free_bytes += region_free_bytes(capacity->directory, node);
+    bool is_short = free_bytes < total_bytes / 100 * FREE_PERCENT_MIN;
+    snprintf(text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
+             units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
+             !is_short                                 ? ""
+             : capacity->mode == CONFIG_MIGRATION_FULL ? ": add a node with an added_node section in mcomp.cfg, or drop regions"
+                                                       : ": add a node with an added_node section in mcomp.cfg and set migration = \"full\", or drop regions");
+    report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
+}
+
+void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg)
+{
+    char text[ERR_TEXT_BYTES];
+    report_free_memory(capacity, report, arg);
+    uint32_t empty = find_empty_added_node(capacity);
+    if (empty != MCOMP_NO_NODE && capacity->mode != CONFIG_MIGRATION_FULL) {
+        snprintf(text, sizeof text, "added node %" PRIu32 " is empty: to let dictionaries, queues and logs move there, upgrade all programs to mcomp 0.4, set "
+                 "migration = \"full\" in mcomp.cfg, and restart the servers one at a time", empty);
+        report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
+    }
+    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++) {
+        if (!capacity->node[node].has_raw_data)
+            continue;
+        snprintf(text, sizeof text, "nothing can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": name all memory "
+                 "that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'", node, capacity->node[node].raw_address);
+        report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
+    }
+}

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Estimates for `mcomp doctor` whether the servers can still find space for growing structures. */
+#ifndef CLI_STRUCTURES_CAPACITY_H
+#define CLI_STRUCTURES_CAPACITY_H
+
+#include "base/limits.h"
+#include "cli/structures/structure_check.h"
+#include "client/regions/directory_access.h"
+
+/** The free memory of a grid. To initialize it, set the first three members and zero the others. */
+struct capacity {
+    const struct region_call *call;           /* borrowed */
+    const struct region_directory *directory; /* borrowed; its added_nodes must be set */
+    enum config_migration mode;
+    uint64_t search_ns;                       /* time spent on searching for raw data */
+    struct capacity_node {
+        bool is_searched, has_raw_data; /* raw data is a nonzero byte outside all regions */
+        uint64_t raw_address;
+    } node[GRID_NODES_MAX];
+};
+
+/** Returns true if a node that structures may migrate to has a gap of `bytes`. Does not consider users' rights. */
+bool capacity_has_target(struct capacity *capacity, uint64_t bytes);
+
+/** Reports how much memory is free, added nodes that stay unused, and raw data that was found in the way. */
+void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg);
+
+#endif

@@ -1,0 +1,214 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""What commands, metrics and the web page show of added nodes, migrations and a grid that fills up."""
+import json
+import re
+import shutil
+import unittest
+import urllib.request
+
+from cli import run, start
+from lib import case, wire
+from lib.grid import Grid, Port, neighbours
+from lib.snapshots import take
+from lib.waiting import PATIENCE_S, wait_until
+from lib.web import Web
+
+MIB = 1 << 20
+
+
+class GrowingGrid(Grid):
+    """A grid with the setting `migration`, whose file can list added nodes. Node `nodes` - 1 exports metrics."""
+
+    def __init__(self, migration, **options):
+        super().__init__(**options)
+        self.migration, self.initial, self.metrics_port = migration, self.nodes, Port()
+
+    def __exit__(self, *failure):
+        self.metrics_port.close()
+        super().__exit__(*failure)
+
+    def write_config(self, *arguments, **options):
+        super().write_config(*arguments, **options)
+        with open(self.config, "r+", encoding="utf-8") as file:
+            text = re.sub(r"(?m)^nodes = \d+", f'nodes = {self.initial}\nmigration = "{self.migration}"', file.read())
+            file.seek(0)
+            file.write(re.sub(r"(?m)^node (\d+)", lambda found: ("added_" if int(found[1]) >= self.initial else "") + found[0], text))
+
+    def launch(self, node=0, arguments=(), **options):
+        return super().launch(node, [*arguments, *[f"--metrics-port={self.metrics_port.number}"] * (node == self.initial - 1)], **options)
+
+    def list_node(self):
+        """Appends a node to the file, and keeps the former file as `old_config`."""
+        self.old_config = shutil.copy(self.config, self.path("old.cfg"))
+        self.ports.append(Port())
+        self.snapshot_ports += [Port()] if self.snapd else []
+        self.nodes += 1
+        self.write_config()
+
+    def join_node(self):
+        self.start(self.nodes - 1)
+        if self.snapd:
+            self.start_snapd(self.nodes - 1)
+        wait_until(lambda: self.mcomp("status", "--node", self.nodes - 1, check=False).returncode == 0, what="the join")
+
+    def metrics(self):
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port.number}/metrics", timeout=PATIENCE_S) as response:
+            return {name: float(value) for name, value in re.findall(r"(?m)^(\w+) (\S+)$", response.read().decode())}
+
+    def json(self, *arguments, config=None):
+        return json.loads(run("--json", *arguments, config=config or self.config).stdout)
+
+    def findings(self, check):
+        return [(finding["state"], finding["text"]) for finding in self.json("doctor") if finding["check"] == check]
+
+    def load(self, name, keys):
+        return self.mcomp("dict", "load", name, "-", stdin=b"".join(b'{"key":"%d","value":"%s"}\n' % (key, b"x" * 3000) for key in keys), check=False)
+
+
+class AddedNodes(unittest.TestCase):
+    def test_the_reason_why_a_node_has_not_joined(self):
+        with GrowingGrid("compatible", nodes=2) as grid:
+            grid.list_node()
+            status = run("status", config=grid.config)
+            self.assertEqual(status.returncode, 0)
+            self.assertIn("2 of 2 nodes up", status.stdout)
+            self.assertIn("node 2 has not joined: its server does not respond: start 'mcompd --node 2'", status.stdout)
+
+            new_config = shutil.copy(grid.config, grid.path("new.cfg"))
+            shutil.copy(grid.old_config, grid.config)
+            grid.config, shared_config = new_config, grid.config
+            grid.servers[2] = grid.launch(2)
+            reason = r"node \d.* has no added_node 2"
+            for config in (new_config, shared_config):
+                wait_until(lambda config=config: re.search(f"node 2 has not joined: .*{reason}", run("status", config=config).stdout), what="the reason")
+            self.assertEqual([node["state"] for node in grid.json("status")], ["up", "up", "joining"])
+            self.assertRegex(grid.findings("added nodes")[0][1], reason)
+            self.assertEqual(run("status", "--node", 2, config=new_config).returncode, 1)
+            wait_until(lambda: grid.metrics()["mcomp_join_blocked"] == 1, what="the metric")
+
+            shutil.copy(new_config, shared_config)
+            wait_until(lambda: "3 of 3 nodes up, 3 MiB" in run("status", config=new_config).stdout, what="the join")
+            wait_until(lambda: (grid.metrics()["mcomp_nodes"], grid.metrics()["mcomp_join_blocked"]) == (3, 0), what="the metrics")
+            self.assertEqual(grid.findings("added nodes"), [])
+
+    def test_commands_with_the_old_file_cover_the_added_node(self):
+        with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid:
+            grid.mcomp("dict", "put", "sessions", "ana", "here")
+            with start("--json", "top", "--interval", "100ms", config=grid.config) as top:
+                try:
+                    self.assertEqual(len(json.loads(top.stdout.readline())["nodes"]), 2)
+                    grid.list_node()
+                    grid.join_node()
+                    wait_until(lambda: [node["state"] for node in json.loads(top.stdout.readline())["nodes"]] == ["up"] * 3, what="the node in top")
+                finally:
+                    top.kill()
+            old, at = grid.old_config, 8 * MIB + 4096
+            self.assertEqual([node["snapshot"]["state"] for node in grid.json("status", config=old)], ["up"] * 3)
+            self.assertEqual(grid.json("status", "--node", 2, config=old)[0]["state"], "up")
+            self.assertEqual([node["node"] for node in grid.json("stats", "--each", config=old)], [0, 1, 2])
+            self.assertEqual(len(grid.json("map", config=old)["nodes"]), 3)
+            self.assertIn("3 of 3 answer", run("doctor", config=old).stdout)
+            self.assertRegex(grid.findings("capacity")[-1][1], 'added node 2 is empty: .* migration = "full"')
+            for arguments in (("write", at, "--text", "hello"), ("add", at + 8, 1), ("cas", at + 8, 1, 2), ("txn", f"add {at + 8} 1"), ("txn", "list"),
+                              ("clients", "--node", 2), ("bench", "--address", at, "--seconds", "0.1")):
+                self.assertEqual(run(*arguments, config=old).returncode, 0, arguments)
+            self.assertEqual(run("read", at, 9, config=old).stdout, "hello\0\0\0\3")
+            self.assertIn("hello", run("dump", at, 16, config=old).stdout)
+            self.assertEqual(run("read", 12 * MIB, 1, config=old).returncode, 1)
+            take(grid)
+            wait_until(lambda: "hello" in run("snapshot", "read", "--raw", "newest", at, 5, config=old).stdout, what="the snapshot")
+
+    def test_the_page_shows_the_added_node_now_and_in_the_past(self):
+        with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
+            grid.mcomp("region", "create", "first", "4KiB")
+            before = take(grid)["take_snapshot"]["file"]
+            grid.list_node()
+            grid.join_node()
+            grid.mcomp("region", "create", "later", "4KiB", "--node", 2)
+            grid.mcomp("write", "later", "--text", "hello")
+            after = take(grid)["take_snapshot"]["file"]
+            address = grid.json("region", "show", "later")["address"]
+            wait_until(lambda: web.json("grid")["nodes"] == 3, what="the node count")
+            for moment in ({}, {"at": after}):
+                self.assertEqual(web.get("bytes", pages=f"{address // 4096}-{address // 4096}", **moment)[:6], b"\1hello")
+                self.assertIn("later", [region["name"] for region in web.json("regions", **moment)["regions"]])
+            two = {"from": before, "to": after}
+            self.assertEqual([region["bytes"] for region in web.json("changes", **two)["regions"] if region["name"] == "later"], [5])
+            self.assertEqual(len(web.json("places", address=address, length=4096, **two)["places"]), 1)
+
+
+class Migrations(unittest.TestCase):
+    def test_a_split_dictionary_is_shown_and_served_as_one(self):
+        keys = 4000
+        with GrowingGrid("full", nodes=2, segment_size="16MiB", snapd=True) as grid:
+            grid.list_node()
+            grid.join_node()
+            self.assertEqual(grid.load("big", range(keys)).returncode, 0)
+            wait_until(lambda: any(2 in region["nodes"] and region["structure"] for region in grid.json("region", "list")["regions"]), what="a part on node 2")
+            wait_until(lambda: re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout) == [("dict/big", str(keys))],
+                       what="one row with all entries")
+            self.assertGreater(sum(node["migration"]["completed"] for node in grid.json("status")), 0)
+            self.assertIn("'mcomp dict save big FILE'", run("save", "dict/big", grid.path("part"), config=grid.config).stderr)
+            self.assertEqual(grid.findings("dictionaries"), [("ok", "1, undamaged and with free space")])
+            take(grid)
+            ports = neighbours(3)
+            for port in ports:
+                self.addCleanup(port.close)
+            with start("serve", "newest", "--listen", f"127.0.0.1:{ports[0].number}", config=grid.config) as serve:
+                try:
+                    self.assertIn(b"3 nodes", serve.stdout.readline())
+                    saved = run("--connect", f"127.0.0.1:{ports[0].number}", "dict", "save", "big", "-")
+                finally:
+                    serve.kill()
+            self.assertEqual(sorted(int(json.loads(line)["key"]) for line in saved.stdout.splitlines()), list(range(keys)), saved.stderr)
+
+    def test_watch_follows_a_migration(self):
+        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+            grid.mcomp("dict", "put", "moves", "a", "1")
+            region = grid.json("region", "show", "dict/moves")
+            grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
+            with start("--json", "watch", "dict/moves", 64, config=grid.config) as watch:
+                try:
+                    self.assertEqual(json.loads(watch.stdout.readline())["address"], region["address"])
+                    grid.mcomp("region", "grow", "dict/moves", "3MiB")
+                    begin = next(event for event in map(json.loads, watch.stdout) if event["event"] == "begin")
+                    self.assertEqual(begin["address"], grid.json("region", "show", "dict/moves")["address"])
+                finally:
+                    watch.kill()
+            wait_until(lambda: grid.metrics()["mcomp_migrations_total"] == 1, what="the metric")
+
+    def test_doctor_warns_before_the_grid_is_full(self):
+        with GrowingGrid("full", segment_size="16MiB") as grid:
+            grid.mcomp("dict", "put", "one", "a", "1")
+            self.assertEqual([state for state, _ in grid.findings("capacity")], ["ok"])
+            grid.mcomp("region", "create", "other", "12MiB")
+            ((state, text),) = grid.findings("capacity")
+            self.assertEqual(state, "hint")
+            self.assertRegex(text, r"^only [\d.]+ MiB of 16 MiB is free .* add a node")
+            metrics = grid.metrics()
+            self.assertEqual(metrics["mcomp_capacity_bytes"], 16 * MIB)
+            self.assertTrue(2 * MIB < metrics["mcomp_capacity_free_bytes"] < 3 * MIB, metrics["mcomp_capacity_free_bytes"])
+
+    def test_doctor_says_how_to_name_raw_data(self):
+        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+            grid.mcomp("dict", "put", "one", "a", "1")
+            region = grid.json("region", "show", "dict/one")
+            grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
+            grid.mcomp("write", 15 * MIB, "--text", "raw")
+            self.assertNotEqual(grid.load("one", range(1000)).returncode, 0)
+            self.assertRegex(grid.findings("dictionaries")[0][1], r"^dict/one is \d+ % full, and cannot grow where it is or move elsewhere")
+            self.assertRegex(grid.findings("capacity")[-1][1], "node 0, because it has data outside all regions, first at 0xf00000: .* --at ADDRESS")
+            grid.mcomp("region", "create", "raw", "4KiB", "--at", 15 * MIB)
+            self.assertEqual([state for check in ("dictionaries", "capacity") for state, _ in grid.findings(check)], ["ok", "ok"])
+
+    def test_doctor_lists_legacy_clients(self):
+        with GrowingGrid("compatible", nodes=2) as grid:
+            self.assertEqual(grid.findings("old clients"), [])
+            with wire.Connection(grid.port(1), hello=False) as connection:
+                connection.call("hello", protocol_version=1, program="billing")
+                self.assertRegex(grid.findings("old clients")[0][1], 'before you set migration = "full": billing on 127.0.0.1$')
+
+
+if __name__ == "__main__":
+    case.main()
