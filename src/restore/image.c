@@ -46,20 +46,23 @@ static enum mcomp_status find_used_address(void *self, uint64_t from, uint64_t t
 
 static struct region_source as_region_source(struct reader_context *source)
 {
-    return (struct region_source){.grid_bytes = snapshot_reader_grid_bytes(source->reader),
-                                  .segment_bytes = snapshot_reader_header(source->reader)->segment_size, .atomic_bytes = UINT64_MAX, .read = read_bytes,
-                                  .find_used = find_used_address, .self = source};
+    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(source->reader);
+    return (struct region_source){.grid_bytes = header->segment_size * snapshot_initial_nodes(header), .segment_bytes = header->segment_size,
+                                  .atomic_bytes = UINT64_MAX, .read = read_bytes, .find_used = find_used_address, .self = source};
 }
 
-enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t nodes, struct err *err)
+enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes, struct err *err)
 {
-    *image = (struct image){.reader = reader};
+    *image = (struct image){.reader = reader, .segment_size = segment_size, .initial_nodes = initial_nodes};
     const Mcomp__Snapshot__V1__Header *header = reader ? snapshot_reader_header(reader) : NULL;
-    if (!header || (header->segment_size == segment_size && header->nodes == nodes))
+    if (!header || (header->segment_size == segment_size && snapshot_initial_nodes(header) == initial_nodes))
         return MCOMP_OK;
     struct reader_context source = {.reader = reader};
     const struct region_source old = as_region_source(&source);
-    enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * nodes, segment_size, err);
+    uint32_t nodes = image_node_count(reader, segment_size, initial_nodes);
+    enum mcomp_status status = region_move_plan(&image->move, &old, segment_size * initial_nodes, segment_size, nodes - initial_nodes, err);
+    if (status == MCOMP_OK)
+        status = region_move_check_target(&image->move, &old, err);
     if (status == MCOMP_OK && image->move.unplaced_name[0])
         snprintf(image->problem, sizeof image->problem, "the region %s cannot be used: it has to be on one node, and fits on none of them",
                  image->move.unplaced_name);
@@ -67,31 +70,74 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
         return MCOMP_OK;
     if (source.status != MCOMP_OK || status == MCOMP_RESOURCE_EXHAUSTED)
         return status;
+    if (status == MCOMP_ALREADY_EXISTS)
+        return err_wrap(err, MCOMP_FAILED_PRECONDITION, "the snapshot needs a grid with nodes = %u and its own segment_size",
+                        (unsigned)snapshot_initial_nodes(header));
     snprintf(image->problem, sizeof image->problem, "the named regions are lost: %.400s", err->text);
     return MCOMP_OK;
+}
+
+uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes)
+{
+    uint64_t nodes = (snapshot_reader_grid_bytes(reader) + segment_size - 1) / segment_size;
+    return nodes > initial_nodes ? (uint32_t)nodes : initial_nodes;
 }
 
 void image_close(struct image *image)
 {
     region_move_free(&image->move);
+    overlay_free(&image->overlay);
 }
 
-static enum mcomp_status apply_moves(const struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err)
+/* ---- the image without its overlay ---- */
+
+static enum mcomp_status read_reshaped(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
 {
-    struct reader_context source = {.reader = image->reader};
-    if (!image->move.end)
-        return MCOMP_OK;
-    const struct region_source old = as_region_source(&source);
-    return region_move_apply(&image->move, &old, address, length, buf, err);
+    struct image *image = self;
+    uint64_t array = image->reader ? snapshot_reader_grid_bytes(image->reader) : 0;
+    uint64_t stored = address >= array ? 0 : array - address < length ? array - address : length;
+    memset((uint8_t *)bytes + stored, 0, length - stored);
+    enum mcomp_status status = stored ? snapshot_reader_read(image->reader, address, stored, bytes, err) : MCOMP_OK;
+    if (status == MCOMP_OK && image->move.end) {
+        struct reader_context source = {.reader = image->reader};
+        const struct region_source old = as_region_source(&source);
+        status = region_move_apply(&image->move, &old, address, length, bytes, err);
+    }
+    image->file_is_damaged |= status == MCOMP_DATA_LOSS;
+    return status;
 }
+
+/** Implements region_source.find_used. All bytes that the move changes count as used. */
+static enum mcomp_status find_used_reshaped(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+{
+    struct image *image = self;
+    struct reader_context source = {.reader = image->reader};
+    uint64_t moved_end, moved = region_move_next_range(&image->move, from, &moved_end);
+    enum mcomp_status status = find_used_address(&source, from, moved < to ? moved : to, at, err);
+    image->file_is_damaged |= status == MCOMP_DATA_LOSS;
+    return status;
+}
+
+struct region_source image_source(struct image *image)
+{
+    return (struct region_source){.grid_bytes = image->segment_size * image->initial_nodes, .segment_bytes = image->segment_size, .atomic_bytes = UINT64_MAX,
+                                  .read = read_reshaped, .find_used = find_used_reshaped, .self = image};
+}
+
+/* ---- the final image ---- */
 
 enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err)
 {
-    uint64_t array = image->reader ? snapshot_reader_grid_bytes(image->reader) : 0;
-    uint64_t stored = address >= array ? 0 : array - address < length ? array - address : length;
-    memset(buf + stored, 0, length - stored);
-    enum mcomp_status status = stored ? snapshot_reader_read(image->reader, address, stored, buf, err) : MCOMP_OK;
-    if (status == MCOMP_OK)
-        status = apply_moves(image, address, length, buf, err);
-    return status;
+    const struct region_source base = image_source(image);
+    enum mcomp_status status = read_reshaped(image, address, buf, length, err);
+    return status == MCOMP_OK ? overlay_apply(&image->overlay, &base, address, length, buf, err) : status;
+}
+
+uint64_t image_next_changed_range(const struct image *image, uint64_t address, uint64_t *end)
+{
+    uint64_t patched_end, patched = overlay_next_range(&image->overlay, address, &patched_end), moved = region_move_next_range(&image->move, address, end);
+    if (moved <= patched)
+        return moved;
+    *end = patched_end;
+    return patched;
 }

@@ -1,25 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The data that a snapshot restores into a grid: its contents, padded with zeros. If the grid's shape has changed, regions move (core/regions/move.h). */
+/** The data that a snapshot restores into a grid: its contents, padded with zeros. If the grid's shape has changed, regions move (core/regions/move.h).
+ *  A recovery of only some nodes adds an overlay (placement.h). */
 #ifndef RESTORE_IMAGE_H
 #define RESTORE_IMAGE_H
 
 #include "base/err.h"
 #include "core/regions/move.h"
+#include "restore/overlay.h"
 #include "storage/snapshot/file.h"
 
 /** A snapshot as seen by the target grid. Not thread-safe. */
 struct image {
     struct snapshot_reader *reader; /* borrowed; NULL for an all-zero image */
+    uint64_t segment_size;          /* of the target grid */
+    uint32_t initial_nodes;         /* of the target grid */
     struct region_move move;
-    char problem[ERR_TEXT_BYTES];   /* describes regions that are unusable in the new shape, or is empty */
+    struct overlay overlay;         /* applied after the move */
+    bool file_is_damaged;           /* a read has failed because of the file */
+    char problem[ERR_TEXT_BYTES];   /* describes regions that cannot be restored, or is empty */
 };
 
 /** Opens the image of a snapshot, which must fit into the grid. Call image_close() even on failure. Errors: RESOURCE_EXHAUSTED; DATA_LOSS if the file is
- *  damaged. */
-MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t nodes, struct err *err);
+ *  damaged; FAILED_PRECONDITION if the snapshot has data where this grid has its region directory. */
+MUST_CHECK enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes, struct err *err);
 void image_close(struct image *image);
+
+/** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further nodes get zeros. */
+uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes);
+
+/** Returns a source for the image without its overlay. The image must have a reader, and must not move. */
+struct region_source image_source(struct image *image);
 
 /** Reads the grid range [address, address + length) into `buf`. Errors: see snapshot_reader_read(). */
 MUST_CHECK enum mcomp_status image_read(struct image *image, uint64_t address, uint64_t length, uint8_t *buf, struct err *err);
+
+/** Finds the first page-aligned range at or after `address` in which the image may differ from the file. Returns its start, or UINT64_MAX if there is none. */
+uint64_t image_next_changed_range(const struct image *image, uint64_t address, uint64_t *end);
 
 #endif

@@ -11,10 +11,12 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/random.h>
 
 #include "base/clock.h"
 #include "restore/image.h"
+#include "restore/live_grid.h"
 
 #define SLOTS_PER_NODE 6u          /* snapshot windows in flight per node; enough to overlap reading, sending and storing */
 #define SLOTS_MAX 96u             /* limit on the windows in flight to all nodes, which take 24 MiB */
@@ -160,9 +162,8 @@ static enum mcomp_status submit_begin(struct node_transfer *transfer, mcomp_call
         params.file = snapshot_reader_identity(reader);
         params.round = snapshot_reader_header(reader)->round;
     }
-    if (restore->plan->lost)
-        return mcomp_queue_restore_lost(restore->queue, node_of(transfer), &params, restore->timeout_ms, callback, transfer, error);
-    return mcomp_queue_restore_begin(restore->queue, node_of(transfer), &params, restore->timeout_ms, callback, transfer, error);
+    return mcomp_queue_restore_nodes(restore->queue, node_of(transfer), &params, restore->nodes, restore->plan->lost, restore->timeout_ms, callback, transfer,
+                                     error);
 }
 
 static enum mcomp_status send_begin(struct node_transfer *transfer, struct mcomp_error *error)
@@ -366,17 +367,27 @@ static enum mcomp_status send_window(struct restore *restore, const struct node_
     return status;
 }
 
+/** Sends the pages in the slot's buffer. Zero pages at its end are sent as a count. */
+static void submit_buffer(struct restore *restore, struct window_slot *slot, uint64_t address, uint64_t bytes)
+{
+    static const uint8_t zeros[SNAPSHOT_PAGE_BYTES];
+    uint64_t stored = bytes;
+    while (stored > 0 && memcmp(slot->buffer + stored - sizeof zeros, zeros, sizeof zeros) == 0)
+        stored -= sizeof zeros;
+    submit(restore, slot, address, slot->buffer, stored, bytes - stored);
+}
+
 /** Sends the next range of a node's data. */
 static void send_next(struct restore *restore, struct node_transfer *transfer, struct window_slot *slot)
 {
-    uint64_t end = transfer->end, changed_end, changed = region_move_next_range(&restore->image.move, transfer->next_address, &changed_end);
+    uint64_t end = transfer->end, changed_end, changed = image_next_changed_range(&restore->image, transfer->next_address, &changed_end);
     enum mcomp_status status;
     struct err err;
     if (changed == transfer->next_address) {
         end = min_u64(min_u64(end, changed_end), transfer->next_address + SNAPSHOT_CHUNK_BYTES);
         status = image_read(&restore->image, transfer->next_address, end - transfer->next_address, slot->buffer, &err);
         if (status == MCOMP_OK)
-            submit(restore, slot, transfer->next_address, slot->buffer, end - transfer->next_address, 0);
+            submit_buffer(restore, slot, transfer->next_address, end - transfer->next_address);
     } else {
         end = min_u64(end, changed);
         status = send_window(restore, transfer, slot, &end, &err);
@@ -474,10 +485,9 @@ static void open_resources(struct restore *restore)
     struct err err;
     enum mcomp_status status = open_transfers(restore, &err);
     if (status == MCOMP_OK) {
-        status = image_open(&restore->image, restore->plan->reader, mcomp_segment_size(grid), restore->nodes, &err);
+        status = image_open(&restore->image, restore->plan->reader, mcomp_segment_size(grid), mcomp_nodes(grid), &err);
         restore->result->file_bad = status != MCOMP_OK && status != MCOMP_RESOURCE_EXHAUSTED;
     }
-    snprintf(restore->result->regions_problem, sizeof restore->result->regions_problem, "%s", restore->image.problem);
     if (status != MCOMP_OK)
         fail_with_err(restore, &err);
     else if (mcomp_queue_open(grid, &restore->queue, &error) != MCOMP_OK)
@@ -511,6 +521,17 @@ static bool confirm_change(struct restore *restore)
     return !restore->failed;
 }
 
+/** Adjusts the image to where the structures are now. The restore must have begun, so that the other nodes can resolve a cutover that is in doubt. */
+static bool adjust_placement(struct restore *restore)
+{
+    struct err err;
+    if (restore->plan->follows_migrations && live_grid_adjust_image(restore->plan, &restore->image, &err) != MCOMP_OK) {
+        restore->result->file_bad = restore->image.file_is_damaged;
+        fail_with_err(restore, &err);
+    }
+    return !restore->failed;
+}
+
 /** Transfers data until all nodes are complete. The first node is contacted alone, so that the loser of two concurrent restores is refused there before it
  *  closes any other node. */
 static bool transfer_all(struct restore *restore)
@@ -519,7 +540,7 @@ static bool transfer_all(struct restore *restore)
     while (first + 1 < restore->nodes && !is_selected(restore, first))
         first++;
     if (!save_previous_ids(restore) || !call_nodes(restore, 0, first + 1, send_begin) || !call_nodes(restore, first + 1, restore->nodes, send_begin) ||
-        !confirm_change(restore))
+        !confirm_change(restore) || !adjust_placement(restore))
         return false;
     restore->result->effect = RESTORE_PARTIAL;
     do {
@@ -534,7 +555,7 @@ void restore_run(const struct restore_plan *plan, enum restore_mode mode, uint64
     struct restore restore = {.plan = plan,
                               .result = result,
                               .id = mode == RESTORE_FINISH ? id : 0,
-                              .nodes = mcomp_nodes(plan->grid),
+                              .nodes = plan->nodes,
                               .timeout_ms = plan->timeout_ms};
     uint64_t begin_ns = clock_mono_ns();
     *result = (struct restore_result){.effect = mode == RESTORE_FINISH ? RESTORE_PARTIAL : RESTORE_UNTOUCHED};
@@ -544,6 +565,7 @@ void restore_run(const struct restore_plan *plan, enum restore_mode mode, uint64
             result->effect = RESTORE_DONE;
         result->serving = restore.ok_replies;
     }
+    snprintf(result->regions_problem, sizeof result->regions_problem, "%s", restore.image.problem);
     close_resources(&restore);
     result->elapsed_ns = clock_mono_ns() - begin_ns;
 }
@@ -577,7 +599,7 @@ enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mo
     uint32_t complete = 0;
     bool same = true;
     *id = 0;
-    for (uint32_t i = 0; i < mcomp_nodes(plan->grid); i++) {
+    for (uint32_t i = 0; i < plan->nodes; i++) {
         enum mcomp_status status = mcomp_node_status(plan->grid, i, &node, plan->timeout_ms, error);
         if (status != MCOMP_OK)
             return status;

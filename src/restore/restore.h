@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "mcomp_recover.h"
+#include "restore/placement.h"
 #include "storage/snapshot/file.h"
 
 /** Whether a restore starts from scratch or finishes an earlier one. */
@@ -18,9 +19,12 @@ enum restore_mode {
 
 struct restore_plan {
     struct mcomp *grid;             /* borrowed */
+    uint32_t nodes;                 /* the grid's node count, including added nodes */
     struct snapshot_reader *reader; /* borrowed; must fit into the grid. NULL restores zeros */
     const bool *only;               /* borrowed; per node, true to restore it. NULL restores all nodes */
     bool lost;                      /* abort if a selected node still serves its data */
+    bool follows_migrations;        /* needs `reader` and `only`; put the structures' data where they are now (placement.h) */
+    const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */
     bool (*may_change)(void *arg, struct err *err); /* optional; called after all nodes join, before any change; false aborts with err */
     uint32_t timeout_ms;            /* per request */
     int stop_fd;                    /* becomes readable when stopped() should be checked */
@@ -44,8 +48,17 @@ struct restore_result {
     uint64_t elapsed_ns;
     struct mcomp_error error; /* set unless RESTORE_DONE; CANCELLED if stopped */
     bool file_bad;          /* the error was caused by an unreadable or damaged file */
-    char regions_problem[ERR_TEXT_BYTES]; /* describes regions that are unusable in the grid's new shape, or is empty */
+    char regions_problem[ERR_TEXT_BYTES]; /* describes regions that could not be restored, or is empty */
 };
+
+/** Start of a node's recovery status after a recovery that had a regions_problem, which follows. */
+#define RESTORE_WARNING_PREFIX "warning: "
+
+/** Returns the size of all nodes of the plan's grid. */
+static inline uint64_t restore_grid_bytes(const struct restore_plan *plan)
+{
+    return plan->nodes * mcomp_segment_size(plan->grid);
+}
 
 /** Queries all nodes for an interrupted restore of this file that only needs finishing, and sets *id to its id. Fails if any node does not respond. */
 MUST_CHECK enum mcomp_status restore_probe(const struct restore_plan *plan, enum restore_mode *mode, uint64_t *id, struct mcomp_error *error);

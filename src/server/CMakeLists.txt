@@ -7,9 +7,9 @@ else()
 endif()
 
 # The part of recovery that is a client of the other nodes. Its tests link it without the server.
-set(recovery_client decide.c local_snapshots.c other_process.c recovery.c state_file.c survey.c)
+set(recovery_client decide.c local_snapshots.c other_process.c partial_restore.c recovery.c state_file.c survey.c)
 list(TRANSFORM recovery_client PREPEND recovery/)
-mcomp_part(recovery ${recovery_client} LINK mcomp_restore)
+mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 
 mcomp_part(server . conn council journal monitor recovery replication request structures structures/long_value txn EXCEPT main.c ${recovery_client}
   LINK mcomp_daemon mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_txn mcomp_locks mcomp_snapshot mcomp_recovery mcomp_council

@@ -15,6 +15,7 @@
 #include "cli/output/output.h"
 #include "mcomp_look.h"
 #include "mcomp_recover.h"
+#include "restore/restore.h"
 
 #define POLL_INTERVAL_MS 200
 #define LIST_BYTES 96u
@@ -212,9 +213,9 @@ static void explain_choices(const struct grid_state *state)
                state->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
     }
     printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
-    if (state->nodes[state->count - 1].health == NODE_LOST && state->serving)
+    if (state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
-               "nodes, the data that they stood for stays as it is.\n", state->count - 1,
+               "nodes, the data that they stood for stays as it is.\n", mcomp_nodes(state->grid) - 1,
                state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
 
@@ -344,6 +345,9 @@ static enum cli_exit run_recovery(struct grid_state *state, unsigned choice)
         wait_for_recovery(state, coordinator, &error) != MCOMP_OK)
         return cli_fail(state->cli, &error, false);
     query_nodes(state);
+    const char *report = state->nodes[coordinator].recovery.doing;
+    if (state->nodes[coordinator].health == NODE_SERVING && strncmp(report, RESTORE_WARNING_PREFIX, strlen(RESTORE_WARNING_PREFIX)) == 0)
+        cli_message(state->cli, "%s (see the log of node %" PRIu32 ")", report, coordinator);
     if (state->cli->json)
         return cli_json_done(state->cli, output_json(state_json(state)));
     printf("done: %" PRIu32 " of %" PRIu32 " nodes serve\n", state->serving, state->count);
@@ -394,7 +398,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "this changes the data of nodes, and there is no terminal: confirm with --yes");
     if (cli_open(cli, 0, &state.grid) != MCOMP_OK)
         return CLI_FAILED;
-    state.count = mcomp_nodes(state.grid);
+    (void)!mcomp_refresh_nodes(state.grid, cli_timeout_ms(cli), NULL); /* If no node responds, query_nodes() reports each of them. */
+    state.count = mcomp_total_nodes(state.grid);
     state.nodes = calloc(state.count, sizeof *state.nodes);
     enum cli_exit code = CLI_FAILED;
     if (state.nodes)

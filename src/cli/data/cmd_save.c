@@ -14,6 +14,8 @@
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/structures/structure.h"
+#include "client/regions/directory_access.h"
+#include "core/regions/move.h"
 
 struct save_settings {
     struct arg_place at;
@@ -32,11 +34,19 @@ static const struct arg_spec operands[] = {
 struct saver {
     struct output_file file;
     char name[TEXT_QUOTE_BYTES]; /* for messages */
+    /* Of a whole grid with added nodes: moves the region directory to the end of the file, where `mcomp load` looks for it. */
+    struct region_move move;
+    struct region_source source;
+    uint64_t address; /* of the next piece */
 };
 
 static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
 {
     struct saver *saver = self;
+    enum mcomp_status status = saver->move.end ? region_move_apply(&saver->move, &saver->source, saver->address, *length, bytes, err) : MCOMP_OK;
+    if (status != MCOMP_OK)
+        return status;
+    saver->address += *length;
     int reason = out_write_all(saver->file.fd, bytes, *length);
     return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write to %s", saver->name);
 }
@@ -86,6 +96,46 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
                     strchr(name, '/') + 1);
 }
 
+/** Reads the directory's header, or yields zeros. */
+static void read_directory_header(const struct region_source *source, uint8_t header[REGION_HEADER_BYTES])
+{
+    struct err ignored;
+    if (source->read(source->self, region_header_address(source->grid_bytes), header, REGION_HEADER_BYTES, &ignored) != MCOMP_OK)
+        memset(header, 0, REGION_HEADER_BYTES);
+}
+
+static enum cli_exit open_and_fill(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, const char *path, struct saver *saver)
+{
+    struct err err;
+    return output_file_open(&saver->file, path, plan->length, 0666, &err) == MCOMP_OK ? fill_file(cli, grid, plan, saver) : cli_fail_err(cli, &err);
+}
+
+/** Saves a grid with added nodes as if it had started with all of them. */
+static enum cli_exit save_grown_grid(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, const char *path, struct saver *saver)
+{
+    uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
+    struct mcomp_error error;
+    struct err err;
+    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
+    saver->source = region_grid_source(&call);
+    read_directory_header(&saver->source, before);
+    enum mcomp_status status = region_move_plan(&saver->move, &saver->source, plan->length, mcomp_segment_size(grid), 0, &err);
+    if (status == MCOMP_OK && (status = region_move_check_target(&saver->move, &saver->source, &err)) != MCOMP_OK)
+        region_move_free(&saver->move);
+    if (status == MCOMP_ALREADY_EXISTS || status == MCOMP_DATA_LOSS || status == MCOMP_FAILED_PRECONDITION)
+        cli_message(cli, "warning: the names of regions will work only in a grid with the same segment_size and nodes: %s", err.text);
+    else if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        return cli_fail_err(cli, &err);
+    enum cli_exit code = open_and_fill(cli, grid, plan, path, saver);
+    region_move_free(&saver->move);
+    if (code != CLI_DONE)
+        return code;
+    read_directory_header(&saver->source, after);
+    if (memcmp(before, after, sizeof before) != 0)
+        cli_message(cli, "warning: regions were changed or migrated meanwhile, so the file may lack some: save it again, or take a snapshot");
+    return CLI_DONE;
+}
+
 static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const struct save_settings *settings, struct saver *saver)
 {
     struct interrupt interrupt;
@@ -109,8 +159,8 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
     struct err err;
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    enum mcomp_status status = output_file_open(&saver->file, settings->file, plan.length, 0666, &err);
-    enum cli_exit code = status == MCOMP_OK ? fill_file(cli, grid, &plan, saver) : cli_fail_err(cli, &err);
+    bool is_grown_grid = plan.address == 0 && plan.length == mcomp_total_size(grid) && plan.length > mcomp_size(grid);
+    enum cli_exit code = (is_grown_grid ? save_grown_grid : open_and_fill)(cli, grid, &plan, settings->file, saver);
     interrupt_close(&interrupt);
     return code;
 }
@@ -118,7 +168,7 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct save_settings *settings = opaque;
-    struct saver saver;
+    struct saver saver = {0};
     struct mcomp *grid;
     bool to_stdout = strcmp(settings->file, "-") == 0;
     if (to_stdout && cli->json)

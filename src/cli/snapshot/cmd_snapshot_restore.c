@@ -71,7 +71,7 @@ static bool is_agreed(const struct restore_plan *plan)
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
     char size[UNITS_TEXT_BYTES], when[SNAPSHOT_TIME_BYTES];
     fprintf(stderr, "This replaces all %s of grid %s with the snapshot of grid %s taken at %s.\nAre you sure? [y/N] ",
-            units_format_bytes(mcomp_size(plan->grid), size), mcomp_name(plan->grid), OUTPUT_ESCAPED(header->grid),
+            units_format_bytes(restore_grid_bytes(plan), size), mcomp_name(plan->grid), OUTPUT_ESCAPED(header->grid),
             snapshot_format_time(header->cut_utc_ns, when));
     fflush(stderr);
     return cli_is_agreed();
@@ -104,7 +104,7 @@ static void run_watched(const struct cli *cli, struct restore_plan *plan, struct
     plan->stopped = is_interrupted;
     plan->progress = show_progress;
     plan->arg = &watcher;
-    progress_begin(&watcher.progress, "restore", mcomp_size(plan->grid), cli->err_terminal && standing == RESTORE_FULL, clock_mono_ns());
+    progress_begin(&watcher.progress, "restore", restore_grid_bytes(plan), cli->err_terminal && standing == RESTORE_FULL, clock_mono_ns());
     restore_run(plan, standing, id, result);
     progress_end(&watcher.progress);
 }
@@ -120,7 +120,7 @@ static enum cli_exit report_failure(const struct cli *cli, const struct restore_
         snprintf(end, room, "; nothing was changed");
     else if (result->serving > 0)
         snprintf(end, room, "; %" PRIu32 " of %" PRIu32 " nodes serve the snapshot, the others refuse requests: run the same command again to finish",
-                 result->serving, mcomp_nodes(plan->grid));
+                 result->serving, plan->nodes);
     else
         snprintf(end, room, "; the nodes refuse requests until a restore completes: run the same command again");
     enum cli_exit code = cli_fail(cli, &error, false);
@@ -131,7 +131,7 @@ static json_t *result_json(const struct restore_plan *plan, const char *path, en
                            uint64_t verify_ns)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(plan->reader);
-    uint64_t bytes = standing == RESTORE_FINISH ? 0 : mcomp_size(plan->grid);
+    uint64_t bytes = standing == RESTORE_FINISH ? 0 : restore_grid_bytes(plan);
     const struct {
         const char *key;
         uint64_t value;
@@ -146,7 +146,7 @@ static json_t *result_json(const struct restore_plan *plan, const char *path, en
     };
     json_t *object = json_pack("{s:o, s:o, s:b, s:o, s:o}", "file", output_json_text(path), "grid", output_json_text(mcomp_name(plan->grid)),
                                "finished_earlier_run", standing == RESTORE_FINISH, "round", json_integer(header->round), "nodes",
-                               json_integer(mcomp_nodes(plan->grid)));
+                               json_integer(plan->nodes));
     for (size_t i = 0; object && i < sizeof numbers / sizeof *numbers; i++)
         json_object_set_new(object, numbers[i].key, output_json_number(numbers[i].value));
     return object;
@@ -167,13 +167,19 @@ static enum cli_exit report(const struct cli *cli, const struct restore_plan *pl
         return CLI_DONE;
     }
     double seconds = (double)(result->elapsed_ns ? result->elapsed_ns : 1) / 1e9;
-    printf("restored %s to %" PRIu32 " node%s in %s (%s/s), %s of it zeros\n", units_format_bytes(mcomp_size(plan->grid), size), mcomp_nodes(plan->grid),
-           mcomp_nodes(plan->grid) == 1 ? "" : "s", units_format_duration(result->elapsed_ns, took),
-           units_format_bytes((uint64_t)((double)mcomp_size(plan->grid) / seconds), rate), units_format_bytes(result->zeroed_bytes, zeroed));
+    printf("restored %s to %" PRIu32 " node%s in %s (%s/s), %s of it zeros\n", units_format_bytes(restore_grid_bytes(plan), size), plan->nodes,
+           plan->nodes == 1 ? "" : "s", units_format_duration(result->elapsed_ns, took),
+           units_format_bytes((uint64_t)((double)restore_grid_bytes(plan) / seconds), rate), units_format_bytes(result->zeroed_bytes, zeroed));
     return CLI_DONE;
 }
 
 /* ---- the command ---- */
+
+static enum cli_exit fail_unchanged(const struct cli *cli, struct mcomp_error *error)
+{
+    strncat(error->text, "; nothing was changed", sizeof error->text - strlen(error->text) - 1);
+    return cli_fail(cli, error, false);
+}
 
 static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, const struct snapshot_argument *argument, bool yes)
 {
@@ -183,10 +189,8 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     struct mcomp_error error;
     struct err err;
     uint64_t id, verify_ns = 0;
-    if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK) {
-        strncat(error.text, "; nothing was changed", sizeof error.text - strlen(error.text) - 1);
-        return cli_fail(cli, &error, false);
-    }
+    if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK)
+        return fail_unchanged(cli, &error);
     if (!yes && !is_agreed(plan))
         return cli_quit(cli, CLI_FAILED, "nothing was changed");
     if (standing == RESTORE_FULL && verify(cli, argument->path, &verify_ns, &err) != MCOMP_OK)
@@ -210,14 +214,18 @@ static enum cli_exit run_whole(const struct cli *cli, const struct restore_setti
 {
     struct restore_plan plan = {.grid = grid, .timeout_ms = cli_timeout_ms(cli)};
     struct snapshot_argument argument;
+    struct mcomp_error error;
     struct err err;
     enum cli_exit code = snapshot_argument_open(cli, settings->file, &argument);
     if (code != CLI_DONE)
         return code;
-    if (snapshot_reader_open_fitting(&plan.reader, argument.path, mcomp_size(grid), &err) == MCOMP_OK)
-        code = restore(cli, &plan, &argument, settings->yes);
-    else
+    enum mcomp_status refreshed = mcomp_refresh_nodes(grid, plan.timeout_ms, &error);
+    plan.nodes = mcomp_total_nodes(grid);
+    /* Without the node count, only the file itself can be checked. */
+    if (snapshot_reader_open_fitting(&plan.reader, argument.path, refreshed == MCOMP_OK ? restore_grid_bytes(&plan) : UINT64_MAX, &err) != MCOMP_OK)
         code = snapshot_argument_fail(cli, &argument, &err);
+    else
+        code = refreshed == MCOMP_OK ? restore(cli, &plan, &argument, settings->yes) : fail_unchanged(cli, &error);
     snapshot_reader_close(plan.reader);
     snapshot_argument_close(&argument);
     return code;

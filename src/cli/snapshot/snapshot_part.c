@@ -57,7 +57,8 @@ static void add_regions(const struct snapshot_part *part, const struct region_di
 bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapshot_reader *excerpt, struct snapshot_ranges *ranges)
 {
     struct lookup lookup = {.excerpt = excerpt, .fetched = ranges};
-    const struct region_source source = {.grid_bytes = snapshot_reader_grid_bytes(excerpt), .segment_bytes = snapshot_reader_header(excerpt)->segment_size,
+    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(excerpt);
+    const struct region_source source = {.grid_bytes = snapshot_initial_nodes(header) * header->segment_size, .segment_bytes = header->segment_size,
                                          .atomic_bytes = UINT64_MAX, .read = read_directory, .self = &lookup};
     struct region_directory directory;
     struct err ignored;

@@ -58,31 +58,26 @@ static enum mcomp_status relocate_regions(const struct region_call *call, const 
     return status;
 }
 
-/** Checks that the new directory's range is zero, apart from the old directory. */
-static enum mcomp_status check_target_is_free(const struct region_call *call, const struct region_move *move)
-{
-    struct err err;
-    uint64_t used = move->end, from = move->begin > move->old_end ? move->begin : move->old_end;
-    enum mcomp_status status = region_find_used(call, from, move->end, &used);
-    if (status != MCOMP_OK || used == move->end)
-        return status;
-    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "the byte at 0x%llx, where the region directory belongs, is not zero", (unsigned long long)used);
-    return region_set_error(call, &err);
-}
-
 /** Applies the plan. The header is written last, since it makes the directory valid. The old directory is then zeroed. */
 static enum mcomp_status apply_plan(const struct region_call *call, const struct region_move *move)
 {
     static const uint8_t zeros[REGION_PAGE_BYTES];
-    uint64_t header = region_header_address(move->end), old_end = move->begin < move->old_end ? move->begin : move->old_end;
+    uint64_t header = region_header_address(move->end);
     enum mcomp_status status = relocate_regions(call, move);
     if (status == MCOMP_OK)
         status = mcomp_write(call->grid, move->begin, move->bytes, header - move->begin, call->timeout_ms, call->error);
     if (status == MCOMP_OK)
         status = mcomp_write(call->grid, header, move->bytes + (header - move->begin), REGION_PAGE_BYTES, call->timeout_ms, call->error);
-    for (uint64_t at = old_end; status == MCOMP_OK && at > move->old_begin; at -= REGION_PAGE_BYTES)
-        status = mcomp_write(call->grid, at - REGION_PAGE_BYTES, zeros, REGION_PAGE_BYTES, call->timeout_ms, call->error);
+    for (uint64_t at = move->old_end; status == MCOMP_OK && at > move->old_begin; at -= REGION_PAGE_BYTES)
+        if (at <= move->begin || at > move->end)
+            status = mcomp_write(call->grid, at - REGION_PAGE_BYTES, zeros, REGION_PAGE_BYTES, call->timeout_ms, call->error);
     return status;
+}
+
+struct region_source region_grid_source(const struct region_call *call)
+{
+    return (struct region_source){.grid_bytes = mcomp_size(call->grid), .segment_bytes = mcomp_segment_size(call->grid),
+                                  .atomic_bytes = mcomp_max_message(call->grid), .read = read_grid, .find_used = find_used, .self = (void *)call};
 }
 
 enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_t bytes)
@@ -91,23 +86,23 @@ enum mcomp_status region_adopt_directory(const struct region_call *call, uint64_
     struct region_move move;
     struct err err;
     uint64_t grid_bytes = mcomp_size(call->grid), segment_bytes = mcomp_segment_size(call->grid);
-    struct region_source old = {.grid_bytes = bytes, .segment_bytes = bytes, .atomic_bytes = mcomp_max_message(call->grid), .read = read_grid,
-                                .find_used = find_used, .self = (void *)call};
-    if (bytes < REGION_PAGE_BYTES || bytes % REGION_PAGE_BYTES || bytes > grid_bytes)
+    struct region_source old = region_grid_source(call);
+    old.grid_bytes = old.segment_bytes = bytes;
+    if (bytes < REGION_PAGE_BYTES || bytes % REGION_PAGE_BYTES || bytes > mcomp_total_size(call->grid))
         return MCOMP_OK;
-    enum mcomp_status status = region_move_plan(&move, &old, grid_bytes, segment_bytes, &err);
+    enum mcomp_status status = region_move_plan(&move, &old, grid_bytes, segment_bytes, mcomp_total_nodes(call->grid) - mcomp_nodes(call->grid), &err);
     if (status == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (status != MCOMP_OK)
         return region_set_error(call, &err);
-    if (move.end && bytes < grid_bytes)
+    if (move.end && bytes != grid_bytes)
         status = region_load_directory(call, &existing);
     else if (move.end) /* The grids have the same size, so the loaded directory is already in place. */
         status = MCOMP_NOT_FOUND;
     if (status == MCOMP_OK && move.end) /* This grid has its own regions, so the loaded directory is treated as plain data. */
         region_directory_free(&existing);
     else if (status == MCOMP_NOT_FOUND)
-        status = check_target_is_free(call, &move) == MCOMP_OK ? apply_plan(call, &move) : call->error->status;
+        status = region_move_check_target(&move, &old, &err) == MCOMP_OK ? apply_plan(call, &move) : region_set_error(call, &err);
     region_move_free(&move);
     return status;
 }

@@ -54,4 +54,7 @@ MUST_CHECK enum mcomp_status region_find_unused(const struct region_call *call, 
 MUST_CHECK enum mcomp_status region_find_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry,
                                                uint64_t requested, uint64_t *max_bytes);
 
+/** Returns a source that reads the running grid. It borrows `call`. */
+struct region_source region_grid_source(const struct region_call *call);
+
 #endif

@@ -90,6 +90,18 @@ void region_directory_free(struct region_directory *directory)
     directory->count = 0;
 }
 
+uint8_t *region_directory_encode(const struct region_directory *directory)
+{
+    uint64_t start = region_directory_start(directory);
+    uint8_t *bytes = calloc(1, directory->grid_bytes - start);
+    if (!bytes)
+        return NULL;
+    for (size_t i = 0; i < directory->count; i++)
+        region_entry_encode(&directory->entries[i], bytes + (region_entry_address(directory->grid_bytes, directory->entries[i].slot) - start));
+    region_header_encode(&directory->header, bytes + (region_header_address(directory->grid_bytes) - start));
+    return bytes;
+}
+
 uint64_t region_directory_start(const struct region_directory *directory)
 {
     uint64_t begin = region_header_address(directory->grid_bytes) - (uint64_t)directory->header.slots * REGION_ENTRY_BYTES;

@@ -28,6 +28,9 @@ struct region_directory {
 MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *directory, const struct region_source *source, struct err *err);
 void region_directory_free(struct region_directory *directory);
 
+/** Encodes the whole directory, from region_directory_start() to the end of its header page. The caller frees the result. Returns NULL if out of memory. */
+uint8_t *region_directory_encode(const struct region_directory *directory);
+
 /** Returns the directory's start address, which is also the end of the space available for regions. */
 uint64_t region_directory_start(const struct region_directory *directory);
 

@@ -71,6 +71,14 @@ struct region_entry {
 /** Returns true if an encoded entry is protected. Needs only its first REGION_ADDRESS_PREFIX_BYTES. */
 bool region_entry_is_protected(const uint8_t *bytes);
 
+/** Returns an entry for the placeholder, without address and slot. */
+static inline struct region_entry region_placeholder_entry(uint64_t id)
+{
+    return (struct region_entry){.state = REGION_IN_USE, .is_protected = true,
+                                 .info = {.id = id, .name = REGION_PLACEHOLDER_NAME, .bytes = REGION_PLACEHOLDER_BYTES, .alignment = REGION_PLACEHOLDER_BYTES,
+                                          .one_node = 1}};
+}
+
 static inline bool region_is_placeholder(const struct region_entry *entry)
 {
     return entry->is_protected && strcmp(entry->info.name, REGION_PLACEHOLDER_NAME) == 0;

@@ -68,8 +68,8 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
                                             uint32_t node, const struct region_entry *self, bool *found, struct err *err)
 {
     struct region_relocation *shift = &move->relocations[move->relocation_count - 1];
-    uint64_t limit = region_directory_start(moved), at = align_up(node * moved->segment_bytes);
-    uint64_t end = (node + 1) * moved->segment_bytes < limit ? (node + 1) * moved->segment_bytes : limit;
+    const struct region_span area = region_node_area(moved, node);
+    uint64_t at = align_up(area.from), end = area.to;
     *found = false;
     while (!*found && at < end && end - at >= shift->bytes) {
         const struct region_entry *other = region_find_overlap(moved, at, at + shift->bytes, self);
@@ -88,7 +88,7 @@ static enum mcomp_status find_space_on_node(const struct region_move *move, cons
 static enum mcomp_status relocate_region(struct region_move *move, const struct region_source *old, const struct region_directory *moved,
                                    struct region_entry *entry, struct err *err)
 {
-    uint32_t nodes = (uint32_t)(moved->grid_bytes / moved->segment_bytes), first = (uint32_t)(entry->info.address / moved->segment_bytes);
+    uint32_t nodes = (uint32_t)(moved->grid_bytes / moved->segment_bytes) + moved->added_nodes, first = (uint32_t)(entry->info.address / moved->segment_bytes);
     enum mcomp_status status = MCOMP_OK;
     bool found = false;
     move->relocations[move->relocation_count++] = (struct region_relocation){.from = entry->info.address, .bytes = entry->info.bytes};
@@ -104,7 +104,13 @@ static enum mcomp_status relocate_region(struct region_move *move, const struct 
     return status;
 }
 
-static enum mcomp_status relocate_straddling_regions(struct region_move *move, const struct region_source *old, struct region_directory *moved, struct err *err)
+static bool overlaps_directory(const struct region_directory *directory, const struct region_entry *entry)
+{
+    return entry->info.address < directory->grid_bytes && region_end(entry) > region_directory_start(directory);
+}
+
+/** Relocates the structures that would straddle two nodes, or overlap the directory. */
+static enum mcomp_status relocate_structures(struct region_move *move, const struct region_source *old, struct region_directory *moved, struct err *err)
 {
     uint64_t segment = moved->segment_bytes;
     enum mcomp_status status = MCOMP_OK;
@@ -114,7 +120,7 @@ static enum mcomp_status relocate_straddling_regions(struct region_move *move, c
     for (size_t i = 0; i < moved->count && status == MCOMP_OK; i++) {
         struct region_entry *entry = &moved->entries[i];
         bool result = false;
-        if (entry->info.address / segment != (region_end(entry) - 1) / segment)
+        if (entry->info.address / segment != (region_end(entry) - 1) / segment || overlaps_directory(moved, entry))
             status = detect_structure(old, entry, &result, err);
         if (status == MCOMP_OK && result)
             status = relocate_region(move, old, moved, entry, err);
@@ -122,19 +128,53 @@ static enum mcomp_status relocate_straddling_regions(struct region_move *move, c
     return status;
 }
 
-/* ---- the plan ---- */
+/* ---- regions on added nodes ---- */
 
-/** Encodes the new directory into move->bytes. */
-static enum mcomp_status encode_directory(struct region_move *move, const struct region_directory *moved, struct err *err)
+/** Finds zeroed memory for the placeholder on the directory's node. Errors: ALREADY_EXISTS if there is none; those of `old`. */
+static enum mcomp_status place_placeholder(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
+                                           uint64_t *address, struct err *err)
 {
-    move->bytes = calloc(1, move->end - move->begin);
-    if (!move->bytes)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
-    for (size_t i = 0; i < moved->count; i++)
-        region_entry_encode(&moved->entries[i], move->bytes + (region_entry_address(moved->grid_bytes, moved->entries[i].slot) - move->begin));
-    region_header_encode(&moved->header, move->bytes + (region_header_address(moved->grid_bytes) - move->begin));
+    uint64_t end = region_directory_start(moved);
+    for (*address = moved->grid_bytes - moved->segment_bytes; *address + REGION_PLACEHOLDER_BYTES <= end;) {
+        uint64_t to = *address + REGION_PLACEHOLDER_BYTES;
+        const struct region_entry *other = region_find_overlap(moved, *address, to, NULL);
+        uint64_t used = other ? region_end(other) - 1 : to;
+        enum mcomp_status status = other || !old->find_used ? MCOMP_OK : find_used(move, old, *address, to, &used, err);
+        if (status != MCOMP_OK || (!other && used == to))
+            return status;
+        *address = (used / REGION_PLACEHOLDER_BYTES + 1) * REGION_PLACEHOLDER_BYTES;
+    }
+    return err_set(err, MCOMP_ALREADY_EXISTS, "node %u has no space for the region %s, which regions on added nodes need",
+                   (unsigned)(moved->grid_bytes / moved->segment_bytes - 1), REGION_PLACEHOLDER_NAME);
+}
+
+/** Replaces the placeholder with one on the directory's new node, if any region needs it, and makes exactly the entries after the directory extended. */
+static enum mcomp_status update_extended_entries(const struct region_move *move, const struct region_source *old, struct region_directory *moved,
+                                                 struct err *err)
+{
+    const struct region_entry *previous = region_find_placeholder(moved);
+    if (previous)
+        moved->entries[previous - moved->entries] = moved->entries[--moved->count];
+    if (region_find_overlap(moved, moved->grid_bytes, UINT64_MAX, NULL)) {
+        struct region_entry placeholder = region_placeholder_entry(moved->header.next_id++);
+        placeholder.slot = region_find_migration_slot(moved);
+        if (placeholder.slot == moved->header.slots || region_find(moved, REGION_PLACEHOLDER_NAME))
+            return err_set(err, MCOMP_ALREADY_EXISTS, "the region directory cannot take the region %s, which regions on added nodes need",
+                           REGION_PLACEHOLDER_NAME);
+        enum mcomp_status status = place_placeholder(move, old, moved, &placeholder.info.address, err);
+        if (status != MCOMP_OK)
+            return status;
+        moved->entries[moved->count++] = placeholder;
+        moved->header.used = placeholder.slot < moved->header.used ? moved->header.used : placeholder.slot + 1;
+    }
+    for (size_t i = 0; i < moved->count; i++) {
+        bool has_placeholder = region_set_address(moved, &moved->entries[i], moved->entries[i].info.address);
+        MC_ASSERT(has_placeholder);
+    }
     return MCOMP_OK;
 }
+
+/* ---- the plan ---- */
 
 static enum mcomp_status build_plan(struct region_move *move, const struct region_source *source, const struct region_directory *old,
                                     struct region_directory *moved, struct err *err)
@@ -144,17 +184,27 @@ static enum mcomp_status build_plan(struct region_move *move, const struct regio
     if (moved->header.slots < old->header.used)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the region directory has %u entries, and a node of this grid has space for only %u",
                        (unsigned)old->header.used, (unsigned)moved->header.slots);
-    enum mcomp_status status = source->find_used ? relocate_straddling_regions(move, source, moved, err) : MCOMP_OK;
-    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots && move->relocation_count == 0))
+    enum mcomp_status status = source->find_used ? relocate_structures(move, source, moved, err) : MCOMP_OK;
+    if (status != MCOMP_OK || (moved->grid_bytes == source->grid_bytes && moved->header.slots == old->header.slots && move->relocation_count == 0 &&
+                               (moved->segment_bytes == source->segment_bytes || !region_find_placeholder(moved))))
         return status;
+    status = update_extended_entries(move, source, moved, err);
+    if (status != MCOMP_OK)
+        return status;
+    const struct region_entry *obstacle = region_find_overlap(moved, region_directory_start(moved), moved->grid_bytes, NULL);
+    if (obstacle)
+        return err_set(err, MCOMP_ALREADY_EXISTS, "the region %s is at the end of node %u, where the region directory belongs", obstacle->info.name,
+                       (unsigned)(moved->grid_bytes / moved->segment_bytes - 1));
     move->old_begin = region_directory_start(old);
     move->old_end = source->grid_bytes;
     move->begin = region_directory_start(moved);
     move->end = moved->grid_bytes;
-    return encode_directory(move, moved, err);
+    move->bytes = region_directory_encode(moved);
+    return move->bytes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
 }
 
-enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *source, uint64_t grid_bytes, uint64_t segment_bytes, struct err *err)
+enum mcomp_status region_move_plan(struct region_move *move, const struct region_source *source, uint64_t grid_bytes, uint64_t segment_bytes,
+                                   uint32_t added_nodes, struct err *err)
 {
     struct region_directory old;
     *move = (struct region_move){0};
@@ -164,11 +214,28 @@ enum mcomp_status region_move_plan(struct region_move *move, const struct region
     struct region_directory moved = old;
     moved.grid_bytes = grid_bytes;
     moved.segment_bytes = segment_bytes;
+    moved.added_nodes = added_nodes;
     status = build_plan(move, source, &old, &moved, err);
     region_directory_free(&old);
     if (status != MCOMP_OK)
         region_move_free(move);
     return status;
+}
+
+enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old, struct err *err)
+{
+    const struct region_span before = {move->begin, move->end < move->old_begin ? move->end : move->old_begin};
+    const struct region_span after = {move->begin > move->old_end ? move->begin : move->old_end, move->end};
+    const struct region_span spans[] = {before, after};
+    for (size_t i = 0; i < sizeof spans / sizeof *spans; i++) {
+        uint64_t used;
+        enum mcomp_status status = find_used(move, old, spans[i].from, spans[i].to, &used, err);
+        if (status != MCOMP_OK)
+            return status;
+        if (used < spans[i].to)
+            return err_set(err, MCOMP_ALREADY_EXISTS, "the byte at 0x%llx, where the region directory belongs, is not zero", (unsigned long long)used);
+    }
+    return MCOMP_OK;
 }
 
 void region_move_free(struct region_move *move)

@@ -267,6 +267,42 @@ bool rights_include(const struct rights *rights, const struct rights *others)
     return !(others->privileges & ~rights->privileges) && ranges_include(&rights->read, &others->read) && ranges_include(&rights->write, &others->write);
 }
 
+enum coverage { COVERS_NONE, COVERS_PART, COVERS_ALL };
+
+static enum coverage get_coverage(const struct config_ranges *ranges, uint64_t from, uint64_t to)
+{
+    for (size_t i = 0; i < ranges->count; i++)
+        if (ranges->item[i].from < to && from < ranges->item[i].to)
+            return ranges->item[i].from <= from && to <= ranges->item[i].to ? COVERS_ALL : COVERS_PART;
+    return COVERS_NONE;
+}
+
+bool rights_are_same(uint64_t from, uint64_t to, uint64_t other_from, uint64_t other_to)
+{
+    bool same = true;
+    pthread_mutex_lock(&rules.lock);
+    for (size_t i = 0; rules.config && i < 2 * rules.config->users && same; i++) {
+        const struct config_user *user = &rules.config->user[i / 2];
+        const struct config_ranges *ranges = i % 2 ? &user->write : &user->read;
+        enum coverage coverage = get_coverage(ranges, from, to);
+        same = coverage != COVERS_PART && coverage == get_coverage(ranges, other_from, other_to);
+    }
+    pthread_mutex_unlock(&rules.lock);
+    return same;
+}
+
+bool rights_writers_may_write(uint64_t from, uint64_t to, uint64_t other_from, uint64_t other_to)
+{
+    bool may = true;
+    pthread_mutex_lock(&rules.lock);
+    for (size_t i = 0; rules.config && i < rules.config->users && may; i++) {
+        const struct config_ranges *ranges = &rules.config->user[i].write;
+        may = get_coverage(ranges, from, to) == COVERS_NONE || get_coverage(ranges, other_from, other_to) == COVERS_ALL;
+    }
+    pthread_mutex_unlock(&rules.lock);
+    return may;
+}
+
 /** Formats the current ranges plus the missing one, e.g. "0..64MiB, 4096..8192". A missing range inside the region directory is widened to
  *  the whole directory, because named regions and locks need all of it. The caller holds the lock. */
 static void format_required_ranges(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])

@@ -67,6 +67,13 @@ MUST_CHECK enum mcomp_status rights_check(const struct rights *rights, bool writ
 /** Returns true if `rights` allow everything that `others` allow. */
 bool rights_include(const struct rights *rights, const struct rights *others);
 
+/** Returns true if each user has the same read and write access to all of [from, to) as to all of [other_from, other_to). A user with access to only a part of
+ *  either range makes it false. Thread-safe. */
+bool rights_are_same(uint64_t from, uint64_t to, uint64_t other_from, uint64_t other_to);
+
+/** Returns true if each user who may write any byte of [from, to) may write all of [other_from, other_to). Thread-safe. */
+bool rights_writers_may_write(uint64_t from, uint64_t to, uint64_t other_from, uint64_t other_to);
+
 /** Checks for a privilege from enum privilege. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
 MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action, struct err *err);
 

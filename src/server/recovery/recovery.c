@@ -16,9 +16,9 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "base/units.h"
-#include "mcomp_region.h"
 #include "restore/restore.h"
 #include "server/recovery/other_process.h"
+#include "server/recovery/partial_restore.h"
 #include "server/recovery/survey.h"
 
 #define PAUSE_NS UINT64_C(300000000)       /* base interval for polling the other nodes */
@@ -149,19 +149,6 @@ static void set_failure(struct recovery *recovery, const char *reason)
     pthread_mutex_unlock(&recovery->lock);
 }
 
-/** Invalidates the other nodes' cached regions if a partial restore includes the last node, whose region directory may then lack regions that clients use.
- *  `only` selects the nodes to restore, or is NULL for all. */
-static void invalidate_regions(struct mcomp *grid, const bool *only)
-{
-    uint32_t count = mcomp_nodes(grid);
-    struct mcomp_error error;
-    if (!only || !only[count - 1])
-        return;
-    for (uint32_t node = 0; node < count; node++)
-        if (!only[node] && mcomp_region_doubt(grid, node, STEP_TIMEOUT_MS, &error) != MCOMP_OK)
-            log_line(LOG_WARN, "recover", "regions", "", "clients may keep using regions that no longer exist, until they reconnect: %s", error.text);
-}
-
 /** Returns true if all nodes outside the restore still serve exactly the snapshot's data. */
 static bool others_are_unchanged(void *arg, struct err *err)
 {
@@ -189,20 +176,22 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     struct restore_result result = {0};
     struct err err;
     char keys[64];
+    plan->nodes = mcomp_total_nodes(plan->grid);
+    plan->rights = partial_restore_rights(recovery->options.config);
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;
     plan->stopped = is_stopped;
     plan->progress = show_progress;
     plan->arg = recovery;
     recovery->plan = plan;
-    enum mcomp_status status = snapshot ? snapshot_reader_open_fitting(&plan->reader, snapshot->path, mcomp_size(plan->grid), &err) : MCOMP_OK;
+    enum mcomp_status status = snapshot ? snapshot_reader_open_fitting(&plan->reader, snapshot->path, restore_grid_bytes(plan), &err) : MCOMP_OK;
     bool has_journal = recovery->options.config->journal.mode != CONFIG_JOURNAL_OFF;
     if (snapshot && snapshot->problem[0])
         log_line(LOG_WARN, "recover", "skip", "", "a newer snapshot cannot be used: %s", snapshot->problem);
     if (status == MCOMP_OK && snapshot && (!plan->lost || recovery->is_at_mark || has_journal)) /* memory or a journal would be overwritten */
         status = restore_verify(plan, &err);
     if (status == MCOMP_OK) {
-        invalidate_regions(plan->grid, plan->only);
+        partial_restore_invalidate_regions(plan->grid, plan->only, plan->nodes, STEP_TIMEOUT_MS);
         restore_run(plan, mode, id, &result);
     }
     snapshot_reader_close(plan->reader);
@@ -218,7 +207,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
             log_line(LOG_WARN, "recover", "regions", "", "%s", result.regions_problem);
         snprintf(keys, sizeof keys, "duration_ns=%" PRIu64, result.elapsed_ns);
         log_line(LOG_WARN, "recover", "done", keys, "%s", recovery->description);
-        log_status(recovery, "%s", "");
+        log_status(recovery, "%s%s", result.regions_problem[0] ? RESTORE_WARNING_PREFIX : "", result.regions_problem);
         return true;
     }
     const char *reason = status != MCOMP_OK ? err.text : result.error.text;
@@ -414,7 +403,7 @@ static bool try_journal_replay(struct recovery *recovery, struct mcomp *grid, st
 static void start_empty(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
 {
     struct restore_plan plan = {.grid = grid, .lost = true};
-    bool *only = calloc(survey->count, sizeof *only);
+    bool *only = calloc(GRID_NODES_MAX, sizeof *only);
     const struct decide_node *local = &survey->nodes[recovery->options.node];
     bool lost = only && survey_query_node(survey, recovery->options.node) && local->lost;
     if (lost && (local->has_journal || (local->restore_id && recovery->options.config->journal.mode == CONFIG_JOURNAL_1S))) { /* or is rolling back to a mark */
@@ -538,11 +527,12 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
     char what[RECOVERY_TEXT_BYTES];
     bool all = order->choice == MCOMP_RECOVER_REWIND || order->choice == MCOMP_RECOVER_ALL;
     bool unchanged = order->choice == MCOMP_RECOVER_UNCHANGED;
-    bool *only = calloc(mcomp_nodes(grid), sizeof *only);
+    bool *only = calloc(GRID_NODES_MAX, sizeof *only);
     uint32_t unreachable_node = 0, lost = only ? find_lost_nodes(recovery, grid, unchanged, only, &unreachable_node) : 0;
     if (!only)
         set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
+    plan.follows_migrations = order->choice == MCOMP_RECOVER_SNAPSHOT; /* with UNCHANGED, no cutover has involved a surviving node */
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = all ? mcomp_size(grid) : lost * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);
@@ -559,10 +549,10 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
 static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
 {
     struct err err;
-    bool *only = calloc(mcomp_nodes(grid), sizeof *only);
+    bool *only = calloc(GRID_NODES_MAX, sizeof *only);
     uint32_t unreachable_node;
     if (only && find_lost_nodes(recovery, grid, false, only, &unreachable_node) > 0)
-        invalidate_regions(grid, only);
+        partial_restore_invalidate_regions(grid, only, mcomp_total_nodes(grid), STEP_TIMEOUT_MS);
     free(only);
     if (recovery->options.replay_journal(recovery->options.arg, &err) != MCOMP_OK)
         set_failure(recovery, err.text);

@@ -366,6 +366,14 @@ enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint64_t id, boo
 
 /* ---- status ---- */
 
+bool restore_gate_replaces_lost_memory(struct restore_gate *gate)
+{
+    pthread_mutex_lock(&gate->lock);
+    bool replaces = gate->session.id && gate->lost;
+    pthread_mutex_unlock(&gate->lock);
+    return replaces;
+}
+
 bool restore_gate_has_active_restore(struct restore_gate *gate)
 {
     pthread_mutex_lock(&gate->lock);

@@ -84,6 +84,9 @@ MUST_CHECK enum mcomp_status restore_gate_serve(struct restore_gate *gate, uint6
 /** Fills the restore fields of a StatusResult. */
 void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult *result);
 
+/** Returns true if a restore of lost memory has begun. The node will then never remember a transaction from before. */
+bool restore_gate_replaces_lost_memory(struct restore_gate *gate);
+
 /** Returns true if a restore is in progress and its client is still active. */
 bool restore_gate_has_active_restore(struct restore_gate *gate);
 

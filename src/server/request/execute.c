@@ -106,6 +106,9 @@ static __attribute__((noinline)) enum execute_result reject_while_restoring(cons
                                                                       const struct wire_request *request, struct reply *reply)
 {
     char text[RESTORE_REASON_BYTES];
+    /* A recovery reads the other nodes, where a transaction in doubt would keep its lines locked until this node serves. */
+    if (request->op == WIRE_OP_RESOLVE && restore_gate_replaces_lost_memory(executor->node->gate))
+        return reply_no_session(executor->node, request, reply);
     return reject_request(executor, request, reply, MCOMP_UNAVAILABLE, restore_gate_format_reason(executor->node->gate, text));
 }
 

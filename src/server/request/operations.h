@@ -90,6 +90,8 @@ void prefetch_items(const struct node *node, const struct wire_txn *txn);
 /** Rejects an Execute or Prepare, and records that outcome if it has an ID. If an outcome is already recorded, replies with that instead. */
 enum execute_result reject_transaction(const struct executor *executor, const struct wire_request *request, struct reply *reply, enum mcomp_status status,
                                        const char *text);
+/** Replies that the node does not know the transaction's session. */
+enum execute_result reply_no_session(const struct node *node, const struct wire_request *request, struct reply *reply);
 /** Validates a transaction's ranges and total size, and that its writes do not overlap. `remedy` is the advice given if it is too large.
  *  Defined in op_check_txn.c. */
 MUST_CHECK enum mcomp_status check_txn_items(const struct node *node, const struct wire_txn *txn, const char *remedy, struct err *err);

@@ -226,6 +226,12 @@ static bool lock_session(const struct executor *executor, uint32_t session)
     return true;
 }
 
+enum execute_result reply_no_session(const struct node *node, const struct wire_request *request, struct reply *reply)
+{
+    const struct wire_txn_result result = {.outcome = TXN_NO_SESSION};
+    return put_result(node, request, reply, &result);
+}
+
 /** Executes a message for a transaction that has an ID. */
 static enum execute_result run_message(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct segment_items *items,
                                  const struct refusal *refusal)
@@ -239,10 +245,8 @@ static enum execute_result run_message(const struct executor *executor, const st
                                      .participant_count = txn->participant_count,
                                      .owner = caller_owner(reply->caller, request),
                                      .conn = request->op == WIRE_OP_RESOLVE ? reply->caller->connection : 0};
-    if (!txn_sessions_has_session(node->sessions, txn->id.session)) {
-        struct wire_txn_result result = {.outcome = TXN_NO_SESSION};
-        return put_result(node, request, reply, &result);
-    }
+    if (!txn_sessions_has_session(node->sessions, txn->id.session))
+        return reply_no_session(node, request, reply);
     if (!lock_session(executor, txn->id.session))
         return EXECUTED_WORKER;
     enum execute_result executed = run_locked(executor, request, reply, &work, refusal);

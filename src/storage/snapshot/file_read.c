@@ -58,7 +58,7 @@ enum mcomp_status snapshot_reader_open_fitting(struct snapshot_reader **reader, 
     *reader = NULL;
     return err_set(err, MCOMP_OUT_OF_RANGE,
                    "restore from %s: its array of %" PRIu64 " bytes does not fit into this grid of %" PRIu64
-                   ": raise segment_size or nodes in mcomp.cfg",
+                   ": raise segment_size or nodes in mcomp.cfg, or add nodes",
                    path, array, grid_bytes);
 }
 

@@ -65,7 +65,7 @@ static void check_shape(uint64_t segment_before, uint32_t nodes_before, uint64_t
     uint64_t begin = fill(bytes, segment_before, nodes_before, regions);
     memcpy(reshaped, bytes, after);
     struct region_source old = source_of(bytes, segment_before, nodes_before), new = source_of(reshaped, segment_after, nodes_after);
-    assert_int_equal(region_move_plan(&move, &old, after, segment_after, &err), MCOMP_OK);
+    assert_int_equal(region_move_plan(&move, &old, after, segment_after, 0, &err), MCOMP_OK);
     for (uint64_t at = 0; at < after; at += PAGE) /* page by page, as real callers do */
         assert_int_equal(region_move_apply(&move, &old, at, PAGE, reshaped + at, &err), MCOMP_OK);
     /* Bytes outside the reported ranges are unchanged. */
@@ -110,12 +110,12 @@ static void impossible_move_is_reported(void **state)
     struct err err;
     (void)state;
     assert_non_null(bytes);
-    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, MIB, &err), MCOMP_NOT_FOUND);
+    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, MIB, 0, &err), MCOMP_NOT_FOUND);
     (void)fill(bytes, MIB, 1, 200);
-    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, 8 * PAGE, &err), MCOMP_FAILED_PRECONDITION);
+    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, 8 * PAGE, 0, &err), MCOMP_FAILED_PRECONDITION);
     assert_true(move.end == 0 && !move.bytes);
     memset(bytes + region_entry_address(MIB, 7), 0xff, REGION_ENTRY_BYTES);
-    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, MIB, &err), MCOMP_DATA_LOSS);
+    assert_int_equal(region_move_plan(&move, &old, 2 * MIB, MIB, 0, &err), MCOMP_DATA_LOSS);
     free(bytes);
 }
 
@@ -168,7 +168,7 @@ static uint32_t reshape(const struct test_region *placed, uint32_t count, uint64
     uint32_t moved = 0;
     assert_non_null(reshaped);
     memcpy(reshaped, bytes, after);
-    assert_int_equal(region_move_plan(&move, &old, after, segment_bytes, &err), MCOMP_OK);
+    assert_int_equal(region_move_plan(&move, &old, after, segment_bytes, 0, &err), MCOMP_OK);
     for (uint64_t at = 0; at < after; at += 5 * PAGE) {
         uint64_t length = after - at < 5 * PAGE ? after - at : 5 * PAGE;
         assert_int_equal(region_move_apply(&move, &old, at, length, reshaped + at, &err), MCOMP_OK);

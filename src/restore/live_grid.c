@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "restore/live_grid.h"
+
+#include <inttypes.h>
+
+struct live_grid {
+    const struct restore_plan *plan;
+    bool is_denied; /* a node has refused a read */
+};
+
+static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count, struct err *err)
+{
+    const struct restore_plan *plan = live->plan;
+    struct mcomp_error error;
+    if (plan->stopped(plan->arg))
+        return err_set(err, MCOMP_CANCELLED, "interrupted");
+    enum mcomp_status status = mcomp_multi(plan->grid, ranges, count, plan->timeout_ms, &error);
+    if (status == MCOMP_OK)
+        return status;
+    live->is_denied = status == MCOMP_PERMISSION_DENIED;
+    return err_set(err, status, "node %" PRIu64 " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are now: %s",
+                   ranges->address / mcomp_segment_size(plan->grid), error.text);
+}
+
+static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
+{
+    return read_ranges(self, &(struct mcomp_range){MCOMP_RANGE_READ, address, length, bytes}, 1, err);
+}
+
+static enum mcomp_status read_words(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words, struct err *err)
+{
+    struct mcomp_range ranges[PLACEMENT_WORDS_MAX] = {0};
+    for (size_t i = 0; i < count; i++)
+        ranges[i] = (struct mcomp_range){MCOMP_RANGE_READ, address + i * stride, sizeof *words, &words[i]};
+    return read_ranges(self, ranges, count, err);
+}
+
+enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct image *image, struct err *err)
+{
+    struct live_grid live = {.plan = plan};
+    const struct placement_input input = {
+        .snapshot = image_source(image),
+        .live = {.grid_bytes = mcomp_size(plan->grid), .segment_bytes = mcomp_segment_size(plan->grid), .atomic_bytes = mcomp_max_message(plan->grid),
+                 .read = read_bytes, .self = &live},
+        .read_words = read_words,
+        .nodes = plan->nodes,
+        .lost = plan->only,
+        .rights = plan->rights,
+    };
+    enum mcomp_status status = placement_adjust(&input, &image->overlay, image->problem, err);
+    if (status == MCOMP_OK || !live.is_denied)
+        return status;
+    /* Only servers before 0.4 deny reads to other nodes, and nothing migrates in a grid that has one. */
+    overlay_free(&image->overlay);
+    return MCOMP_OK;
+}

@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "restore/parts.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/regions/entry_copy.h"
+
+#define FIRST_CAPACITY 16u
+#define MIGRATION_PREFIX "migration/"
+
+void placement_report(const struct placement *placement, const char *format, ...)
+{
+    size_t length = strlen(placement->problem);
+    va_list args;
+    if (length > 0 && length + sizeof "; " < ERR_TEXT_BYTES)
+        length += (size_t)snprintf(placement->problem + length, ERR_TEXT_BYTES - length, "; ");
+    va_start(args, format);
+    (void)vsnprintf(placement->problem + length, ERR_TEXT_BYTES - length, format, args);
+    va_end(args);
+}
+
+bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes, char base_name[MCOMP_REGION_NAME_BYTES])
+{
+    const struct mcomp_region_info *info = &entry->info;
+    if (entry->state != REGION_IN_USE || info->type[0] || info->bytes < DICT_BLOCK_BYTES || !region_is_structure_name(info->name) ||
+        info->bytes > segment_bytes - info->address % segment_bytes)
+        return false;
+    if (region_parse_part_name(info->name, NULL))
+        return region_part_number(info, base_name) > 0;
+    memcpy(base_name, info->name, MCOMP_REGION_NAME_BYTES);
+    return true;
+}
+
+bool part_is_migration_entry(const struct region_entry *entry)
+{
+    return entry->is_protected && strncmp(entry->info.name, MIGRATION_PREFIX, sizeof MIGRATION_PREFIX - 1) == 0;
+}
+
+enum mcomp_status part_read(const struct region_source *source, const struct region_directory *directory, uint64_t address, struct part *part, bool *found,
+                            struct err *err)
+{
+    uint8_t page[REGION_ENTRY_COPY_AT + REGION_ENTRY_BYTES];
+    struct err ignored;
+    *part = (struct part){0};
+    enum mcomp_status status = source->read(source->self, address, page, sizeof page, err);
+    /* The region's length is not known yet, but it cannot reach beyond the node. */
+    uint64_t limit = directory->segment_bytes - address % directory->segment_bytes;
+    *found = status == MCOMP_OK && dict_parse_header(page, limit, &part->dict, &ignored) == MCOMP_OK;
+    if (!*found)
+        return status;
+    memcpy(part->header, page, sizeof part->header);
+    part->has_copy = part->dict.first >= sizeof page &&
+                     region_entry_decode(page + REGION_ENTRY_COPY_AT, region_directory_start(directory), &part->entry, &ignored) == MCOMP_OK &&
+                     part->entry.info.address == address && part_get_base_name(&part->entry, directory->segment_bytes, part->base_name);
+    return MCOMP_OK;
+}
+
+enum mcomp_status part_list_add(struct part_list *list, const struct part *part, struct err *err)
+{
+    if (list->count == list->capacity) {
+        size_t capacity = list->capacity ? 2 * list->capacity : FIRST_CAPACITY;
+        struct part *larger = realloc(list->items, capacity * sizeof *larger);
+        if (!larger)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the list of structures");
+        list->items = larger;
+        list->capacity = capacity;
+    }
+    list->items[list->count++] = *part;
+    return MCOMP_OK;
+}
+
+const struct part *part_list_find_address(const struct part_list *list, uint64_t address)
+{
+    for (size_t i = 0; i < list->count; i++)
+        if (list->items[i].entry.info.address == address)
+            return &list->items[i];
+    return NULL;
+}
+
+const struct part *part_list_find_structure(const struct part_list *list, const char *base_name)
+{
+    for (size_t i = 0; i < list->count; i++)
+        if (strcmp(list->items[i].base_name, base_name) == 0)
+            return &list->items[i];
+    return NULL;
+}
+
+/** Returns the number of parts with which the dictionary of `part` was created, or 0 if the list does not show it. */
+static uint32_t count_equal_parts(const struct part_list *list, const struct part *part)
+{
+    for (size_t i = 0; list && i < list->count; i++) {
+        const struct part *first = &list->items[i];
+        if (strcmp(first->entry.info.name, part->base_name) == 0 && first->dict.seed == part->dict.seed && !hash_range_is_set(first->dict.range))
+            return first->dict.is_log ? 1 : first->dict.parts;
+    }
+    return 0;
+}
+
+void part_list_set_keys(struct part_list *list, const struct part_list *fallback)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        struct part *part = &list->items[i];
+        part->keys = part->dict.range;
+        if (hash_range_is_set(part->keys))
+            continue;
+        uint32_t number = region_parse_part_name(part->entry.info.name, NULL), parts = count_equal_parts(list, part);
+        parts = parts ? parts : count_equal_parts(fallback, part);
+        if (number < parts)
+            part->keys = hash_range_of_equal_part(number, parts);
+    }
+}

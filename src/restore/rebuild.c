@@ -1,0 +1,365 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Entries are added in this order, and an entry is left out if it collides with an earlier one:
+ *   1. the parts on surviving nodes;
+ *   2. the snapshot's parts on lost nodes, at their old address, for keys that no survivor has;
+ *   3. the snapshot's other regions;
+ *   4. regions in gaps of lost nodes, for the keys that are still missing. */
+#include "restore/rebuild.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "restore/survivors.h"
+
+#define NO_SLOT UINT32_MAX
+#define ID_MAX (UINT64_C(1) << 62)             /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
+#define EMPTY_PART_BYTES (UINT64_C(1) << 20)   /* minimum length of a part that starts empty */
+#define ALL_KEYS ((struct hash_range){0, UINT32_MAX})
+
+struct rebuild {
+    const struct placement *placement;
+    struct part_list survivors;
+    struct region_directory *directory; /* its entries are not sorted; room for header.slots of them */
+};
+
+/* ---- entries ---- */
+
+static bool belongs_to(const struct rebuild *rebuild, const struct region_entry *entry, const char *base_name)
+{
+    char base_of_entry[MCOMP_REGION_NAME_BYTES];
+    return part_get_base_name(entry, rebuild->directory->segment_bytes, base_of_entry) && strcmp(base_of_entry, base_name) == 0;
+}
+
+/** Returns true if a surviving part of the dictionary has a hash range. Then all its parts need one. */
+static bool has_ranged_survivor(const struct rebuild *rebuild, const char *base_name)
+{
+    for (size_t i = 0; i < rebuild->survivors.count; i++)
+        if (hash_range_is_set(rebuild->survivors.items[i].dict.range) && strcmp(rebuild->survivors.items[i].base_name, base_name) == 0)
+            return true;
+    return false;
+}
+
+/** Names a part with a hash range. The lowest keys are always in the first region. Others keep their number if it is free. Returns false if none is. */
+static bool name_ranged_part(const struct rebuild *rebuild, const char *base_name, struct region_entry *entry)
+{
+    struct err ignored;
+    uint32_t number = region_parse_part_name(entry->info.name, NULL);
+    if (entry->range.first == 0)
+        return region_format_part_name(base_name, 0, entry->info.name, &ignored) == MCOMP_OK;
+    entry->info.one_node = true; /* as region_part_number() requires */
+    entry->info.in_place = false;
+    entry->info.alignment = entry->info.alignment > REGION_PART_ALIGNMENT ? entry->info.alignment : REGION_PART_ALIGNMENT;
+    if (number > 0 && !region_find(rebuild->directory, entry->info.name))
+        return true;
+    for (number = 1; number < REGION_DICT_PARTS_MAX; number++) {
+        if (region_format_part_name(base_name, number, entry->info.name, &ignored) != MCOMP_OK)
+            return false;
+        if (!region_find(rebuild->directory, entry->info.name) && !region_find(&rebuild->placement->old, entry->info.name))
+            return true;
+    }
+    return false;
+}
+
+/** Adds an entry. Returns false if its name or memory is taken, or the directory is full. Ids and slots are made unique later. */
+static bool add_entry(struct rebuild *rebuild, const struct region_entry *entry)
+{
+    struct region_directory *directory = rebuild->directory;
+    const struct region_span span = entry_span(entry);
+    bool overlaps = region_find_overlap(directory, span.from, span.to, NULL) && !has_defect(DEFECT_NO_OVERLAP);
+    if (overlaps || (entry->state == REGION_IN_USE && region_find(directory, entry->info.name)))
+        return false;
+    if (directory->count == directory->header.slots) {
+        placement_report(rebuild->placement, "the region %s has lost its name, because the region directory is full", entry->info.name);
+        return false;
+    }
+    directory->entries[directory->count++] = *entry;
+    return true;
+}
+
+static bool add_part(struct rebuild *rebuild, const char *base_name, struct region_entry entry)
+{
+    return (!hash_range_is_set(entry.range) || name_ranged_part(rebuild, base_name, &entry)) && add_entry(rebuild, &entry);
+}
+
+static void add_survivors(struct rebuild *rebuild)
+{
+    for (size_t i = 0; i < rebuild->survivors.count; i++) {
+        const struct part *part = &rebuild->survivors.items[i];
+        struct region_entry entry = part->entry;
+        if (has_ranged_survivor(rebuild, part->base_name))
+            entry.range = part->keys;
+        (void)add_part(rebuild, part->base_name, entry);
+    }
+}
+
+/** Returns true if the snapshot's entry is superseded by the parts that are added separately. */
+static bool is_superseded(const struct rebuild *rebuild, const struct region_entry *entry)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const struct placement *placement = rebuild->placement;
+    if (part_is_migration_entry(entry)) /* On a survivor it stays, so that the migration thread zeroes its memory. */
+        return placement_is_lost(placement, entry->info.address);
+    if (!part_get_base_name(entry, placement->old.segment_bytes, base_name))
+        return false;
+    return part_list_find_address(&placement->old_parts, entry->info.address) || hash_range_is_set(entry->range) || has_ranged_survivor(rebuild, base_name);
+}
+
+static void add_other_regions(struct rebuild *rebuild)
+{
+    const struct region_directory *old = &rebuild->placement->old;
+    for (size_t i = 0; i < old->count; i++)
+        if (!is_superseded(rebuild, &old->entries[i]))
+            (void)add_entry(rebuild, &old->entries[i]);
+}
+
+/* ---- gaps ---- */
+
+/** Finds the first byte in [from, to) that is not zero after the recovery, apart from the new directory's regions. Yields `to` if there is none. */
+static enum mcomp_status find_used(const struct placement *placement, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
+{
+    const struct region_source *snapshot = &placement->input->snapshot;
+    for (*at = from; *at < to;) {
+        enum mcomp_status status = snapshot->find_used(snapshot->self, *at, to, at, err);
+        const struct region_entry *owner = status == MCOMP_OK && *at < to ? region_find_overlap(&placement->old, *at, *at + 1, NULL) : NULL;
+        if (!owner || owner->info.in_place || !(part_is_migration_entry(owner) || part_list_find_address(&placement->old_parts, owner->info.address)))
+            return status;
+        *at = entry_span(owner).to;
+    }
+    *at = to;
+    return MCOMP_OK;
+}
+
+/** Finds free memory on one node, or yields UINT64_MAX. Each user must have the same rights to it as to the region `like`, unless that is NULL. */
+static enum mcomp_status find_gap_on_node(const struct rebuild *rebuild, const struct region_spec *spec, const struct region_entry *like, uint64_t *address,
+                                          struct err *err)
+{
+    const struct placement_rights *rights = rebuild->placement->input->rights;
+    const struct region_span area = region_node_area(rebuild->directory, spec->node);
+    *address = UINT64_MAX;
+    for (uint64_t from = area.from;;) {
+        uint64_t at = (from + spec->alignment - 1) & ~(spec->alignment - 1), used = at;
+        if (at > area.to || area.to - at < spec->bytes)
+            return MCOMP_OK;
+        const struct region_span span = {at, at + spec->bytes};
+        const struct region_entry *other = region_find_overlap(rebuild->directory, span.from, span.to, NULL);
+        if (other) {
+            used = entry_span(other).to - 1;
+        } else if (!rights || !like || rights->are_equal(entry_span(like), span)) {
+            enum mcomp_status status = find_used(rebuild->placement, span.from, span.to, &used, err);
+            *address = status == MCOMP_OK && used == span.to ? at : UINT64_MAX;
+            if (status != MCOMP_OK || used == span.to)
+                return status;
+        }
+        from = used + 1;
+    }
+}
+
+/** Like find_gap_on_node(), for the lowest lost node that has a gap. */
+static enum mcomp_status find_gap(const struct rebuild *rebuild, uint64_t bytes, const struct region_entry *like, uint64_t *address, struct err *err)
+{
+    const struct placement_input *input = rebuild->placement->input;
+    enum mcomp_status status = MCOMP_OK;
+    *address = UINT64_MAX;
+    for (uint32_t node = 0; node < input->nodes && status == MCOMP_OK && *address == UINT64_MAX; node++)
+        if (input->lost[node])
+            status = find_gap_on_node(rebuild, &(struct region_spec){bytes, REGION_PART_ALIGNMENT, node}, like, address, err);
+    return status;
+}
+
+/** Adds the placeholder, if there is none and a region is on an added node. Errors: RESOURCE_EXHAUSTED; those of the snapshot. */
+static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *err)
+{
+    const struct region_directory *directory = rebuild->directory;
+    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES, (uint32_t)(directory->grid_bytes / directory->segment_bytes) - 1};
+    struct region_entry entry = region_placeholder_entry(0);
+    if (region_find_placeholder(directory) || !region_find_overlap(directory, directory->grid_bytes, UINT64_MAX, NULL))
+        return MCOMP_OK;
+    enum mcomp_status status = find_gap_on_node(rebuild, &spec, NULL, &entry.info.address, err);
+    if (status != MCOMP_OK || (entry.info.address != UINT64_MAX && add_entry(rebuild, &entry)))
+        return status;
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the snapshot leaves no space for the region %s, which the regions on added nodes need: rewind all nodes",
+                   REGION_PLACEHOLDER_NAME);
+}
+
+/** Adds a part in a gap: with the length of `entry` if possible, or else with `least_bytes`. */
+static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *base_name, struct region_entry entry, uint64_t least_bytes, struct err *err)
+{
+    const struct region_entry like = entry;
+    enum mcomp_status status = find_gap(rebuild, entry.info.bytes, &like, &entry.info.address, err);
+    if (status == MCOMP_OK && entry.info.address == UINT64_MAX && least_bytes < entry.info.bytes) {
+        entry.info.bytes = least_bytes;
+        status = find_gap(rebuild, least_bytes, &like, &entry.info.address, err);
+    }
+    entry.info.alignment = REGION_PART_ALIGNMENT;
+    entry.info.in_place = false;
+    if (status == MCOMP_OK && (entry.info.address == UINT64_MAX || !add_part(rebuild, base_name, entry)))
+        placement_report(rebuild->placement, "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot", base_name);
+    return status == MCOMP_OK ? add_placeholder(rebuild, err) : status;
+}
+
+/* ---- missing keys ---- */
+
+/** Finds the first range within `keys`, from the hash *next on, that no entry of the dictionary covers. Advances *next. Returns false if there is none. */
+static bool next_missing_range(const struct rebuild *rebuild, const char *base_name, struct hash_range keys, uint64_t *next, struct hash_range *missing)
+{
+    const struct region_directory *directory = rebuild->directory;
+    for (*next = *next > keys.first ? *next : keys.first; *next <= keys.last;) {
+        uint64_t first = *next, end = keys.last + UINT64_C(1);
+        for (size_t i = 0; i < directory->count && *next == first; i++) {
+            const struct region_entry *entry = &directory->entries[i];
+            if (!hash_range_is_set(entry->range) || entry->range.last < first || !belongs_to(rebuild, entry, base_name))
+                continue;
+            if (entry->range.first <= first)
+                *next = entry->range.last + UINT64_C(1);
+            else if (entry->range.first < end)
+                end = entry->range.first;
+        }
+        if (*next != first)
+            continue;
+        *next = end;
+        *missing = (struct hash_range){(uint32_t)first, (uint32_t)(end - 1)};
+        if (missing->first < missing->last)
+            return true;
+    }
+    return false;
+}
+
+/** Finds the next entry that the snapshot's part needs for keys that are missing. `next` is a cursor that starts at 0. Returns false if there is none. */
+static bool next_missing_entry(const struct rebuild *rebuild, const struct part *old, uint64_t *next, struct region_entry *entry)
+{
+    const struct part *survivor = part_list_find_structure(&rebuild->survivors, old->base_name);
+    *entry = old->entry;
+    if (survivor && survivor->dict.seed != old->dict.seed) /* The structure was dropped, and another one has its name. */
+        return false;
+    if (!hash_range_is_set(old->dict.range) && !has_ranged_survivor(rebuild, old->base_name))
+        return (*next)++ == 0 && !region_find(rebuild->directory, entry->info.name);
+    if (!next_missing_range(rebuild, old->base_name, old->keys, next, &entry->range))
+        return false;
+    if (entry->range.first != old->keys.first) /* A split leaves the region's identity with the lower keys. */
+        entry->info.id = 0;
+    return true;
+}
+
+static void add_parts_in_place(struct rebuild *rebuild)
+{
+    const struct part_list *parts = &rebuild->placement->old_parts;
+    for (size_t i = 0; i < parts->count; i++) {
+        struct region_entry entry;
+        uint64_t next = 0;
+        if (placement_is_lost(rebuild->placement, parts->items[i].entry.info.address) && next_missing_entry(rebuild, &parts->items[i], &next, &entry))
+            (void)add_part(rebuild, parts->items[i].base_name, entry);
+    }
+}
+
+static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, struct err *err)
+{
+    const struct part_list *parts = &rebuild->placement->old_parts;
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < parts->count; i++) {
+        struct region_entry entry;
+        for (uint64_t next = 0; status == MCOMP_OK && next_missing_entry(rebuild, &parts->items[i], &next, &entry);)
+            status = add_part_in_gap(rebuild, parts->items[i].base_name, entry, part_used_bytes(&parts->items[i]), err);
+    }
+    return status;
+}
+
+/** Adds empty regions for the keys of split dictionaries that the snapshot does not have either. Clients initialize them. */
+static enum mcomp_status add_empty_parts(struct rebuild *rebuild, struct err *err)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0, count = rebuild->directory->count; i < count; i++) {
+        struct region_entry entry = rebuild->directory->entries[i];
+        if (!hash_range_is_set(entry.range) || !part_get_base_name(&entry, rebuild->directory->segment_bytes, base_name))
+            continue;
+        entry.info.id = 0;
+        for (uint64_t next = 0; status == MCOMP_OK && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &entry.range);)
+            status = add_part_in_gap(rebuild, base_name, entry, EMPTY_PART_BYTES, err);
+    }
+    return status;
+}
+
+/* ---- the result ---- */
+
+/** Returns the snapshot's entry for the same region, or NULL. */
+static const struct region_entry *find_same_region(const struct region_directory *old, const struct region_entry *entry)
+{
+    for (size_t i = 0; i < old->count; i++)
+        if (old->entries[i].info.id == entry->info.id && strcmp(old->entries[i].info.name, entry->info.name) == 0)
+            return &old->entries[i];
+    return NULL;
+}
+
+static bool is_id_taken(const struct region_directory *directory, const struct region_entry *entry)
+{
+    for (size_t i = 0; i < directory->count; i++)
+        if (directory->entries[i].slot != NO_SLOT && directory->entries[i].info.id == entry->info.id)
+            return true;
+    return false;
+}
+
+/** Gives each entry a unique id and slot, and the placeholder's address. Regions of the snapshot keep theirs, so that clients' handles stay valid. */
+static void number_entries(const struct region_directory *old, struct region_directory *directory)
+{
+    struct region_header *header = &directory->header;
+    for (size_t i = 0; i < directory->count; i++) {
+        struct region_entry *entry = &directory->entries[i];
+        const struct region_entry *same = find_same_region(old, entry);
+        entry->slot = same ? same->slot : NO_SLOT;
+        if (entry->info.id >= header->next_id && entry->info.id < ID_MAX)
+            header->next_id = entry->info.id + 1;
+    }
+    for (size_t i = 0; i < directory->count; i++) {
+        struct region_entry *entry = &directory->entries[i];
+        if (entry->slot == NO_SLOT) {
+            if (entry->info.id == 0 || entry->info.id >= ID_MAX || is_id_taken(directory, entry))
+                entry->info.id = header->next_id++;
+            entry->slot = region_find_migration_slot(directory);
+        }
+        header->used = entry->slot < header->used ? header->used : entry->slot + 1;
+        bool has_placeholder = region_set_address(directory, entry, entry->info.address);
+        MC_ASSERT(has_placeholder);
+    }
+}
+
+static enum mcomp_status add_to_overlay(const struct region_directory *old, struct region_directory *directory, struct overlay *overlay, struct err *err)
+{
+    uint64_t start = region_directory_start(directory), length = directory->grid_bytes - start;
+    uint8_t *before = region_directory_encode(old), *after = region_directory_encode(directory);
+    bool has_memory = before && after;
+    if (has_memory && memcmp(before, after, length) != 0) {
+        directory->header.generation++;
+        region_header_encode(&directory->header, after + (region_header_address(directory->grid_bytes) - start));
+        overlay_add_data(overlay, start, length, after);
+    }
+    free(before);
+    free(after);
+    return has_memory ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+}
+
+enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory, struct overlay *overlay, struct err *err)
+{
+    struct rebuild rebuild = {.placement = placement, .directory = directory};
+    *directory = placement->old;
+    directory->count = 0;
+    directory->entries = calloc(directory->header.slots + 1, sizeof *directory->entries);
+    if (!directory->entries)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    enum mcomp_status status = survivors_find(placement, &rebuild.survivors, err);
+    if (status == MCOMP_OK) {
+        add_survivors(&rebuild);
+        add_parts_in_place(&rebuild);
+        add_other_regions(&rebuild);
+        status = add_placeholder(&rebuild, err);
+    }
+    if (status == MCOMP_OK && !has_defect(DEFECT_NO_GAP))
+        status = add_parts_in_gaps(&rebuild, err);
+    if (status == MCOMP_OK)
+        status = add_empty_parts(&rebuild, err);
+    free(rebuild.survivors.items);
+    if (status != MCOMP_OK)
+        return status;
+    number_entries(&placement->old, directory);
+    return add_to_overlay(&placement->old, directory, overlay, err);
+}

@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "restore/survivors.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
+
+/* ---- checks against forgery ---- */
+
+/** Returns true if no user could have written the part's first page without also having the right to write `span`. */
+static bool may_claim(const struct placement *placement, const struct part *part, struct region_span span)
+{
+    const struct placement_rights *rights = placement->input->rights;
+    const struct region_span first_page = {part->entry.info.address, part->entry.info.address + REGION_PAGE_BYTES};
+    return !rights || rights->writers_may_write(first_page, span);
+}
+
+/** A user can write any entry copy into its own memory. So a copy counts only if those users could have changed what the name stood for in the snapshot or,
+ *  for a new name, the directory itself. */
+static bool may_claim_name(const struct placement *placement, const struct part *part)
+{
+    const struct region_entry *named = region_find(&placement->old, part->base_name);
+    const struct region_span directory = {region_directory_start(&placement->old), placement->old.grid_bytes};
+    return may_claim(placement, part, named ? entry_span(named) : directory);
+}
+
+/* ---- candidates ---- */
+
+/** Gives the part the snapshot's entry for its address, unless it is another structure that was created there later. */
+static bool adopt_old_entry(const struct placement *placement, const struct region_entry *old, struct part *part)
+{
+    const struct part *old_part = part_list_find_address(&placement->old_parts, old->info.address);
+    part->entry = *old;
+    return (!old_part || old_part->dict.seed == part->dict.seed) && part_get_base_name(old, placement->old.segment_bytes, part->base_name);
+}
+
+/** Sets *is_orphan if the snapshot already has this part at this address without a name, as after the directory's node was started empty. */
+static enum mcomp_status detect_orphan(const struct placement *placement, const struct part *part, bool *is_orphan, struct err *err)
+{
+    struct part earlier;
+    enum mcomp_status status = part_read(&placement->input->snapshot, &placement->old, part->entry.info.address, &earlier, is_orphan, err);
+    *is_orphan = *is_orphan && earlier.dict.seed == part->dict.seed && !part_list_find_address(&placement->old_parts, part->entry.info.address);
+    return status;
+}
+
+/** Returns true if the part's entry copy may be used. */
+static bool check_copy(const struct placement *placement, const struct part *part)
+{
+    if (may_claim_name(placement, part) && may_claim(placement, part, entry_span(&part->entry)))
+        return true;
+    placement_report(placement, "the memory at 0x%" PRIx64 " claims to be %s, which is ignored, because a user without rights to that may have written it",
+                     part->entry.info.address, part->entry.info.name);
+    return false;
+}
+
+/** Lengthens the entry of a part that has grown in place. */
+static void cover_used_blocks(const struct placement *placement, const struct region_entry *old, struct part *part)
+{
+    struct mcomp_region_info *info = &part->entry.info;
+    uint64_t node = info->address / placement->old.segment_bytes, end = info->address + part_used_bytes(part);
+    if (old && old->info.id == info->id && old->info.bytes > info->bytes)
+        info->bytes = old->info.bytes;
+    bool is_below_directory = end <= region_directory_start(&placement->old) || node * placement->old.segment_bytes >= placement->old.grid_bytes;
+    if (end > info->address + info->bytes && is_below_directory && may_claim(placement, part, (struct region_span){info->address, end}))
+        info->bytes = end - info->address;
+}
+
+/** Adds the part at this address, if there is one and its name is known. `old` is the snapshot's entry for the address, or NULL. */
+static enum mcomp_status add_candidate(const struct placement *placement, uint64_t address, const struct region_entry *old, struct part_list *candidates,
+                                       struct err *err)
+{
+    struct part part;
+    bool found, is_orphan = false;
+    enum mcomp_status status = part_read(&placement->input->live, &placement->old, address, &part, &found, err);
+    if (status == MCOMP_OK && found && part.has_copy)
+        status = detect_orphan(placement, &part, &is_orphan, err);
+    if (status != MCOMP_OK || !found || is_orphan)
+        return status;
+    part.has_copy = part.has_copy && check_copy(placement, &part) && !has_defect(DEFECT_NO_REPORT);
+    if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)))
+        return MCOMP_OK;
+    part.entry.range = part.dict.range; /* A part gets a range without a new copy when a sibling is split. */
+    if (!has_defect(DEFECT_NO_LENGTHEN))
+        cover_used_blocks(placement, old, &part);
+    return part_list_add(candidates, &part, err);
+}
+
+/** Returns the snapshot's entry for a structure at this address, or NULL. */
+static const struct region_entry *find_old_entry(const struct placement *placement, uint64_t address)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const struct region_entry *entry = region_find_overlap(&placement->old, address, address + 1, NULL);
+    return entry && entry->info.address == address && part_get_base_name(entry, placement->old.segment_bytes, base_name) ? entry : NULL;
+}
+
+/** Looks for a header at each address of the node at which a migration can have put one. */
+static enum mcomp_status scan_node(const struct placement *placement, uint32_t node, struct part_list *candidates, struct err *err)
+{
+    const struct placement_input *input = placement->input;
+    uint64_t segment = placement->old.segment_bytes, words[PLACEMENT_WORDS_MAX];
+    uint64_t stride = UINT64_C(1) << __builtin_ctzll(segment | REGION_PART_ALIGNMENT), total = segment / stride;
+    enum mcomp_status status = MCOMP_OK;
+    for (uint64_t done = 0; status == MCOMP_OK && done < total; done += PLACEMENT_WORDS_MAX) {
+        size_t count = total - done < PLACEMENT_WORDS_MAX ? total - done : PLACEMENT_WORDS_MAX;
+        uint64_t address = node * segment + done * stride;
+        status = input->read_words(input->live.self, address, stride, count, words, err);
+        for (size_t i = 0; status == MCOMP_OK && i < count; i++, address += stride)
+            if (memcmp(&words[i], MAGIC_PREFIX, sizeof MAGIC_PREFIX - 1) == 0 && !find_old_entry(placement, address))
+                status = add_candidate(placement, address, NULL, candidates, err);
+    }
+    return status;
+}
+
+static enum mcomp_status find_candidates(const struct placement *placement, struct part_list *candidates, struct err *err)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < placement->old.count && status == MCOMP_OK; i++) {
+        const struct region_entry *old = &placement->old.entries[i];
+        if (!placement_is_lost(placement, old->info.address) && part_get_base_name(old, placement->old.segment_bytes, base_name))
+            status = add_candidate(placement, old->info.address, old, candidates, err);
+    }
+    for (uint32_t node = 0; node < placement->input->nodes && status == MCOMP_OK; node++)
+        if (!placement->input->lost[node])
+            status = scan_node(placement, node, candidates, err);
+    return status;
+}
+
+/* ---- conflicts ---- */
+
+/** How well a candidate's name is established. If two conflict, the lower value wins. */
+enum evidence {
+    EVIDENCE_SEED,    /* the snapshot has a structure with this name and seed */
+    EVIDENCE_COPY,    /* its entry copy names a structure that was created after the snapshot */
+    EVIDENCE_ADDRESS, /* the snapshot has an empty region with this name here */
+    EVIDENCE_COUNT
+};
+
+static enum evidence get_evidence(const struct placement *placement, const struct part *part)
+{
+    const struct part *old = part_list_find_structure(&placement->old_parts, part->base_name);
+    return old && old->dict.seed == part->dict.seed ? EVIDENCE_SEED : part->has_copy ? EVIDENCE_COPY : EVIDENCE_ADDRESS;
+}
+
+static bool parts_conflict(const struct part *a, const struct part *b)
+{
+    const struct region_span left = entry_span(&a->entry), right = entry_span(&b->entry);
+    if (left.from < right.to && right.from < left.to)
+        return true;
+    if (strcmp(a->base_name, b->base_name) != 0)
+        return false;
+    return a->dict.seed != b->dict.seed || (a->keys.first <= b->keys.last && b->keys.first <= a->keys.last);
+}
+
+/** Orders parts by the width of their range, widest first. If only the target of a split has applied its cutover, the source still has all keys. */
+static int compare_widths(const void *a, const void *b)
+{
+    const struct part *left = a, *right = b;
+    uint32_t left_width = left->keys.last - left->keys.first, right_width = right->keys.last - right->keys.first;
+    if (left_width != right_width)
+        return left_width > right_width ? -1 : 1;
+    return left->entry.info.address < right->entry.info.address ? -1 : left->entry.info.address > right->entry.info.address;
+}
+
+static enum mcomp_status accept_candidate(const struct placement *placement, const struct part *part, struct part_list *survivors, struct err *err)
+{
+    bool is_usable = hash_range_is_set(part->keys);
+    for (size_t i = 0; i < survivors->count && is_usable; i++)
+        is_usable = !parts_conflict(part, &survivors->items[i]);
+    if (is_usable)
+        return part_list_add(survivors, part, err);
+    if (part->has_copy)
+        placement_report(placement, "the memory at 0x%" PRIx64 " claims to be %s, which is ignored, because it does not match the other parts",
+                         part->entry.info.address, part->entry.info.name);
+    return MCOMP_OK;
+}
+
+enum mcomp_status survivors_find(const struct placement *placement, struct part_list *survivors, struct err *err)
+{
+    struct part_list candidates = {0};
+    *survivors = (struct part_list){0};
+    enum mcomp_status status = find_candidates(placement, &candidates, err);
+    part_list_set_keys(&candidates, &placement->old_parts);
+    if (candidates.count > 1)
+        qsort(candidates.items, candidates.count, sizeof *candidates.items, compare_widths);
+    for (enum evidence evidence = EVIDENCE_SEED; evidence < EVIDENCE_COUNT; evidence++)
+        for (size_t i = 0; i < candidates.count && status == MCOMP_OK; i++)
+            if (get_evidence(placement, &candidates.items[i]) == evidence)
+                status = accept_candidate(placement, &candidates.items[i], survivors, err);
+    free(candidates.items);
+    return status;
+}
