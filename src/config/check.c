@@ -679,22 +679,22 @@ static void check_two_copies(struct check *check)
                          (unsigned)(node - check->map));
 }
 
-/** What is not built yet is refused, and so is a file without room. */
+/** Refuses unsafe combinations, and a journal that is too small. */
 static void check_journal(struct check *check)
 {
     struct config *config = check->config;
     const struct given *mode = given_root(check, "journal"), *bytes = given_root(check, "journal_size"), *loss = given_root(check, "on_loss");
     uint64_t least = config_journal_bytes_min(config->segment_size, config->server.max_message);
-    if (config->journal.mode == CONFIG_JOURNAL_1S && given_root(check, "nodes")->valid && count_listed_nodes(check) > 1 && !loss->line)
+    if (config->journal.mode == CONFIG_JOURNAL_1S && given_root(check, "nodes")->valid && count_listed_nodes(check) > 1 && config->copies == 1 && !loss->line)
         problems_add(check->problems, mode->line,
                      "journal = \"1s\" with %u nodes needs on_loss: if one of them loses power, its journal may lack a second that the others know of. Write "
                      "on_loss = \"journal\" to let it go on with that, or on_loss = \"ask\" to decide when it happens", count_listed_nodes(check));
     if (config->on_loss == CONFIG_ON_LOSS_JOURNAL && config->journal.mode == CONFIG_JOURNAL_OFF)
         problems_add(check->problems, loss->line, "on_loss = \"journal\" needs a journal: write journal = \"1s\" or \"always\"");
-    if (config->journal.mode != CONFIG_JOURNAL_OFF && config->copies > 1)
+    if (config->journal.mode == CONFIG_JOURNAL_1S && config->copies > 1)
         problems_add(check->problems, mode->line,
-                     "a journal and copies = 2 cannot be combined yet: write copies = 1, or journal = \"off\", and take snapshots against the loss of all "
-                     "machines");
+                     "journal = \"1s\" and copies = 2 cannot be combined: after a power cut, a copy that lacks the last second could overwrite the complete "
+                     "one. Write journal = \"always\"");
     if (given_root(check, "segment_size")->valid && bytes->valid && config->journal.bytes < least)
         problems_add(check->problems, bytes->line,
                      "journal_size = %llu bytes do not hold the data of a node and its changes: write at least %llu, which is 5 * segment_size and room for "

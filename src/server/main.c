@@ -105,7 +105,7 @@ static void warn_of_snapshots(const struct config *config)
 static enum mcomp_status reset(const struct config *config, uint32_t node, bool second, struct err *err)
 {
     const char *which = second ? "second copy" : "segment";
-    if (!second && node_journal_remove(config, node, err) != MCOMP_OK) /* first: else the data would come back from there */
+    if (node_journal_remove(config, node | (second ? JOURNAL_SECOND : 0), err) != MCOMP_OK) /* first: else the data would come back from there */
         return err->code;
     if (segment_remove(config->grid, node | (second ? SEGMENT_SECOND : 0), err) != MCOMP_OK)
         return err->code;
@@ -133,7 +133,7 @@ static int change_files(const struct config *config, uint32_t node, const struct
 {
     struct err err;
     enum mcomp_status code = own->reset     ? reset(config, node, own->second, &err)
-                             : own->salvage ? journal_salvage(config, node, stdout, &err)
+                             : own->salvage ? journal_salvage(config, node | (own->second ? JOURNAL_SECOND : 0), stdout, &err)
                                             : downgrade(config, node, &err);
     if (code == MCOMP_OK)
         return DAEMON_EXIT_OK;
@@ -173,8 +173,8 @@ int main(int argc, char **argv)
         return daemon_usage_error(&program, "--second needs --node: this machine has the home process of another node, too");
     if (own.reset + own.downgrade + (own.restore_path != NULL) > 1)
         return daemon_usage_error(&program, "--reset, --downgrade and --restore cannot be combined");
-    if (own.salvage && (own.reset || own.downgrade || own.restore_path || own.second))
-        return daemon_usage_error(&program, "--salvage-journal cannot be combined with --reset, --downgrade, --restore or --second");
+    if (own.salvage && (own.reset || own.downgrade || own.restore_path))
+        return daemon_usage_error(&program, "--salvage-journal cannot be combined with --reset, --downgrade or --restore");
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* a log file at its limit costs lines, not the server */
     struct config config;

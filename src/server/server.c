@@ -17,6 +17,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/council/member.h"
+#include "server/journal/replicated.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
@@ -60,6 +61,7 @@ struct segment_options server_segment_options(const struct config *config, uint3
                                     .record_bytes = copies ? changes_record_max(max_message(config)) : 0,
                                     .copies = copies,
                                     .opens_again = copies,
+                                    .journal = true,
                                     .prefault = true};
 }
 
@@ -111,7 +113,6 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     options.restore = server->restore_path != NULL;
     options.restore_file = restore_file;
     options.restored_before = restore_file && node_state_started_with_file(&server->node.lost->state, restore_file);
-    options.journal = config->copies == 1;
     options.preserve_limit = config->snapshot.preserve_limit;
     options.preserve_keep_s = config->snapshot.interval_ns <= PRESERVE_KEEP_S * UINT64_C(1000000000) ? PRESERVE_KEEP_S : 0;
     enum mcomp_status code = segment_open(&server->node.segment, &options, err);
@@ -119,7 +120,7 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
         return code;
     if (config->copies > 1)
         segment_bump_generation(server->node.segment);
-    if (server->journal.is_switched_off)
+    if (server->journal.is_switched_off || (config->copies > 1 && config->journal.mode == CONFIG_JOURNAL_OFF)) /* any old journal is marked as outdated */
         segment_journal_detach(server->node.segment);
     node->config = config;
     node->base = (uint64_t)node->number * config->segment_size;
@@ -189,7 +190,8 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
     for (uint32_t i = 0; i < config->server.io_threads && code == MCOMP_OK; i++)
         code = io_thread_start(&server->io[i], server, i, err);
     if (code == MCOMP_OK && server->journal.writer) /* new memory is served once it is protected, which takes no time. Else clients go on meanwhile */
-        code = journal_writer_start(server->journal.writer, segment_info(server->node.segment).created || server->journal.is_urgent, err);
+        code = journal_writer_start(server->journal.writer,
+                                    segment_info(server->node.segment).created || (server->journal.is_urgent && config->copies == 1), err);
     return code == MCOMP_OK && server->node.primary ? primary_start(server->node.primary, err) : code;
 }
 
@@ -231,10 +233,11 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     }
     if (file && !node_state_started_with_file(&server->node.lost->state, file) && may_have_data(server))
         code = load_snapshot_verify(reader, path, err);
-    if (code == MCOMP_OK && server->config.copies == 1) {
+    if (code == MCOMP_OK && (server->config.copies == 1 || server->config.journal.mode != CONFIG_JOURNAL_OFF)) {
         const struct segment_options options = server_segment_options(&server->config, server->node.number, server->side);
         if (file && !node_state_started_with_file(&server->node.lost->state, file)) /* the journal's data is to be replaced anyway */
             server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
+        server->journal.is_only_copy = server->copies_ended;
         code = node_journal_prepare(&server->journal, &server->config, &options, &server->node.lost->state, &server->node.lost->journal, err);
     }
     if (code == MCOMP_OK)
@@ -308,6 +311,7 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
                                             .copies_disabled = server->copies_ended,
                                             .segment = server->node.segment,
                                             .feed = server->node.feed,
+                                            .journal = server->journal.writer,
                                             .propose = wish_cb,
                                             .arg = server};
     return primary_open(&server->node.primary, &options, err);
@@ -363,6 +367,8 @@ void server_stop(struct server *server)
             io_thread_drain(server->io[i]);
     for (uint32_t i = 0; i < io_threads; i++)
         io_thread_join(server->io[i]);
+    if (server->node.primary) /* first: the backup is to get the last records of a checkpoint or gap */
+        journal_writer_finish_jobs(server->journal.writer);
     primary_stop(server->node.primary); /* it wakes their loops */
     txn_cleanup_stop(server->cleanup); /* its thread releases jobs */
     workers_stop(server->workers);
@@ -383,7 +389,8 @@ void server_stop(struct server *server)
     free(server->node.cache_reads);
     restore_gate_close(server->node.gate);
     /* not before: all threads that change the segment have ended */
-    server->primary_partner_is_identical = server->node.primary && primary_partner_is_identical(server->node.primary);
+    server->primary_partner_is_identical = server->node.primary && primary_partner_is_identical(server->node.primary) &&
+                                           (!server->journal.writer || journal_writer_has_everything(server->journal.writer));
     server->copies_ended = server->node.primary && primary_replication_is_disabled(server->node.primary);
     primary_free(server->node.primary);
     node_journal_close(&server->journal);
@@ -543,17 +550,23 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->second_process = server->side == COUNCIL_SECOND;
     result->copies = mode == PARTNER_PAIRED ? 2 : 1;
     result->copy_text = primary_replication_is_disabled(server->node.primary) ? (char *)"two copies are switched off" : (char *)why[mode];
+    if (primary_is_behind_partner(server->node.primary))
+        result->copy_text = (char *)PRIMARY_BEHIND_TEXT;
     result->copy_filled = primary_resynced_bytes(server->node.primary);
 }
 
-static void fill_journal(const struct config *config, struct journal_writer *writer, Mcomp__V1__StatusResult *result)
+void server_fill_journal(const struct config *config, const struct node_journal *journal, Mcomp__V1__StatusResult *result)
 {
     static const Mcomp__V1__JournalState states[] = {[JOURNAL_STATE_FIRST] = MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FIRST,
                                                      [JOURNAL_STATE_WHOLE] = MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_WHOLE,
                                                      [JOURNAL_STATE_FAILS] = MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS};
     static _Thread_local char text[256]; /* until the thread has encoded the result */
     struct journal_writer_status status;
-    journal_writer_get_status(writer, &status);
+    if (journal->warning)
+        result->journal_warning = (char *)journal->warning;
+    if (!journal->writer)
+        return;
+    journal_writer_get_status(journal->writer, &status);
     text[0] = 0;
     if (status.state == JOURNAL_STATE_FAILS)
         text_show(text, sizeof text, status.problem, strlen(status.problem)); /* it names a file */
@@ -603,10 +616,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     }
     if (server->node.primary)
         fill_copies(server, result);
-    if (server->journal.writer)
-        fill_journal(config, server->journal.writer, result);
-    if (server->journal.warning)
-        result->journal_warning = (char *)server->journal.warning;
+    server_fill_journal(config, &server->journal, result);
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
     const struct lockmgr_counts locks = lock_service_get_counts(server->node.locks);

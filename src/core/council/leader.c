@@ -5,6 +5,8 @@
 
 #define TIMEOUT_TICKS_MIN 2u /* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
 
+#define PARTNER_WAIT_NS UINT64_C(30000000000) /* How long a process that has replayed its journal waits for a partner that makes no progress. */
+
 /** The leader's view of one process. */
 struct process_state {
     uint64_t last_token;           /* Newest token that the process has echoed, or 0. */
@@ -14,6 +16,10 @@ struct process_state {
     uint64_t generation;
     enum council_kind proposal;
     uint64_t seen_entry, start_id; /* Sent with the proposal; see struct council_poll_request. */
+    uint64_t lsn;
+    bool replayed;
+    uint64_t loading;              /* council_poll_request.loading of its last poll. */
+    uint32_t wait_ticks;           /* Remaining ticks for which a partner that has replayed its journal waits for this process. */
 };
 
 struct node_state {
@@ -29,6 +35,7 @@ struct node_state {
 struct council_leader {
     uint64_t random, token_count; /* Tokens run from random + 1 to random + token_count. They are stored as offsets from `random`. */
     uint32_t timeout_ticks;
+    uint32_t partner_wait_ticks;
     uint32_t nodes;
     struct node_state state[];
 };
@@ -45,6 +52,8 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
         return NULL;
     uint64_t ticks = timeout_ns / tick_ns;
     leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN : ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
+    ticks = PARTNER_WAIT_NS / tick_ns;
+    leader->partner_wait_ticks = ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
     leader->random = random;
     leader->nodes = nodes;
     return leader;
@@ -76,6 +85,13 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     uint64_t word = poll->token - leader->random;
     if (word == 0 || word > leader->token_count || word < process->last_token)
         return false;
+    if (poll->loading != 0 && poll->loading != process->loading)
+        process->wait_ticks = leader->partner_wait_ticks;
+    process->loading = poll->loading;
+    if (poll->loading != 0)
+        return true;
+    if (poll->replayed && poll->start_id != process->start_id)
+        state->process[other_side(poll->side)].wait_ticks = leader->partner_wait_ticks;
     /* If both processes were unresponsive, the leader itself may have been partitioned. Restart the partner's timeout too. */
     if (is_unresponsive(leader, process))
         state->process[other_side(poll->side)].idle_ticks = 0;
@@ -83,6 +99,8 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     process->idle_ticks = 0;
     process->has_copy = poll->has_copy;
     process->generation = poll->generation;
+    process->lsn = poll->lsn;
+    process->replayed = poll->replayed;
     process->seen_entry = poll->seen_entry;
     process->start_id = poll->start_id;
     bool has_started = poll->proposal == COUNCIL_START && table->row[poll->node].start_id[poll->side] == poll->start_id;
@@ -93,15 +111,16 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
 bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t node, enum council_side side)
 {
     const struct node_state *state = &leader->state[node];
-    return state->process[side].last_token < state->process[other_side(side)].required_token;
+    return !state->process[side].loading && state->process[side].last_token < state->process[other_side(side)].required_token;
 }
 
 void council_leader_tick(struct council_leader *leader)
 {
     for (struct node_state *state = leader->state; state < leader->state + leader->nodes; state++) {
-        for (unsigned side = 0; side < 2; side++)
-            if (!is_unresponsive(leader, &state->process[side]))
-                state->process[side].idle_ticks++;
+        for (struct process_state *process = state->process; process < state->process + 2; process++) {
+            process->idle_ticks += !is_unresponsive(leader, process);
+            process->wait_ticks -= process->wait_ticks > 0;
+        }
         state->waited++;
     }
 }
@@ -120,6 +139,22 @@ static bool primary_proposes(const struct node_state *state, const struct counci
     return primary->proposal == proposal && primary->seen_entry == row->entry;
 }
 
+/** Returns true if the unresponsive process `side` gets more time, because its partner has only a replayed journal. With honest disks, either copy would
+ *  do. But if that journal is an old disk image, or has a damaged last block, only a comparison with the other one shows it. */
+static bool is_awaited(const struct node_state *state, const struct council_row *row, enum council_side side)
+{
+    const struct process_state *partner = &state->process[other_side(side)];
+    return state->process[side].wait_ticks > 0 && partner->replayed && is_starting(partner, row, other_side(side));
+}
+
+/** Returns true if both in-sync processes are starting, and the backup's journal has more than the primary's. */
+static bool is_backup_ahead(const struct node_state *state, const struct council_row *row)
+{
+    const struct process_state *primary = &state->process[row->side], *backup = &state->process[other_side(row->side)];
+    return row->has_backup && is_starting(primary, row, row->side) && is_starting(backup, row, other_side(row->side)) && backup->has_copy &&
+           backup->lsn > primary->lsn;
+}
+
 /** Returns the kind of log entry to append for process `side` once the node's other process is able to take over. */
 static enum council_kind pending_action(const struct council_leader *leader, const struct node_state *state, const struct council_row *row,
                                         enum council_side side)
@@ -130,7 +165,7 @@ static enum council_kind pending_action(const struct council_leader *leader, con
     if (!row->has_backup)
         return COUNCIL_NOTHING;
     if (is_unresponsive(leader, process))
-        return COUNCIL_OUT;
+        return is_awaited(state, row, side) ? COUNCIL_NOTHING : COUNCIL_OUT;
     if (side != row->side)
         return primary_proposes(state, row, COUNCIL_OUT) ? COUNCIL_OUT : COUNCIL_NOTHING;
     return primary_proposes(state, row, COUNCIL_SWITCH) ? COUNCIL_SWITCH : COUNCIL_NOTHING;
@@ -167,7 +202,7 @@ static enum council_kind choose_first_primary(const struct council_leader *leade
         return kind;
     /* The grid is new, unless the second process has a copy and is merely late. */
     if (home->generation == COUNCIL_GENERATION_NONE && second->generation <= COUNCIL_GENERATION_NONE)
-        return second->last_token == 0 && !is_unresponsive(leader, second) ? COUNCIL_NOTHING : kind;
+        return (second->last_token == 0 && !is_unresponsive(leader, second)) || (second->loading && second->wait_ticks > 0) ? COUNCIL_NOTHING : kind;
     if (second->last_token == 0 || is_unresponsive(leader, home) || is_unresponsive(leader, second)) {
         state->newer_since = 0;
         return COUNCIL_NOTHING;
@@ -203,6 +238,8 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     /* Handle the backup first, so that the primary does not move if both processes are starting. */
     enum council_side backup = other_side(row->side);
     enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);
+    if (is_backup_ahead(state, row) && !is_unresponsive(leader, &state->process[backup]))
+        backup_kind = COUNCIL_NOTHING; /* the process whose START comes first loses the node */
     entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
     entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
     if (row->primary_epoch == 0)

@@ -25,6 +25,10 @@ struct council_poll_request {
     uint64_t start_id;        /* Random nonzero ID of this run of the process. */
     bool has_copy;            /* For START: the process's memory exists and is not lost. */
     uint64_t generation;      /* Current generation of its memory. Of two copies, the one with the higher generation is newer. */
+    uint64_t lsn;             /* For START: log sequence number at the end of its journal, or 0 if it has none. */
+    bool replayed;            /* For START: its memory was rebuilt from its journal. */
+    /* Nonzero while the process is still loading its journal, and growing as the replay advances. Such a poll is no sign of life and has no proposal. */
+    uint64_t loading;
     uint64_t token;           /* Token from the last reply that the process got from any voter, or 0. */
 };
 

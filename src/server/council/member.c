@@ -47,6 +47,7 @@ struct council_member {
     struct council_row row; /* Newest version of this node's row in the council's table. */
     bool got_leader_row;          /* The leader has sent a row since the last tick. */
     bool leader_is_stale;     /* The leader's last row was older than `row`. */
+    bool is_loading;         /* The process must not propose START yet (council_member_options.loading). */
     bool has_started;        /* The council has applied this process's START proposal. */
     enum council_kind proposal;
     uint64_t proposal_entry; /* Log entry of the table row that the proposal is based on. */
@@ -76,7 +77,7 @@ static void read_generation(struct council_member *member)
     if (segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, &err) != MCOMP_OK)
         return;
     LOCK_GUARD(&member->lock);
-    if (found.exists && !found.marked)
+    if (found.exists && !found.marked && !found.replaying)
         member->generation = COUNCIL_GENERATION_ONLY;
     else if (!found.whole)
         member->generation = COUNCIL_GENERATION_NONE;
@@ -116,7 +117,7 @@ static void detect_new_council(struct council_member *member)
         return;
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
-    member->options.has_copy = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
+    member->options.copy.exists = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
     renew_start_id_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
              "the council was reset, and no longer knows which process of each node has the newest data: this process rejoins");
@@ -132,10 +133,14 @@ static void fill_poll(void *arg, struct council_poll_request *request)
         .side = member->options.side,
         .seen_entry = member->row.entry,
         .start_id = member->start_id,
-        .has_copy = member->options.has_copy,
+        .has_copy = member->options.copy.exists,
         .generation = member->generation,
+        .lsn = member->options.copy.lsn,
+        .replayed = member->options.copy.replayed,
     };
-    if (!member->has_started)
+    if (member->is_loading)
+        request->loading = 1 + (member->options.loading ? atomic_load(member->options.loading) : 0);
+    else if (!member->has_started)
         request->proposal = COUNCIL_START;
     else if (member->proposal_entry == member->row.entry)
         request->proposal = member->proposal;
@@ -155,10 +160,11 @@ bool council_member_row(struct council_member *member, struct council_row *row, 
     return is_own;
 }
 
-void council_member_restart(struct council_member *member, bool has_copy)
+void council_member_restart(struct council_member *member, struct council_copy copy)
 {
     LOCK_GUARD(&member->lock);
-    member->options.has_copy = has_copy;
+    member->options.copy = copy;
+    member->options.loading = NULL;
     renew_start_id_locked(member);
     ev_async_send(member->loop, &member->wake);
 }
@@ -280,13 +286,24 @@ static void dispatch_conn(struct council_member *member, struct pending_conn *pe
     mcomp__copies__v1__request__free_unpacked(request, NULL);
 }
 
+/** Lets the process propose START. The generation is read first, so that the leader never gets the one from before the replay. */
+static void finish_loading(struct council_member *member)
+{
+    read_generation(member);
+    LOCK_GUARD(&member->lock);
+    member->is_loading = false;
+}
+
 static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 {
     struct council_member *member = watcher->data;
     pthread_mutex_lock(&member->lock);
     struct pending_conn *pending = member->pending;
+    bool has_loaded = member->is_loading && !member->options.loading;
     member->pending = NULL;
     pthread_mutex_unlock(&member->lock);
+    if (has_loaded)
+        finish_loading(member);
     while (pending) {
         struct pending_conn *next = pending->next;
         dispatch_conn(member, pending);
@@ -370,6 +387,7 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     if (!member)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the connection to the council");
     member->options = *options;
+    member->is_loading = options->loading != NULL;
     pthread_mutex_init(&member->lock, NULL);
     snprintf(member->wait_reason, sizeof member->wait_reason, "the council has not been asked yet which process serves this node");
     enum mcomp_status code = start_member(member, err);

@@ -5,6 +5,7 @@
 #ifndef SERVER_COUNCIL_MEMBER_H
 #define SERVER_COUNCIL_MEMBER_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -14,11 +15,21 @@
 
 struct council_member;
 
+/** What a process reports about its data when it proposes START. */
+struct council_copy {
+    bool exists;   /* Its memory exists and is not lost. */
+    bool replayed; /* The memory was just rebuilt from the journal. */
+    uint64_t lsn;  /* Log sequence number at the end of its journal, or 0. */
+};
+
 struct council_member_options {
     const struct config *config; /* borrowed */
     uint32_t node;
     enum council_side side;
-    bool has_copy; /* The process's memory exists and is not lost. Reported with START. */
+    struct council_copy copy;
+    /** Borrowed counter that grows as the process replays its journal. If it is not NULL, the member only votes until council_member_restart(), and
+     *  the leader treats the process as unresponsive. An early START, without a copy, could give the node to a dead partner. */
+    const _Atomic uint64_t *loading;
     /** Called on the member's thread when the row or the status changes. It should only wake another thread, and must not read the row. */
     void (*changed)(void *arg);
     void *arg;
@@ -29,7 +40,7 @@ MUST_CHECK enum mcomp_status council_member_open(struct council_member **member,
 
 /** Proposes START again, as if this were a new process. The process gives up its previous role, and council_member_row() returns false
  *  until the START is applied. Thread-safe. */
-void council_member_restart(struct council_member *member, bool has_copy);
+void council_member_restart(struct council_member *member, struct council_copy copy);
 
 /** Gets this node's newest row of the council's table, once the council has applied this process's START proposal.
  *  Otherwise returns false and writes the reason to `text`. Thread-safe. */

@@ -36,6 +36,9 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     ask.start = fields.start_id;
     ask.has_copy = fields.has_copy;
     ask.generation = fields.generation;
+    ask.lsn = fields.lsn;
+    ask.replayed = fields.replayed;
+    ask.loading = fields.loading;
     ask.word = poll->token;
     request.id = id;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_ASK;

@@ -121,6 +121,9 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
         .start_id = from->start,
         .has_copy = from->has_copy,
         .generation = from->generation,
+        .lsn = from->lsn,
+        .replayed = from->replayed,
+        .loading = from->loading,
         .token = from->word,
     };
     request->proposal = from->wish <= COUNCIL_SWITCH ? (enum council_kind)from->wish : COUNCIL_NOTHING;

@@ -8,6 +8,7 @@
 #include "base/lock_guard.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
+#include "storage/segment/changes/notes.h"
 #include "storage/segment/segment.h"
 
 #define LEAD_BYTES (UINT64_C(64) << 20) /* how far the clients' records may run ahead of this thread's, in bytes */
@@ -30,7 +31,7 @@ struct journal_base {
     pthread_mutex_t lock;       /* guards the fields below */
     pthread_cond_t changed;
     enum journal_job job;
-    bool done;
+    bool done, has_stopped;
     uint64_t end;
     uint32_t first_stripe;
     struct milestone milestones[MILESTONES];
@@ -54,16 +55,21 @@ static void add_milestone(struct journal_base *base, uint32_t stripe)
     base->milestones[base->milestone_count++] = (struct milestone){stripe, segment_changes_end(base->segment)};
 }
 
-static void run_job(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
+/** Returns false if the job was interrupted. */
+static bool run_job(struct journal_base *base, enum journal_job job, uint32_t first_stripe)
 {
     struct segment *segment = base->segment;
     uint64_t begin = segment_changes_end(segment), own = 0, stripe_bytes = segment_size(segment) / base->stripes;
     bool held = false;
-    uint32_t step = base->stripes / MILESTONES + 1;
-    for (uint32_t stripe = first_stripe; stripe < base->stripes; stripe++) {
+    uint32_t step = base->stripes / MILESTONES + 1, stripe = first_stripe;
+    if (job == JOURNAL_JOB_BASE)
+        segment_note_record(segment, SEGMENT_NOTE_CHECKPOINT_START, first_stripe);
+    for (; stripe < base->stripes; stripe++) {
         if (job == JOURNAL_JOB_BASE && atomic_load(&base->stopping))
             break;
         atomic_store_explicit(&base->visited, stripe, memory_order_relaxed);
+        if (stripe % step == 0 && job == JOURNAL_JOB_BASE)
+            segment_note_record(segment, SEGMENT_NOTE_CHECKPOINT_PROGRESS, stripe);
         if (stripe % step == 0)
             add_milestone(base, stripe);
         if (!(job == JOURNAL_JOB_GAP ? segment_journal_record_missing(segment, stripe) : segment_journal_record_base_stripe(segment, stripe)))
@@ -75,6 +81,9 @@ static void run_job(struct journal_base *base, enum journal_job job, uint32_t fi
         segment_changes_block_writers(segment, false);
     segment_record_sessions(segment);
     segment_journal_record_header(segment);
+    if (job == JOURNAL_JOB_BASE && stripe == base->stripes)
+        segment_note_record(segment, SEGMENT_NOTE_CHECKPOINT_END, 0);
+    return stripe == base->stripes;
 }
 
 static void *base_main(void *arg)
@@ -88,13 +97,13 @@ static void *base_main(void *arg)
             enum journal_job job = base->job;
             uint32_t first_stripe = base->first_stripe;
             pthread_mutex_unlock(&base->lock);
-            run_job(base, job, first_stripe);
+            bool done = run_job(base, job, first_stripe);
             pthread_mutex_lock(&base->lock);
-            base->done = job == JOURNAL_JOB_GAP || !atomic_load(&base->stopping);
+            base->done = done;
             base->end = segment_changes_end(base->segment);
             pthread_mutex_unlock(&base->lock);
             base->recorded(base->arg);
-            if (!prefaulted) /* prefault only now, so that it does not delay startup */
+            if (!prefaulted && !atomic_load(&base->stopping)) /* prefault only now, so that it does not delay startup */
                 segment_changes_prefault(base->segment);
             prefaulted = true;
             pthread_mutex_lock(&base->lock);
@@ -104,6 +113,7 @@ static void *base_main(void *arg)
         if (base->job == JOURNAL_JOB_NONE || base->done)
             pthread_cond_wait(&base->changed, &base->lock);
     }
+    base->has_stopped = true;
     pthread_mutex_unlock(&base->lock);
     return NULL;
 }
@@ -163,14 +173,24 @@ enum mcomp_status journal_base_start(struct journal_base **out, struct segment *
     return MCOMP_OK;
 }
 
+void journal_base_interrupt(struct journal_base *base)
+{
+    LOCK_GUARD(&base->lock);
+    atomic_store(&base->stopping, true);
+    pthread_cond_signal(&base->changed);
+}
+
+bool journal_base_has_stopped(struct journal_base *base)
+{
+    LOCK_GUARD(&base->lock);
+    return base->has_stopped;
+}
+
 void journal_base_stop(struct journal_base *base)
 {
     if (!base)
         return;
-    pthread_mutex_lock(&base->lock);
-    atomic_store(&base->stopping, true);
-    pthread_cond_signal(&base->changed);
-    pthread_mutex_unlock(&base->lock);
+    journal_base_interrupt(base);
     pthread_join(base->thread, NULL);
     pthread_cond_destroy(&base->changed);
     pthread_mutex_destroy(&base->lock);

@@ -24,6 +24,10 @@ MUST_CHECK enum mcomp_status journal_base_start(struct journal_base **base, stru
 /** Stops and frees the thread. Abandons an unfinished base, but completes a gap while changes are still recorded. Accepts NULL. */
 void journal_base_stop(struct journal_base *base);
 
+/** Makes the thread stop as in journal_base_stop(), without waiting. journal_base_has_stopped() returns true once it records nothing more. */
+void journal_base_interrupt(struct journal_base *base);
+bool journal_base_has_stopped(struct journal_base *base);
+
 /** Starts a job. Recording must be on, and the previous job must be complete. `first_stripe` is nonzero to resume an interrupted base. */
 void journal_base_begin(struct journal_base *base, enum journal_job job, uint32_t first_stripe);
 

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -20,6 +19,7 @@
 struct salvage {
     const struct config *config;
     uint32_t node;
+    uint32_t process; /* the node's number, with JOURNAL_SECOND for its second process */
     FILE *report;
     char name[JOURNAL_NAME_BYTES], path[PATH_BYTES]; /* file name and path of the journal */
     char old_file_path[PATH_BYTES + 32];             /* the new name of the old file */
@@ -62,17 +62,17 @@ static enum mcomp_status diagnose(struct salvage *salvage, struct err *err)
     const struct config *config = salvage->config;
     const struct segment_found *memory = &salvage->memory;
     char state_path[STATE_PATH_BYTES];
-    if (segment_is_served(config->grid, salvage->node))
+    if (segment_is_served(config->grid, salvage->process))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the server of node %" PRIu32 " is running: stop it first", salvage->node);
     enum mcomp_status code = check_owner(salvage->path, err);
     if (code == MCOMP_OK)
-        code = check_owner(state_file_path(state_path, config->state, config->grid, salvage->node), err);
+        code = check_owner(state_file_path(state_path, config->state, config->grid, salvage->process), err);
     if (code == MCOMP_OK)
-        code = segment_find(config->grid, salvage->node, &salvage->memory, err);
+        code = segment_find(config->grid, salvage->process, &salvage->memory, err);
     if (code != MCOMP_OK)
         return code;
-    salvage->has_memory = memory->exists && !memory->replaying && !memory->lost;
-    node_state_open(&salvage->state, config, salvage->node);
+    salvage->has_memory = memory->exists && !memory->replaying && !memory->lost && !memory->resyncing;
+    node_state_open(&salvage->state, config, salvage->process);
     code = journal_scan(&salvage->scan, config->journal.directory, salvage->name, salvage->state.contents.journal, salvage->state.contents.journal_position,
                         err);
     salvage->has_file = code != MCOMP_NOT_FOUND;
@@ -111,15 +111,14 @@ static enum mcomp_status replace_journal(struct salvage *salvage, struct err *er
 {
     const char *directory = salvage->config->journal.directory;
     char copy_name[JOURNAL_NAME_BYTES + sizeof COPY_SUFFIX], copy_path[PATH_BYTES + sizeof COPY_SUFFIX];
-    uint64_t id = 0;
-    while (id == 0)
-        if (getrandom(&id, sizeof id, 0) != (ssize_t)sizeof id)
-            return err_sys(err, errno, "get a random number");
+    uint64_t id;
+    if (journal_generate_id(&id, err) != MCOMP_OK)
+        return err->code;
     snprintf(copy_name, sizeof copy_name, "%s" COPY_SUFFIX, salvage->name);
     snprintf(copy_path, sizeof copy_path, "%s" COPY_SUFFIX, salvage->path);
     enum mcomp_status code = journal_copy_usable(&salvage->scan, directory, copy_name, id, err);
     if (code == MCOMP_OK && salvage->memory.exists) /* the segment is only an unfinished replay, or a placeholder for the lost memory */
-        code = segment_remove(salvage->config->grid, salvage->node, err);
+        code = segment_remove(salvage->config->grid, salvage->process, err);
     if (code == MCOMP_OK)
         code = link_old_file(salvage, err);
     if (code == MCOMP_OK && durable_file_publish(copy_path, salvage->path, true) != DURABLE_OK)
@@ -168,7 +167,7 @@ static void report_result(const struct salvage *salvage)
 
 enum mcomp_status journal_salvage(const struct config *config, uint32_t node, FILE *report, struct err *err)
 {
-    struct salvage salvage = {.config = config, .node = node, .report = report};
+    struct salvage salvage = {.config = config, .node = node & ~JOURNAL_SECOND, .process = node, .report = report};
     snprintf(salvage.path, sizeof salvage.path, "%s/%s", config->journal.directory, journal_name(salvage.name, config->grid, node));
     enum mcomp_status code = diagnose(&salvage, err);
     if (code == MCOMP_OK && salvage.scan.damage.code == MCOMP_OK) {

@@ -1,31 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/journal/startup.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/signals.h"
 #include "server/journal/common_mark.h"
 #include "server/journal/progress.h"
+#include "server/journal/replicated.h"
 #include "server/recovery/node_state.h"
 #include "server/request/feed.h"
 #include "storage/journal/filesystem.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
+#include "storage/segment/changes/notes.h"
+#include "storage/segment/changes/relay.h"
 
 _Static_assert(JOURNAL_SEGMENT_BYTES == SEGMENT_SHAPE_BYTES, "the journal's header has a segment's shape");
+_Static_assert(JOURNAL_SECOND == SEGMENT_SECOND && JOURNAL_SECOND == STATE_FILE_SECOND, "one number names a process's journal, segment and state file");
 
-/** Opens the node's journal. Sets *file to NULL if there is none. */
-static enum mcomp_status open_file(struct journal **file, const struct config *config, uint32_t node, struct err *err)
+/** Returns the node's number, with JOURNAL_SECOND for its second process. */
+static uint32_t process_number(const struct segment_options *options)
 {
+    return options->node | (options->second ? JOURNAL_SECOND : 0);
+}
+
+/** Opens the process's journal. Sets *file to NULL if there is none. */
+static enum mcomp_status open_file(struct journal **file, const struct config *config, const struct segment_options *options, struct err *err)
+{
+    uint32_t node = options->node;
     char name[JOURNAL_NAME_BYTES];
-    enum mcomp_status code = journal_open(file, config->journal.directory, journal_name(name, config->grid, node), err);
+    enum mcomp_status code = journal_open(file, config->journal.directory, journal_name(name, config->grid, process_number(options)), err);
     if (code == MCOMP_NOT_FOUND)
         return MCOMP_OK;
     if (code == MCOMP_UNIMPLEMENTED)
@@ -42,16 +51,17 @@ static bool is_complete(const struct journal *file)
 /* ---- switching the journal off ---- */
 
 /** Starts without a journal. Marks an existing one as outdated, so that it is never replayed, but refuses if it holds the only copy of the data. */
-static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, uint32_t node, const struct segment_found *found,
-                                         struct persistent_state *state, struct err *err)
+static enum mcomp_status disable_journal(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                         const struct segment_found *found, struct persistent_state *state, struct err *err)
 {
+    uint32_t node = options->node;
     struct journal *file;
     bool has_memory = found->exists && (found->journal || !found->lost);        /* a placeholder for lost memory does not count */
     bool id_is_unknown = !has_memory && state->file_status != STATE_FILE_VALID; /* without an id to compare, any journal may hold the node's data */
     uint64_t id = found->journal ? found->journal : state->contents.journal;
     if (!id && !id_is_unknown)
         return MCOMP_OK;
-    enum mcomp_status code = open_file(&file, config, node, err);
+    enum mcomp_status code = open_file(&file, config, options, err);
     bool same = code == MCOMP_OK && file && (id_is_unknown || journal_get_info(file)->id == id);
     if (!has_memory && (code == MCOMP_DATA_LOSS || (code != MCOMP_OK && id)))
         return code;
@@ -84,8 +94,22 @@ static enum mcomp_status disable_journal(struct node_journal *self, const struct
 
 /* ---- replay ---- */
 
+/** Publishes how far the replay has come. Returns false if it was cancelled. */
+static bool report_progress(struct journal_replay_progress *progress, const struct journal *file)
+{
+    if (!progress)
+        return !signals_stop_pending();
+    uint64_t base = journal_get_info(file)->base.position, bytes = journal_next_location(file)->position - base;
+    uint64_t known = journal_recorded_position(file) > base ? journal_recorded_position(file) - base : 0;
+    if (bytes > atomic_load(&progress->bytes)) {
+        atomic_store(&progress->total, known > bytes ? known : bytes);
+        atomic_store(&progress->bytes, bytes);
+    }
+    return !atomic_load(&progress->is_cancelled);
+}
+
 /** Applies all remaining records of the journal to the segment. */
-static enum mcomp_status apply_all_records(struct segment *segment, struct journal *file, struct err *err)
+static enum mcomp_status apply_all_records(struct segment *segment, struct journal *file, struct journal_replay_progress *progress, struct err *err)
 {
     struct journal_block block;
     bool end = false;
@@ -94,7 +118,7 @@ static enum mcomp_status apply_all_records(struct segment *segment, struct journ
         enum mcomp_status code = journal_read(file, &block, &end, err);
         if (code == MCOMP_OK && !end)
             code = segment_apply(segment, SEGMENT_REPLAY_REIGN, block.position, block.records, block.bytes, err);
-        if (code == MCOMP_OK && signals_stop_pending())
+        if (code == MCOMP_OK && !report_progress(progress, file))
             code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
         if (code != MCOMP_OK || end)
             return code;
@@ -112,7 +136,7 @@ static enum mcomp_status apply_until_mark(struct segment *segment, struct journa
     enum mcomp_status code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
     if (code != MCOMP_OK)
         return code;
-    code = apply_all_records(segment, past, err);
+    code = apply_all_records(segment, past, NULL, err);
     journal_close(past);
     for (bool end = false; code == MCOMP_OK;) {
         code = journal_read(file, &block, &end, err);
@@ -132,7 +156,7 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
     char when[CLOCK_TEXT_BYTES];
     enum mcomp_status code = segment_check_shape(segment, info->segment, err);
     if (code == MCOMP_OK)
-        code = mark ? apply_until_mark(segment, self->file, config, node, mark, err) : apply_all_records(segment, self->file, err);
+        code = mark ? apply_until_mark(segment, self->file, config, node, mark, err) : apply_all_records(segment, self->file, self->replay, err);
     if (code != MCOMP_OK)
         return code;
     if (mark)
@@ -143,6 +167,9 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
                  "has reported as lost");
     if (mark || info->may_lag)
         segment_replay_mark_loss(segment);
+    if (info->replicated)
+        segment_mark_replicated(segment);
+    segment_replay_raise_generation(segment, info->generation);
     segment_replay_end(segment, &(struct segment_journal){.id = info->id, .last = journal_synced_offset(self->file)});
     return MCOMP_OK;
 }
@@ -167,7 +194,7 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
     segment_close(segment);
     if (code != MCOMP_OK) {
         struct err ignored; /* on failure, the next server removes the segment */
-        (void)!segment_remove(options->grid, options->node, &ignored);
+        (void)!segment_remove(options->grid, process_number(options), &ignored);
         return err_wrap(err, code, "node %" PRIu32 " lost its memory, and cannot rebuild it from its journal", options->node);
     }
     snprintf(keys, sizeof keys, "bytes=%" PRIu64 " took_ms=%" PRIu64, journal_bytes(self->file) - journal_free_bytes(self->file),
@@ -178,18 +205,28 @@ static enum mcomp_status replay(struct node_journal *self, const struct config *
 
 /* ---- creating and resuming ---- */
 
+/** Empties the open journal. Unlike removing and creating it, this leaves no moment in which a power cut would make it look lost. */
+static enum mcomp_status empty_journal(struct node_journal *self, const struct config *config, struct err *err)
+{
+    enum mcomp_status code = journal_reset(self->file, 0, err);
+    if (code == MCOMP_OK)
+        code = journal_resize(self->file, config->journal.bytes, err);
+    self->is_new = code == MCOMP_OK;
+    return code;
+}
+
 static enum mcomp_status create_journal(struct node_journal *self, const struct config *config, const struct segment_options *options, struct err *err)
 {
-    struct journal_info info = {.redo_bytes = options->redo_bytes};
+    struct journal_info info = {.redo_bytes = options->redo_bytes, .replicated = config->copies > 1};
     char name[JOURNAL_NAME_BYTES];
-    journal_name(name, config->grid, options->node);
+    if (self->file && journal_get_info(self->file)->replicated)
+        return empty_journal(self, config, err);
+    journal_name(name, config->grid, process_number(options));
     journal_close(self->file);
     self->file = NULL;
-    while (info.id == 0)
-        if (getrandom(&info.id, sizeof info.id, 0) != (ssize_t)sizeof info.id)
-            return err_sys(err, errno, "get a random number");
-    /* remove the old journal first, because the disk may not have space for two */
-    enum mcomp_status code = journal_remove(config->journal.directory, name, err);
+    enum mcomp_status code = journal_generate_id(&info.id, err);
+    if (code == MCOMP_OK) /* remove the old journal first, because the disk may not have space for two */
+        code = journal_remove(config->journal.directory, name, err);
     if (code == MCOMP_OK)
         code = journal_create(&self->file, config->journal.directory, name, config->journal.bytes, &info, err);
     self->is_new = code == MCOMP_OK;
@@ -202,6 +239,7 @@ static enum mcomp_status resume_journal(struct node_journal *self, const struct 
 {
     struct journal_info info = *journal_get_info(self->file);
     enum mcomp_status code = journal_resume(self->file, last, err);
+    self->stamp = journal_get_stamp(self->file);
     if (code == MCOMP_OK)
         code = journal_resize(self->file, config->journal.bytes, err);
     if (code == MCOMP_OK && info.redo_bytes < options->redo_bytes) {
@@ -248,12 +286,14 @@ static enum mcomp_status open_with_memory(struct node_journal *self, const struc
         return create_journal(self, config, options, err);
     if (!self->file)
         return report_missing_journal(config, options->node, true, err);
-    if (journal_get_info(self->file)->id != found->journal)
+    const struct journal_info *info = journal_get_info(self->file);
+    bool was_emptied = info->replicated && !info->base.offset; /* the process may have been killed before it stored the new id */
+    if (info->id != found->journal && !was_emptied)
         return report_foreign_journal(config, options->node, "the memory", err);
     if (!is_complete(self->file))
         return create_journal(self, config, options, err);
     enum mcomp_status code = resume_journal(self, config, options, found->journal_last, err);
-    if (code != MCOMP_OK || journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
+    if (code != MCOMP_OK || self->follows || journal_writer_has_space(self->file, config->segment_size, feed_capacity(config)))
         return code;
     log_line(LOG_WARN, "journal", "create", "", "the journal has no space for new data, because servers were stopped repeatedly: it is recreated");
     self->is_urgent = true;
@@ -279,7 +319,7 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
 {
     struct journal_mark mark;
     uint64_t recorded_id = state->contents.journal;
-    enum journal_recovery_end end = journal_recovery_consume(recovery, &mark);
+    enum journal_recovery_end end = config->copies == 1 ? journal_recovery_consume(recovery, &mark) : JOURNAL_RECOVERY_ALL;
     if (!self->file && recorded_id)
         return report_missing_journal(config, options->node, false, err);
     if (!is_complete(self->file))
@@ -290,11 +330,22 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
         return report_outdated_journal(config, options->node, err);
     if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->may_lag)
         return defer_replay(self, config, options->node, state, recovery, err);
-    enum mcomp_status code = found->exists ? segment_remove(options->grid, options->node, err) : MCOMP_OK;
+    if (config->copies > 1 && config->nodes > 1 && journal_get_info(self->file)->may_lag && !journal_get_info(self->file)->replicated)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " lost its memory, and its journal may lack the last changes: start the grid once "
+                       "with copies = 1 and its former journal setting, so that the nodes can agree on a moment", options->node);
+    enum mcomp_status code = found->exists ? segment_remove(options->grid, process_number(options), err) : MCOMP_OK;
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     self->was_replayed = code == MCOMP_OK;
     return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced_offset(self->file), err) : code;
+}
+
+static enum mcomp_status check_directory(const struct config *config, struct err *err)
+{
+    if (!journal_filesystem_is_volatile(config->journal.directory))
+        return MCOMP_OK;
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a directory on a disk",
+                   config->journal.directory);
 }
 
 static enum mcomp_status open_enabled_journal(struct node_journal *self, const struct config *config, const struct segment_options *options,
@@ -302,59 +353,97 @@ static enum mcomp_status open_enabled_journal(struct node_journal *self, const s
                                               struct err *err)
 {
     char name[JOURNAL_NAME_BYTES];
-    if (journal_filesystem_is_volatile(config->journal.directory))
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s is in memory (tmpfs), which a power cut empties: set journal_directory to a directory on a disk",
-                       config->journal.directory);
-    enum mcomp_status code = open_file(&self->file, config, options->node, err);
+    enum mcomp_status code = check_directory(config, err);
+    if (code == MCOMP_OK)
+        code = open_file(&self->file, config, options, err);
     if (code == MCOMP_OK && self->file && journal_get_info(self->file)->id == state->contents.journal)
         code = journal_expect_position(self->file, state->contents.journal_position, err);
     if (code != MCOMP_OK)
         return code;
-    bool alone = !found->exists || (found->lost && !found->journal && is_complete(self->file));
+    /* The journal still has the data from before an interrupted resync. Only node_journal_load() takes the time to replay it. */
+    bool is_useless = (found->lost && !found->journal) || (found->resyncing && self->replay);
+    bool alone = !found->exists || (is_useless && is_complete(self->file));
     code = alone ? open_without_memory(self, config, options, found, state, recovery, err) : open_with_memory(self, config, options, found, state, err);
     if (code != MCOMP_OK || !self->file)
         return code;
     node_state_set_journal(state, journal_get_info(self->file)->id);
-    self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, options->node));
-    if (self->warning)
+    self->warning = journal_filesystem_warning(config->journal.directory, journal_name(name, config->grid, process_number(options)));
+    if (self->warning && (config->copies == 1 || self->replay))
         log_line(LOG_WARN, "journal", "open", "", "%s", self->warning);
     return MCOMP_OK;
 }
 
-static enum mcomp_status add_remedy(enum mcomp_status code, struct err *err)
+static enum mcomp_status add_remedy(enum mcomp_status code, const struct segment_options *options, struct err *err)
 {
     if (code == MCOMP_DATA_LOSS)
         err_append(err, ". The file is unchanged. Run 'mcompd --salvage-journal' to continue with what is usable");
+    if (code != MCOMP_OK && options->second && strstr(err->text, "'mcompd "))
+        err_append(err, ". For this process, add --second");
     return code;
+}
+
+/** Inspects the segment, and removes it if its replay was interrupted. */
+static enum mcomp_status find_segment(const struct segment_options *options, struct segment_found *found, struct err *err)
+{
+    enum mcomp_status code = segment_find(options->grid, process_number(options), found, err);
+    if (code != MCOMP_OK || !found->exists || !found->replaying)
+        return code;
+    *found = (struct segment_found){0};
+    return segment_remove(options->grid, process_number(options), err);
 }
 
 enum mcomp_status node_journal_prepare(struct node_journal *self, const struct config *config, const struct segment_options *options,
                                        struct persistent_state *state, struct journal_recovery *recovery, struct err *err)
 {
     struct segment_found found;
-    enum mcomp_status code = segment_find(options->grid, options->node, &found, err);
-    if (code == MCOMP_OK && found.exists && found.replaying) { /* an interrupted replay */
-        code = segment_remove(options->grid, options->node, err);
-        found = (struct segment_found){0};
-    }
+    enum mcomp_status code = find_segment(options, &found, err);
     if (code != MCOMP_OK)
         return code;
     if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return add_remedy(disable_journal(self, config, options->node, &found, state, err), err);
+        return add_remedy(disable_journal(self, config, options, &found, state, err), options, err);
     code = open_enabled_journal(self, config, options, &found, state, recovery, err);
     if (code != MCOMP_OK)
         node_journal_close(self);
-    return add_remedy(code, err);
+    return add_remedy(code, options, err);
 }
 
-enum mcomp_status node_journal_mark_outdated(const struct config *config, uint32_t node, struct persistent_state *state, struct err *err)
+/* ---- starting with two copies ---- */
+
+enum mcomp_status node_journal_check(const struct config *config, const struct segment_options *options, struct persistent_state *state, bool *must_load,
+                                     struct err *err)
 {
     struct node_journal none = {0};
     struct segment_found found;
-    enum mcomp_status code = segment_find(config->grid, node, &found, err);
-    if (code != MCOMP_OK || found.journal) /* segment_open() refuses a journaled segment here, so its journal stays valid */
-        return code;
-    return add_remedy(disable_journal(&none, config, node, &found, state, err), err);
+    struct journal *file = NULL;
+    struct err ignored; /* node_journal_prepare() reports the same error */
+    *must_load = config->journal.mode != CONFIG_JOURNAL_OFF;
+    if (*must_load)
+        return check_directory(config, err);
+    /* A machine that is rebooted to switch the journal off may hold the node's only current data, so that journal is replayed one last time. */
+    bool lacks_memory = find_segment(options, &found, &ignored) == MCOMP_OK && !found.exists;
+    if (lacks_memory && state->contents.journal && open_file(&file, config, options, &ignored) == MCOMP_OK)
+        *must_load = is_complete(file) && journal_get_info(file)->replicated;
+    journal_close(file);
+    return *must_load ? MCOMP_OK : node_journal_prepare(&none, config, options, state, NULL, err);
+}
+
+enum mcomp_status node_journal_load(struct node_journal *self, const struct config *config, const struct segment_options *options,
+                                    struct persistent_state *state, struct err *err)
+{
+    struct segment_found found;
+    self->follows = true; /* the role is not known yet, and only a primary may empty a journal for lack of space */
+    enum mcomp_status code = find_segment(options, &found, err);
+    if (code == MCOMP_OK)
+        code = open_enabled_journal(self, config, options, &found, state, NULL, err);
+    if (code == MCOMP_OK) {
+        struct journal_info info = *journal_get_info(self->file);
+        info.replicated = true;
+        code = journal_write_info(self->file, &info, err);
+    }
+    node_journal_close(self);
+    if (code == MCOMP_OK && config->journal.mode == CONFIG_JOURNAL_OFF)
+        return node_journal_prepare(self, config, options, state, NULL, err);
+    return add_remedy(code, options, err);
 }
 
 /* ---- opening and closing ---- */
@@ -368,9 +457,21 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
                                              .feed = feed,
                                              .journal = self->file,
                                              .is_new = self->is_new,
-                                             .feed_capacity = feed_capacity(config)};
-    if (self->is_new)
+                                             .feed_capacity = feed_capacity(config),
+                                             .awaits_first_base = self->is_urgent && config->copies > 1,
+                                             .follows = self->follows,
+                                             .state = state};
+    bool is_primary = config->copies > 1 && !self->follows;
+    if (is_primary && !self->stamp.history && journal_generate_id(&self->stamp.history, err) != MCOMP_OK)
+        return err->code;
+    if (is_primary)
+        options.start = self->stamp;
+    if (self->is_new) {
         segment_get_shape(segment, info.segment);
+        info.redo_bytes = config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size;
+    }
+    info.replicated = config->copies > 1 && !self->is_only_copy;
+    info.generation = self->follows ? 0 : segment_generation(segment);
     info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
     bool knows_start = info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */
@@ -383,6 +484,9 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     } else {
         (void)segment_journal_resume(segment, journal_next_location(self->file)->position);
     }
+    if (is_primary)
+        segment_notes_enable(segment);
+    segment_relay_enable(segment, self->follows);
     self->file = NULL;
     code = journal_writer_open(&self->writer, &options, err);
     return code == MCOMP_OK ? journal_progress_start(&self->progress, self->writer, config, state->node, state, err) : code;
@@ -392,6 +496,8 @@ void node_journal_close(struct node_journal *self)
 {
     journal_progress_stop(self->progress);
     self->progress = NULL;
+    if (self->writer)
+        self->stamp = journal_writer_get_stamp(self->writer);
     journal_writer_free(self->writer);
     self->writer = NULL;
     journal_close(self->file);

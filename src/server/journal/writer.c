@@ -6,7 +6,6 @@
 #include <sched.h>
 #include <stdatomic.h>
 #include <stddef.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,76 +13,23 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/priority.h"
-#include "server/journal/base.h"
-#include "server/request/feed.h"
+#include "server/journal/writer_internal.h"
 #include "storage/journal/checkpoint.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
-#include "storage/segment/layout.h"
 #include "storage/segment/segment.h"
 
 #define IDLE_NS UINT64_C(1000000000)   /* longest sleep while idle */
 #define PARTIAL_NS UINT64_C(1000000)      /* sleep while a record is still being written */
 #define YIELDS 100u                     /* sched_yield() calls before the thread sleeps for PARTIAL_NS */
-#define HANG_NS UINT64_C(10000000000) /* a sync that takes this long counts as failed */
-#define HANG_STOP_NS UINT64_C(3000000000) /* replaces HANG_NS during shutdown */
 #define ASYNC_LEAD_NS UINT64_C(900000000)     /* async mode: how far replies may run ahead of the disk; below 1 s because they read a coarse clock */
 #define GATHER_NS UINT64_C(250000000)  /* async mode: interval between syncs */
 #define GATHER_BYTES (UINT64_C(8) << 20) /* async mode: pending bytes that trigger an early sync */
 #define POLL_NS UINT64_C(50000000)   /* async mode: interval for checking the pending bytes */
 #define UPKEEP_NS UINT64_C(1000000000) /* interval for checking the file, and for updating the durable position in its header */
-#define QUEUED_MARKS 8u /* capacity of the queue of unwritten marks */
-#define BASES_PER_RING 8u  /* a large journal gets about this many bases (checkpoints) per pass through the file */
-#define BASE_DISTANCE 4u /* minimum distance between those bases, as a multiple of the segment size */
-#define RESERVED_BASES 3u /* free space needed to start a base, in base sizes: one for it, one for concurrent writes, one for an interrupted base */
-
-struct journal_writer {
-    _Atomic bool refuses_changes;     /* must be first, for journal_writer_refuses_changes() */
-    struct receiver receiver;
-    struct journal_writer_options options;
-    struct journal_base *base; /* owned */
-    pthread_t thread;
-    bool started;
-    /* Used only by the writer thread. */
-    enum journal_job job;      /* current job of the base thread */
-    struct journal_location begin; /* where the base in progress starts */
-    bool paused;               /* the node is not serving clients, as during a restore */
-    uint64_t awaited;          /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
-    uint64_t verified_ns, header_updated_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
-    /* Shared between threads. */
-    _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
-    _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
-    _Atomic bool damaged;      /* a replay from the newest base would fail */
-    _Atomic bool sleeping, job_done, is_complete;
-    _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
-    _Atomic bool stopping;          /* the server is shutting down */
-    _Atomic bool must_exit;         /* no thread changes the segment any more */
-    _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
-    _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
-    _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
-    pthread_mutex_t lock;           /* guards the fields below */
-    pthread_cond_t work;            /* signalled when there are records to write */
-    pthread_cond_t changed;         /* signalled when the journal becomes complete or fails, or the thread exits */
-    struct err problem;             /* the current failure, or MCOMP_OK */
-    bool exited;
-    struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
-    struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
-    uint32_t mark_count;
-    uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
-    struct timeline mark_timeline;
-    uint64_t marked_ns;        /* when a mark was last written, monotonic */
-    uint64_t marks_from;       /* marks before this position are invalid, because the journal lacks changes from that period */
-};
 
 /* ---- sleeping ---- */
-
-static void wake_thread(struct journal_writer *writer)
-{
-    pthread_mutex_lock(&writer->lock);
-    pthread_cond_signal(&writer->work);
-    pthread_mutex_unlock(&writer->lock);
-}
 
 /** Wakes the thread for a waiting reply. No wakeup is lost: the thread sets `sleeping` before it checks for records, and callers do the reverse. */
 static void expedite_cb(struct receiver *receiver, bool spins)
@@ -93,21 +39,19 @@ static void expedite_cb(struct receiver *receiver, bool spins)
     if (writer->options.async)
         atomic_store(&writer->expedited, true);
     if (atomic_load(&writer->sleeping) && segment_changes_end(writer->options.segment) != atomic_load(&receiver->consumed))
-        wake_thread(writer);
+        writer_wake(writer);
 }
 
 static void recorded_cb(void *arg)
 {
-    struct journal_writer *writer = arg;
-    atomic_store(&writer->job_done, true);
-    wake_thread(writer);
+    writer_request_work(arg);
 }
 
 static bool has_work(struct journal_writer *writer)
 {
     uint64_t bytes = segment_changes_end(writer->options.segment) - atomic_load(&writer->receiver.consumed);
     bool gathers = writer->options.async && writer->job == JOURNAL_JOB_NONE && !atomic_load(&writer->expedited);
-    return atomic_load(&writer->job_done) || atomic_load(&writer->must_exit) || bytes > (gathers ? GATHER_BYTES : 0);
+    return atomic_load(&writer->has_request) || atomic_load(&writer->must_exit) || bytes > (gathers ? GATHER_BYTES : 0);
 }
 
 /** Sleeps for at most `ns`. If `wakes_for_work` is set, pending or new work ends the sleep. */
@@ -219,38 +163,16 @@ static void set_marks_from(struct journal_writer *writer, uint64_t position)
 
 /* ---- writing ---- */
 
-static void report_failure(struct journal_writer *writer, const struct err *err)
+/** Appends a block that ends at position `end`. */
+static enum mcomp_status append_block(struct journal_writer *writer, uint32_t flags, const uint8_t *records, size_t bytes, uint64_t end, struct err *err)
 {
-    pthread_mutex_lock(&writer->lock);
-    bool is_new = writer->problem.code == MCOMP_OK;
-    writer->problem = *err;
-    atomic_store(&writer->refuses_changes, true);
-    pthread_cond_broadcast(&writer->changed);
-    pthread_mutex_unlock(&writer->lock);
-    if (is_new)
-        log_line(LOG_ERROR, "journal", "write", "", "%s: changes are refused until the disk takes them", err->text);
-}
-
-static void clear_failure(struct journal_writer *writer)
-{
-    if (!atomic_load_explicit(&writer->refuses_changes, memory_order_relaxed))
-        return;
-    pthread_mutex_lock(&writer->lock);
-    writer->problem = (struct err){.code = MCOMP_OK};
-    atomic_store(&writer->refuses_changes, false);
-    pthread_mutex_unlock(&writer->lock);
-    log_line(LOG_INFO, "journal", "write", "", "the disk takes changes again");
-}
-
-static enum mcomp_status sync_file(struct journal_writer *writer, struct err *err)
-{
-    uint64_t begin_ns = atomic_load_explicit(&writer->io_started_ns, memory_order_relaxed);
-    enum mcomp_status code = journal_sync(writer->options.journal, err);
-    uint64_t took_ns = clock_mono_ns() - begin_ns;
-    atomic_fetch_add_explicit(&writer->syncs, 1, memory_order_relaxed);
-    atomic_fetch_add_explicit(&writer->sync_ns, took_ns, memory_order_relaxed);
-    atomic_fetch_add_explicit(&writer->slow_syncs, took_ns > JOURNAL_SLOW_NS, memory_order_relaxed);
-    return code;
+    struct journal_stamp stamp = writer->options.start;
+    if (stamp.history) {
+        stamp.lsn = journal_writer_lsn_at(writer, end);
+        stamp.committed = journal_writer_committed(writer);
+        journal_set_stamp(writer->options.journal, &stamp);
+    }
+    return journal_append(writer->options.journal, flags, records, bytes, err);
 }
 
 /** Appends all pending records, and sets *end to the position after the last one. */
@@ -261,19 +183,21 @@ static enum mcomp_status append_records(struct journal_writer *writer, uint64_t 
     uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_GAP_BEGIN : 0;
     enum mcomp_status code = MCOMP_OK;
     *end = atomic_load(&writer->receiver.consumed);
-    while (code == MCOMP_OK && *end < until) {
+    while (code == MCOMP_OK && *end < until && !atomic_load(&writer->given_up)) {
         const uint8_t *records;
         size_t bytes = segment_changes_get(segment, *end, JOURNAL_BLOCK_BYTES, &records);
         if (bytes == 0)
             break;
         (void)attach_marks(writer, *end + bytes);
-        code = journal_append(writer->options.journal, flags, records, bytes, err);
+        code = append_block(writer, flags, records, bytes, *end + bytes, err);
+        if (writer_is_out_of_space(code, err) && *end != atomic_load(&writer->receiver.consumed))
+            return MCOMP_OK; /* sync the blocks that fitted, or the next round would append them again */
         *end += bytes;
         if (code == MCOMP_OK && writer->job == JOURNAL_JOB_BASE)
             journal_checkpoint_advance(writer->options.journal, journal_base_progress(writer->base, *end));
     }
     if (code == MCOMP_OK && flags && journal_base_is_recorded(writer->base, &gap_end) && *end >= gap_end) {
-        code = journal_append(writer->options.journal, flags | JOURNAL_GAP_END, NULL, 0, err);
+        code = append_block(writer, flags | JOURNAL_GAP_END, NULL, 0, *end, err);
         writer->job = code == MCOMP_OK ? JOURNAL_JOB_NONE : writer->job;
         set_marks_from(writer, *end);
     }
@@ -287,25 +211,13 @@ static void extend_async_lead(struct journal_writer *writer, uint64_t time_ns)
         atomic_store(&writer->receiver.async_until_ns, time_ns + ASYNC_LEAD_NS);
 }
 
-/** Records in the header that no acknowledged change is missing. If this write fails, a later replay only assigns a new segment id unnecessarily. */
-static void clear_lag_flag(struct journal_writer *writer)
-{
-    struct journal_info info = *journal_get_info(writer->options.journal);
-    struct err err;
-    if (!info.may_lag)
-        return;
-    info.may_lag = false;
-    if (journal_write_info(writer->options.journal, &info, &err) != MCOMP_OK)
-        log_err(LOG_WARN, "journal", "write", "", &err);
-}
-
 /** Appends, syncs and confirms the pending records. Returns true if anything became durable. */
 static bool write_pending(struct journal_writer *writer)
 {
     struct err err;
     enum journal_job job = writer->job;
     uint64_t end, taken = atomic_load(&writer->receiver.consumed), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
-    atomic_store(&writer->job_done, false);
+    atomic_store(&writer->has_request, false);
     bool marks = all == taken && marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
         extend_async_lead(writer, now_ns);
@@ -314,28 +226,29 @@ static bool write_pending(struct journal_writer *writer)
     atomic_store(&writer->io_started_ns, now_ns);
     enum mcomp_status code = append_records(writer, &end, &err);
     if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
-        code = journal_append(writer->options.journal, 0, NULL, 0, &err);
+        code = append_block(writer, 0, NULL, 0, end, &err);
     bool any = end != taken || writer->job != job || marks;
     if (code == MCOMP_OK && any)
-        code = sync_file(writer, &err);
+        code = writer_sync(writer, &err);
     atomic_store(&writer->io_started_ns, 0);
     if (code != MCOMP_OK) {
         writer->job = job;
-        report_failure(writer, &err);
+        writer_report_failure(writer, &err);
         return false;
     }
     if (!any)
         return false;
-    segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));
+    if (job != JOURNAL_JOB_NONE) /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
+        feed_wake_others(writer->options.feed, &writer->receiver);
     atomic_store(&writer->receiver.consumed, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
-        clear_lag_flag(writer);
+        writer_clear_lag_flag(writer);
     if (writer->job != JOURNAL_JOB_GAP) { /* a replay must not stop before the missing changes are all recorded */
         atomic_store(&writer->receiver.stored, end);
         if (end >= all)
             extend_async_lead(writer, now_ns);
     }
-    clear_failure(writer);
+    writer_clear_failure(writer);
     feed_advance(writer->options.feed, &writer->receiver);
     return true;
 }
@@ -355,7 +268,7 @@ static bool verify_file(struct journal_writer *writer)
         return true;
     if (code == MCOMP_DATA_LOSS)
         err_append(&err, ", so only the memory has the data. Stop the server, run 'mcompd --salvage-journal', and start it again");
-    report_failure(writer, &err);
+    writer_report_failure(writer, &err);
     return false;
 }
 
@@ -366,16 +279,16 @@ static void record_position(struct journal_writer *writer, bool at_once)
     struct journal *journal = writer->options.journal;
     struct err err;
     uint64_t now_ns = clock_mono_ns();
-    bool is_idle = writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed);
+    bool is_idle = writer->job != JOURNAL_JOB_GAP && !writer_has_records(writer);
     bool is_due = journal_durable_position(journal) > journal_recorded_position(journal) && (at_once || now_ns >= writer->header_updated_ns + UPKEEP_NS);
-    if (atomic_load(&writer->refuses_changes) ? is_idle : is_due) {
+    if (atomic_load(&writer->refuses_changes) ? is_idle && !journal_follower_is_attaching(writer) : is_due) {
         writer->header_updated_ns = now_ns;
         atomic_store(&writer->io_started_ns, now_ns);
         enum mcomp_status code = journal_write_info(journal, journal_get_info(journal), &err);
         atomic_store(&writer->io_started_ns, 0);
         if (code != MCOMP_OK)
             return;
-        clear_failure(writer);
+        writer_clear_failure(writer);
     }
     atomic_store(&writer->header_position, journal_recorded_position(journal));
 }
@@ -391,125 +304,12 @@ void journal_writer_report_damage(struct journal_writer *writer, uint64_t base_p
     atomic_store(&writer->bad_offset, offset);
 }
 
-/** Accepts a pending report of damage, unless a newer base has made the block unnecessary. */
-static void check_damage(struct journal_writer *writer)
-{
-    uint64_t offset = atomic_load(&writer->bad_offset) ? atomic_exchange(&writer->bad_offset, 0) : 0;
-    if (!offset || atomic_load(&writer->bad_base_position) != journal_get_info(writer->options.journal)->base.position ||
-        atomic_exchange(&writer->damaged, true))
-        return;
-    log_line(LOG_ERROR, "journal", "scrub", "", "the journal is damaged at offset %" PRIu64 ": check its disk. The memory has all data, and is now written "
-             "to the journal again. Do not reboot before that is complete", offset);
-}
-
-/* ---- bases ---- */
-
-static uint64_t used_bytes(const struct journal *journal)
-{
-    return journal_bytes(journal) - journal_free_bytes(journal);
-}
-
-static bool has_usable_base(const struct journal_writer *writer)
-{
-    return atomic_load(&writer->is_complete) && !atomic_load(&writer->damaged);
-}
-
-static void set_complete(struct journal_writer *writer)
-{
-    char keys[64];
-    snprintf(keys, sizeof keys, "bytes=%" PRIu64, used_bytes(writer->options.journal));
-    log_line(LOG_INFO, "journal", "base", keys, "the journal has all data of the node: a power cut costs nothing from now on");
-    pthread_mutex_lock(&writer->lock);
-    atomic_store(&writer->is_complete, true);
-    pthread_cond_broadcast(&writer->changed);
-    pthread_mutex_unlock(&writer->lock);
-}
-
-/** Completes the base (checkpoint) in progress once all of it is durable, so that replays start from it. */
-static void finish_base(struct journal_writer *writer)
-{
-    struct journal *journal = writer->options.journal;
-    struct journal_info info = *journal_get_info(journal);
-    struct err err;
-    uint64_t end, taken = atomic_load(&writer->receiver.consumed);
-    if (!journal_base_is_recorded(writer->base, &end) || taken < end)
-        return;
-    if (!atomic_load(&writer->is_complete)) { /* a first base must also cover the changes that were acknowledged without waiting */
-        if (writer->awaited == 0)
-            writer->awaited = feed_start_awaiting(writer->options.feed, &writer->receiver);
-        end = writer->awaited > end ? writer->awaited : end;
-    }
-    if (taken < end)
-        return;
-    info.base = writer->begin;
-    info.base_end = end;
-    uint64_t now_ns = journal_now(journal);
-    journal_info_add_base(&info, &(struct journal_checkpoint){.base = info.base, .end = end, .since_ns = now_ns, .served_ns = writer->paused ? 0 : now_ns,
-                                                        .follows_damage = atomic_load(&writer->damaged)});
-    if (journal_write_info(journal, &info, &err) != MCOMP_OK) {
-        report_failure(writer, &err);
-        return;
-    }
-    clear_failure(writer);
-    writer->job = JOURNAL_JOB_NONE;
-    if (atomic_exchange(&writer->damaged, false) || !atomic_load(&writer->is_complete))
-        set_complete(writer);
-}
-
-/** Returns the journal space needed for this many bases (checkpoints), plus concurrent client writes and the records pending in the feed. */
-static uint64_t space_for_bases(uint32_t bases, uint64_t segment_size, uint64_t feed_bytes)
-{
-    return bases * (segment_size + segment_size / 64) + 2 * feed_bytes;
-}
-
-bool journal_writer_has_space(const struct journal *journal, uint64_t segment_size, uint64_t feed_bytes)
-{
-    struct journal_location begin;
-    uint32_t next_stripe;
-    (void)journal_checkpoint_get(journal, &begin, &next_stripe);
-    return journal_free_bytes(journal) + (uint64_t)next_stripe * STRIPE_BYTES >= space_for_bases(RESERVED_BASES - 1, segment_size, feed_bytes);
-}
-
-/** Returns the distance between bases (checkpoints). A past state can be rebuilt only from a base that is still in the file, so a large journal needs
- *  several. */
-static uint64_t bytes_between_bases(const struct journal *journal, uint64_t segment_size)
-{
-    uint64_t part = journal_bytes(journal) / BASES_PER_RING, least = BASE_DISTANCE * segment_size;
-    return part > least ? part : least;
-}
-
-/** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out. Older blocks are freed only
- *  when a base is complete. */
-static void manage_bases(struct journal_writer *writer)
-{
-    struct journal *journal = writer->options.journal;
-    uint64_t size = segment_size(writer->options.segment), needed = space_for_bases(RESERVED_BASES, size, writer->options.feed_capacity);
-    bool has_room = journal_free_bytes(journal) >= needed && used_bytes(journal) < bytes_between_bases(journal, size);
-    atomic_store_explicit(&writer->used, used_bytes(journal), memory_order_relaxed);
-    if (writer->job == JOURNAL_JOB_BASE)
-        finish_base(writer);
-    check_damage(writer);
-    if (writer->job != JOURNAL_JOB_NONE || atomic_load(&writer->stopping))
-        return;
-    uint32_t first_stripe;
-    if (!journal_checkpoint_get(journal, &writer->begin, &first_stripe)) {
-        if (has_usable_base(writer) && has_room)
-            return;
-        writer->begin = *journal_next_location(journal);
-        journal_checkpoint_begin(journal);
-    } else {
-        log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32, first_stripe);
-    }
-    writer->job = JOURNAL_JOB_BASE;
-    journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe);
-}
-
 /* ---- the thread ---- */
 
 static void check_paused(struct journal_writer *writer)
 {
     struct segment_restore ignored;
-    writer->paused = segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
+    writer->paused = writer->options.follows || segment_restore_get(writer->options.segment, &ignored) != SEGMENT_RESTORE_NONE;
     journal_set_paused(writer->options.journal, writer->paused);
 }
 
@@ -527,7 +327,7 @@ static bool should_exit(struct journal_writer *writer)
     if (!atomic_load(&writer->must_exit))
         return false;
     return atomic_load(&writer->given_up) || atomic_load(&writer->refuses_changes) ||
-           (writer->job != JOURNAL_JOB_GAP && segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed));
+           (writer->job != JOURNAL_JOB_GAP && !writer_has_records(writer));
 }
 
 static void *writer_main(void *arg)
@@ -539,18 +339,19 @@ static void *writer_main(void *arg)
         if (writer->options.async)
             gather_records(writer);
         check_paused(writer);
-        bool has_file = verify_file(writer), wrote = has_file && write_pending(writer);
+        bool has_file = verify_file(writer), wrote = has_file && (writer->options.follows ? follower_write_pending(writer) : write_pending(writer));
         if (has_file) {
+            writer_store_flags(writer);
             record_position(writer, false);
             record_times(writer);
         }
         if (!atomic_load(&writer->refuses_changes))
-            manage_bases(writer);
+            writer_manage_bases(writer);
         if (atomic_load(&writer->refuses_changes))
             sleep_for(writer, IDLE_NS, false);
         else if (wrote)
             yields = 0;
-        else if (segment_changes_end(writer->options.segment) == atomic_load(&writer->receiver.consumed))
+        else if (!writer_has_records(writer))
             sleep_for(writer, writer->options.async || writer->job != JOURNAL_JOB_NONE ? PARTIAL_NS : IDLE_NS, true);
         else if (++yields < YIELDS) /* another thread is still writing a record */
             sched_yield();
@@ -558,7 +359,8 @@ static void *writer_main(void *arg)
             sleep_for(writer, PARTIAL_NS, false);
     }
     if (!atomic_load(&writer->given_up) && !atomic_load(&writer->refuses_changes)) {
-        clear_lag_flag(writer);
+        if (!writer->options.follows)
+            writer_clear_lag_flag(writer);
         record_position(writer, true);
     }
     pthread_mutex_lock(&writer->lock);
@@ -568,32 +370,7 @@ static void *writer_main(void *arg)
     return NULL;
 }
 
-/* ---- failure detection and status ---- */
-
-static void drop_waiting_replies(struct journal_writer *writer)
-{
-    if (atomic_exchange(&writer->given_up, true))
-        return;
-    log_line(LOG_ERROR, "journal", "stop", "", "cannot write the last changes to disk: clients get no response for them. They are in memory, "
-             "and the next server adds them to the journal");
-    feed_set_deposed(writer->options.feed);
-    feed_abandon(writer->options.feed, &writer->receiver);
-    feed_notify(writer->options.feed);
-}
-
-void journal_writer_check_disk(struct journal_writer *writer)
-{
-    uint64_t began_ns = atomic_load(&writer->io_started_ns), now_ns = clock_mono_ns();
-    bool stopping = atomic_load(&writer->stopping);
-    uint64_t elapsed_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
-    if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses_changes)) {
-        struct err err;
-        err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", elapsed_ns / 1000000000u);
-        report_failure(writer, &err);
-    }
-    if (stopping && atomic_load(&writer->refuses_changes))
-        drop_waiting_replies(writer);
-}
+/* ---- status ---- */
 
 void journal_writer_get_status(struct journal_writer *writer, struct journal_writer_status *status)
 {
@@ -602,11 +379,11 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     memcpy(status->problem, writer->problem.text, sizeof status->problem);
     status->unmarked_ns = clock_mono_ns() - writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
-    status->state = fails ? JOURNAL_STATE_FAILS : has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
+    status->state = fails ? JOURNAL_STATE_FAILS : writer_has_usable_base(writer) ? JOURNAL_STATE_WHOLE : JOURNAL_STATE_FIRST;
     uint64_t async_until_ns = atomic_load(&writer->receiver.async_until_ns);
     /* use the same coarse clock as the replies */
     status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
-    status->percent = journal_base_percent(writer->base);
+    status->percent = writer->options.follows ? atomic_load(&writer->follower.percent) : journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
     status->used = atomic_load(&writer->used);
     status->syncs = atomic_load(&writer->syncs);
@@ -626,21 +403,26 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     writer->options = *options;
     writer->receiver.wake = expedite_cb;
     writer->receiver.needs_all = true;
-    atomic_store(&writer->receiver.answered, UINT64_MAX);
+    atomic_store(&writer->receiver.answered, options->awaits_first_base ? 0 : UINT64_MAX);
     /* start with an expired deadline, since the previous server's last changes are not durable yet */
     atomic_store(&writer->receiver.async_until_ns, options->async);
     atomic_store(&writer->is_complete, !options->is_new);
-    writer->job = options->is_new ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
+    atomic_store(&writer->checkpoint_from, options->is_new ? 0 : UINT64_MAX);
+    writer->job = options->is_new || options->follows ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
+    writer->follower.state.in_gap = !options->is_new;
+    writer->lsn_offset = options->start.lsn - journal_next_location(options->journal)->position;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();
     writer->newest_mark_ns = journal_get_mark_timeline(options->journal, &writer->mark_timeline);
     pthread_mutex_init(&writer->lock, NULL);
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);
+    writer_init_flags(writer);
+    writer_publish_stamp(writer);
     feed_add_receiver(options->feed, &writer->receiver);
     uint64_t first = feed_subscribe(options->feed, &writer->receiver, true);
     MC_ASSERT(first == journal_next_location(options->journal)->position);
-    if (!options->is_new)
+    if (!options->is_new || options->awaits_first_base || options->follows)
         (void)feed_start_awaiting(options->feed, &writer->receiver);
     *out = writer;
     return MCOMP_OK;
@@ -648,7 +430,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
 
 enum mcomp_status journal_writer_start(struct journal_writer *writer, bool wait, struct err *err)
 {
-    enum mcomp_status code = journal_base_start(&writer->base, writer->options.segment, recorded_cb, writer, err);
+    enum mcomp_status code = writer->options.follows ? MCOMP_OK : journal_base_start(&writer->base, writer->options.segment, recorded_cb, writer, err);
     if (code != MCOMP_OK)
         return code;
     if (writer->job != JOURNAL_JOB_NONE)
@@ -698,7 +480,7 @@ bool journal_writer_stop(struct journal_writer *writer)
         return true;
     atomic_store(&writer->stopping, true);
     atomic_store(&writer->must_exit, true);
-    wake_thread(writer);
+    writer_wake(writer);
     if (writer->started && !wait_for_exit(writer))
         return false;
     if (writer->started)

@@ -15,10 +15,11 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "storage/journal/journal.h"
 
 struct feed;
-struct journal;
 struct journal_writer;
+struct persistent_state;
 struct segment;
 
 struct journal_writer_options {
@@ -28,6 +29,10 @@ struct journal_writer_options {
     struct journal *journal; /* ownership passes to the writer, even on failure */
     bool is_new;             /* the journal is empty */
     uint64_t feed_capacity;  /* capacity of the feed, from feed_capacity() */
+    bool awaits_first_base;  /* replies wait until a new journal has its first base */
+    bool follows;            /* the records come from the node's primary (follower.h) */
+    struct journal_stamp start;     /* for a primary with two copies: the history and the LSN of the next record; otherwise zero */
+    struct persistent_state *state; /* borrowed */
 };
 
 /** Returns true if the journal has space for a new base, or the rest of an interrupted one, and for concurrent client writes. It may not if servers were

@@ -14,6 +14,7 @@
 #include "mcomp.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/member.h"
+#include "server/journal/follower.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/reply.h"
 #include "server/server.h"
@@ -102,6 +103,8 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         clear_partner(conn);
         code = check_sender(conn, records, err);
         if (code == MCOMP_OK)
+            code = backup_journal_connect(&backup->journal, records, err);
+        if (code == MCOMP_OK)
             set_partner(conn);
     } else if (backup->partner != conn) {
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the source of the records");
@@ -110,31 +113,86 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "the records are not from the primary's epoch");
     if (code == MCOMP_OK && records->anew)
         segment_follow(backup->segment, records->reign, records->first);
+    if (code == MCOMP_OK && !records->sender)
+        code = backup_journal_receive(&backup->journal, records, err);
     if (code == MCOMP_OK && records->records.len > 0)
         code = segment_apply(backup->segment, records->reign, records->first, records->records.data, records->records.len, err);
     return code;
 }
 
-static struct outgoing *handle_records(struct backup_conn *conn, const Request *request)
+/** Builds the response to a Records request, or with an `id` of 0 a report of a sync. */
+static struct outgoing *build_result(struct backup *backup, uint64_t id, bool for_handshake)
 {
     Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
     Mcomp__Copies__V1__RecordsResult result = MCOMP__COPIES__V1__RECORDS_RESULT__INIT;
-    struct backup *backup = conn->backup;
+    Mcomp__Copies__V1__JournalReport report;
     uint32_t differ[DIFFER_MAX];
     uint64_t reign;
-    struct err err;
-    if (apply_records(conn, request->records, &err) != MCOMP_OK) /* the primary logs the error */
-        return build_error(request->id, err.code, err.text);
     result.applied = segment_applied_position(backup->segment, &reign);
-    result.follows = reign == request->records->reign;
+    result.follows = reign == backup->row.primary_epoch;
     result.applied = result.follows ? result.applied : 0;
     result.differ = differ;
     result.n_differ = segment_pop_mismatches(backup->segment, differ, DIFFER_MAX);
-    response.id = request->id;
+    if (backup->journal.node.writer)
+        result.journal = backup_journal_report(&backup->journal, result.applied, for_handshake, &report);
+    response.id = id;
     response.status = wire_status_put(MCOMP_OK);
     response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS;
     response.records = &result;
     return outgoing_message(&response.base);
+}
+
+/** Stops reading from the primary while the journal cannot take another message, and resumes afterwards. */
+static void throttle_partner(struct backup *backup)
+{
+    struct stream *stream = &backup->partner->stream;
+    bool is_busy = backup_journal_is_busy(&backup->journal, stream->frame_limit);
+    if (is_busy != stream->paused)
+        stream_pause(stream, is_busy);
+}
+
+static struct outgoing *handle_records(struct backup_conn *conn, const Request *request)
+{
+    struct backup *backup = conn->backup;
+    struct err err;
+    if (apply_records(conn, request->records, &err) != MCOMP_OK) /* the primary logs the error */
+        return build_error(request->id, err.code, err.text);
+    if (backup->journal.node.writer) {
+        journal_follower_wake(backup->journal.node.writer);
+        throttle_partner(backup);
+    }
+    return build_result(backup, request->id, request->records->sender != NULL);
+}
+
+/** Tells the primary that the journal has synced, or disconnects it if the disk fails. */
+static void journal_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct backup *backup = watcher->data;
+    struct backup_conn *conn = backup->partner;
+    struct err err;
+    if (!conn || !stream_is_open(&conn->stream))
+        return;
+    bool fails = backup_journal_check(&backup->journal, &err) != MCOMP_OK;
+    if (fails || backup->journal.start.history) {
+        struct outgoing *out = fails ? build_error(0, err.code, err.text) : build_result(backup, 0, false);
+        if (out)
+            stream_send(&conn->stream, out);
+        fails |= !out;
+    }
+    if (fails) {
+        clear_partner(conn);
+        stream_pause(&conn->stream, false);
+        stream_finish(&conn->stream);
+    } else {
+        throttle_partner(backup);
+    }
+}
+
+/** Called on the journal's thread. */
+static void wake_for_journal_cb(void *arg)
+{
+    struct backup *backup = arg;
+    ev_async_send(backup->loop, &backup->journal_changed);
 }
 
 /** Keeps the loop busy-polling while another message is likely to arrive soon. */
@@ -214,6 +272,7 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.connections_accepted = backup->accepted;
     status.secure = tls_context_get_default() != NULL;
     fill_copies(backup, &status, text);
+    server_fill_journal(backup->config, &backup->journal.node, &status);
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
@@ -379,6 +438,8 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
 {
     struct backup *backup = watcher->data;
     uint64_t now_ns = clock_mono_ns();
+    if (backup->journal.node.writer)
+        journal_writer_check_disk(backup->journal.node.writer);
     backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
         next = LIST_NEXT(conn, link);
@@ -410,16 +471,28 @@ const struct listener_refusal *backup_serve(struct backup *backup, struct channe
 
 /* ---- startup and shutdown ---- */
 
-static enum mcomp_status open_memory(struct backup *backup, struct err *err)
+static void close_memory(struct backup *backup)
+{
+    backup_journal_close(&backup->journal);
+    segment_close(backup->segment);
+    backup->segment = NULL;
+}
+
+static enum mcomp_status open_memory(struct backup *backup, bool is_equal, struct err *err)
 {
     const struct config *config = backup->config;
     char keys[128];
     struct segment_options options = server_segment_options(config, backup->node, backup->side);
     options.follow = true;
-    options.redo_bytes = options.record_bytes;
-    enum mcomp_status code = segment_open(&backup->segment, &options, err);
-    if (code != MCOMP_OK)
+    enum mcomp_status code = backup_journal_prepare(&backup->journal, &options, err);
+    if (code == MCOMP_OK)
+        code = segment_open(&backup->segment, &options, err);
+    if (code == MCOMP_OK)
+        code = backup_journal_start(&backup->journal, backup->segment, is_equal, err);
+    if (code != MCOMP_OK) {
+        close_memory(backup);
         return code;
+    }
     const struct segment_info info = segment_info(backup->segment);
     snprintf(keys, sizeof keys, "id=%016" PRIx64 " bytes=%" PRIu64 " attach_count=%" PRIu64, info.id, config->segment_size, info.attach_count);
     log_line(LOG_INFO, "segment", info.created ? "create" : "attach", keys, "memory for the node's other copy");
@@ -429,7 +502,7 @@ static enum mcomp_status open_memory(struct backup *backup, struct err *err)
 enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err)
 {
     char text[REPLY_TEXT_BYTES];
-    enum mcomp_status code = backup->segment ? MCOMP_OK : open_memory(backup, err);
+    enum mcomp_status code = backup->segment ? MCOMP_OK : open_memory(backup, is_equal, err);
     if (code != MCOMP_OK)
         return code;
     if (is_equal)
@@ -456,8 +529,7 @@ void backup_stop_following(struct backup *backup)
 {
     while (!LIST_EMPTY(&backup->callers))
         free_conn(LIST_FIRST(&backup->callers));
-    segment_close(backup->segment);
-    backup->segment = NULL;
+    close_memory(backup);
 }
 
 void backup_open(struct backup *backup)
@@ -465,7 +537,11 @@ void backup_open(struct backup *backup)
     ev_timer_init(&backup->sweep, sweep_cb, SWEEP_S, SWEEP_S);
     ev_idle_init(&backup->spin_watcher, spin_cb);
     ev_async_init(&backup->answered, query_done_cb);
-    backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup;
+    ev_async_init(&backup->journal_changed, journal_changed_cb);
+    backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup->journal_changed.data = backup;
+    backup->journal = (struct backup_journal){.config = backup->config, .state = &backup->lost->state, .ring = backup->ring,
+                                              .changed = wake_for_journal_cb, .arg = backup};
+    ev_async_start(backup->loop, &backup->journal_changed);
     ev_timer_start(backup->loop, &backup->sweep);
     ev_async_start(backup->loop, &backup->answered);
 }
@@ -475,6 +551,7 @@ void backup_close(struct backup *backup)
     backup_stop_following(backup);
     collect_queries(backup, true);
     ev_async_stop(backup->loop, &backup->answered);
+    ev_async_stop(backup->loop, &backup->journal_changed);
     ev_idle_stop(backup->loop, &backup->spin_watcher);
     ev_timer_stop(backup->loop, &backup->sweep);
 }

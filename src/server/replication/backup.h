@@ -14,6 +14,7 @@
 #include "mcomp.pb-c.h"
 #include "net/daemon/listener.h"
 #include "net/link/stream.h"
+#include "server/replication/backup_journal.h"
 
 #define BACKUP_QUERIES_MAX 8u
 
@@ -36,6 +37,7 @@ struct backup {
     struct ev_loop *loop;        /* borrowed */
     struct council_member *council;           /* borrowed */
     struct lost_memory *lost;    /* borrowed */
+    struct changes_ring *ring;   /* borrowed; for the journal */
     uint64_t started_ns;         /* Monotonic start time of the process. */
 
     struct segment *segment;          /* owned; NULL while not following a primary */
@@ -51,6 +53,8 @@ struct backup {
     struct spin spin;
     struct backup_query query[BACKUP_QUERIES_MAX];
     ev_async answered;
+    struct backup_journal journal;
+    ev_async journal_changed;
 };
 
 void backup_open(struct backup *backup);
@@ -60,10 +64,11 @@ void backup_close(struct backup *backup);
 void backup_set_reason(struct backup *backup, const char *reason);
 
 /** Starts following the row's primary. Set `is_equal` if our memory matches the primary's at the start of its epoch. Errors: those of
- *  segment_open(). */
+ *  segment_open() and of the journal. */
 MUST_CHECK enum mcomp_status backup_follow(struct backup *backup, const struct council_row *row, bool is_equal, struct err *err);
 
-/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. */
+/** Stops following, before the process serves or exits. Closes all connections and the segment, so that nothing more is confirmed. Blocks
+ *  until the journal has all records. */
 void backup_stop_following(struct backup *backup);
 
 /** Returns true if the copy is complete, and not in the middle of a resync. */

@@ -13,6 +13,8 @@
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/council/member.h"
+#include "server/journal/loader.h"
+#include "server/journal/replicated.h"
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 #include "server/replication/backup.h"
@@ -40,7 +42,10 @@ struct failover {
     struct backup backup;
     struct lost_memory lost;
     struct server *server;   /* owned; NULL while not serving */
-    struct changes_ring ring; /* owned; reused by each server */
+    struct changes_ring ring; /* owned; reused by each role */
+    struct journal_loader loader; /* While it is started, the process has no role. */
+    ev_async loader_changed;
+    uint64_t lsn;            /* End of the journal when it was last closed. */
     struct council_row row;  /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
     uint64_t served_epoch;   /* Last epoch in which this process was the primary. */
     bool is_equal;           /* Both copies were identical when this process stopped serving. */
@@ -65,6 +70,7 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     failover->exiting = true;
     ev_async_stop(failover->loop, &failover->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
     ev_async_stop(failover->loop, &failover->failback_now);
+    ev_async_stop(failover->loop, &failover->loader_changed);
     ev_timer_stop(failover->loop, &failover->failback_timer);
     ev_timer_stop(failover->loop, &failover->switch_timer);
     ev_timer_stop(failover->loop, &failover->retry);
@@ -124,6 +130,7 @@ static void stop_serving(struct failover *failover)
     server_stop(failover->server);
     failover->is_equal = failover->server->primary_partner_is_identical;
     failover->copies_ended = failover->server->copies_ended;
+    failover->lsn = failover->server->journal.stamp.lsn;
     free(failover->server);
     failover->server = NULL;
     snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
@@ -132,13 +139,22 @@ static void stop_serving(struct failover *failover)
 
 /* ---- the council ---- */
 
+/** Describes this process's data for a START proposal. No server may be running. */
+static struct council_copy describe_copy(struct failover *failover)
+{
+    const struct backup *backup = &failover->backup;
+    if (backup->journal.node.writer)
+        failover->lsn = journal_writer_get_stamp(backup->journal.node.writer).lsn;
+    return (struct council_copy){.exists = !backup->segment || backup_is_complete(backup), .lsn = failover->lsn};
+}
+
 /** Rejoins the council as if after a restart, because its table does not match the state of our memory. */
 static void rejoin_council(struct failover *failover)
 {
-    bool has_copy = failover->backup.segment ? backup_is_complete(&failover->backup) : true;
+    const struct council_copy copy = describe_copy(failover);
     backup_stop_following(&failover->backup);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
-    council_member_restart(failover->council, has_copy);
+    council_member_restart(failover->council, copy);
 }
 
 /** Drops the --restore option. A snapshot must never replace newer data, which this process may take over at any time. */
@@ -184,7 +200,7 @@ static enum mcomp_status apply_row(struct failover *failover, struct err *err)
     return MCOMP_OK;
 }
 
-/** Keeps running after the copy could not be allocated, since this process may be a voter. Retries later. */
+/** Keeps running after the copy could not be allocated or its journal not be opened, since this process may be a voter. Retries later. */
 static void continue_without_copy(struct failover *failover)
 {
     if (!failover->logged_error)
@@ -207,7 +223,8 @@ static void assume_role(struct failover *failover)
     if (code == MCOMP_ABORTED && signals_stop_pending())
         code = MCOMP_OK;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (code == MCOMP_RESOURCE_EXHAUSTED && failover->row.side != failover->options.side)
+    bool can_retry = code == MCOMP_RESOURCE_EXHAUSTED || (code != MCOMP_OK && failover->options.config->journal.mode != CONFIG_JOURNAL_OFF);
+    if (can_retry && failover->row.side != failover->options.side)
         continue_without_copy(failover);
     else if (code != MCOMP_OK)
         exit_loop(failover, code);
@@ -235,7 +252,7 @@ static void start_exit(struct failover *failover)
     bool is_backup = failover->row.has_backup && failover->row.side != failover->options.side;
     failover->switching = true;
     if (is_backup)
-        council_member_restart(failover->council, true);
+        council_member_restart(failover->council, describe_copy(failover));
     start_timer(failover, &failover->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
 }
 
@@ -244,6 +261,8 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
     struct failover *failover = watcher->data;
     struct council_row row;
     char text[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
+    if (failover->loader.started)
+        return;
     if (!council_member_row(failover->council, &row, text)) {
         snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s", failover->options.node, text);
         if (!failover->server && !failover->switching && !failover->backup.segment)
@@ -365,6 +384,63 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 
 /* ---- startup and shutdown ---- */
 
+static enum mcomp_status find_memory(const struct failover *failover, struct segment_found *found, struct err *err)
+{
+    const struct failover_options *options = &failover->options;
+    return segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), found, err);
+}
+
+/** Serves at once if the memory is the node's only copy. */
+static enum mcomp_status serve_if_unmarked(struct failover *failover, const struct segment_found *found, struct err *err)
+{
+    return found->exists && !found->marked ? start_serving(failover, err) : MCOMP_OK;
+}
+
+/** Proposes START once the journal is loaded. Until then, tells clients why the process waits. */
+static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    const struct node_journal *result = &failover->loader.result;
+    struct segment_found found;
+    char reason[ERR_TEXT_BYTES];
+    sigset_t before;
+    if (!failover->loader.started)
+        return;
+    if (!journal_loader_is_done(&failover->loader, reason)) {
+        backup_set_reason(&failover->backup, reason);
+        return;
+    }
+    journal_loader_stop(&failover->loader);
+    failover->lsn = result->stamp.lsn;
+    signals_block(&before);
+    enum mcomp_status code = find_memory(failover, &found, failover->err);
+    if (code == MCOMP_OK) {
+        council_member_restart(failover->council, (struct council_copy){.exists = found.whole, .replayed = result->was_replayed, .lsn = failover->lsn});
+        code = serve_if_unmarked(failover, &found, failover->err);
+    }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (code != MCOMP_OK)
+        exit_loop(failover, code);
+    else
+        ev_async_send(loop, &failover->row_changed);
+}
+
+/** Starts loading the journal on another thread. Without a journal, marks an old one as outdated, and sets *found to the memory. */
+static enum mcomp_status start_journal(struct failover *failover, struct segment_found *found, struct err *err)
+{
+    const struct failover_options *options = &failover->options;
+    struct journal_loader *loader = &failover->loader;
+    bool must_load;
+    *loader = (struct journal_loader){.config = options->config, .options = server_segment_options(options->config, options->node, options->side),
+                                      .state = &failover->lost.state, .changed = wake_cb, .arg = &failover->loader_changed};
+    *found = (struct segment_found){0};
+    enum mcomp_status code = node_journal_check(options->config, &loader->options, loader->state, &must_load, err);
+    if (code != MCOMP_OK || !must_load)
+        return code == MCOMP_OK ? find_memory(failover, found, err) : code;
+    ev_async_send(failover->loop, &failover->loader_changed);
+    return journal_loader_start(loader, err);
+}
+
 static enum mcomp_status start_components(struct failover *failover, struct err *err)
 {
     const struct failover_options *options = &failover->options;
@@ -372,10 +448,9 @@ static enum mcomp_status start_components(struct failover *failover, struct err 
     struct segment_found found;
     struct council_member_options council = {.config = options->config, .node = options->node, .side = options->side, .changed = wake_cb,
                                              .arg = &failover->row_changed};
-    enum mcomp_status code = segment_find(options->config->grid, options->node | (options->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
-    council.has_copy = found.whole;
-    if (code == MCOMP_OK && options->side == COUNCIL_HOME)
-        code = node_journal_mark_outdated(options->config, options->node, &failover->lost.state, err);
+    enum mcomp_status code = start_journal(failover, &found, err);
+    council.copy.exists = found.whole;
+    council.loading = failover->loader.started ? &failover->loader.progress.bytes : NULL;
     if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
         code = changes_ring_open(&failover->ring, feed_capacity(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])
@@ -383,8 +458,8 @@ static enum mcomp_status start_components(struct failover *failover, struct err 
     if (code == MCOMP_OK)
         code = council_member_open(&failover->council, &council, err);
     failover->backup.council = failover->council;
-    if (code == MCOMP_OK && found.exists && !found.marked) /* this segment is the node's only copy */
-        code = start_serving(failover, err);
+    if (code == MCOMP_OK)
+        code = serve_if_unmarked(failover, &found, err);
     if (code == MCOMP_OK)
         code = metrics_start(failover->listeners.metrics, options->config, options->node, failover->loop, err);
     return code == MCOMP_OK ? listener_start(&failover->listeners.listener, &calls, failover->loop, err) : code;
@@ -419,15 +494,18 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
     failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .arg = &failover};
     failover.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = failover.loop,
-                                      .started_ns = clock_mono_ns(), .lost = &failover.lost};
+                                      .started_ns = clock_mono_ns(), .lost = &failover.lost, .ring = &failover.ring};
     ev_async_init(&failover.row_changed, row_changed_cb);
     ev_timer_init(&failover.failback_timer, failback_cb, 0., 0.);
     ev_timer_init(&failover.switch_timer, switch_timeout_cb, 0., 0.);
     ev_timer_init(&failover.retry, retry_cb, 0., ALLOCATE_RETRY_S);
     ev_async_init(&failover.failback_now, failback_now_cb);
+    ev_async_init(&failover.loader_changed, loader_changed_cb);
+    failover.loader_changed.data = &failover;
     failover.row_changed.data = failover.failback_now.data = failover.failback_timer.data = failover.switch_timer.data = failover.retry.data = &failover;
     ev_async_start(failover.loop, &failover.row_changed);
     ev_async_start(failover.loop, &failover.failback_now);
+    ev_async_start(failover.loop, &failover.loader_changed);
     backup_open(&failover.backup);
     code = start_components(&failover, err);
     if (code == MCOMP_OK) {
@@ -435,6 +513,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         code = failover.code;
     }
     listeners_close(&failover.listeners);
+    journal_loader_stop(&failover.loader);
     lost_memory_stop(&failover.lost); /* stop the recovery thread first, since it uses the server */
     if (failover.server)
         stop_serving(&failover);

@@ -20,6 +20,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/priority.h"
+#include "server/journal/replicated.h"
 #include "server/replication/record_sender.h"
 #include "server/replication/resync.h"
 #include "server/request/feed.h"
@@ -53,6 +54,9 @@ struct primary {
     bool started;
     enum { WARNED_NOTHING, WARNED_COPY, WARNED_WAITING } last_warning;
     bool recording;             /* Changes are being recorded. */
+    bool has_exited;            /* The thread has exited, so the ring may no longer have the records to send. */
+    bool has_checked_partner;   /* The partner was found not to be ahead of this epoch's start, or is its backup. */
+    uint64_t subscribed_at;     /* Position of the first record that the partner got in this resync. */
     uint64_t hold_at;           /* HOLDING: the partner can become the backup once it reaches this position. */
     uint64_t entry;             /* Log entry of the last council row that was acted on. */
     bool removal_proposed;      /* The backup's removal (OUT) has been proposed. */
@@ -69,6 +73,8 @@ struct primary {
     bool proposed;             /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
     _Atomic bool stopping, stopped;
+    _Atomic bool awaits_checkpoint; /* RESYNCING: the stripes are compared only once the partner's journal has a checkpoint. */
+    _Atomic bool is_behind;         /* See primary_is_behind_partner(). */
     _Atomic bool must_notify;       /* Waiting replies must check again whether they are confirmed. */
     _Atomic bool disable_requested, disabled; /* Disabling replication was requested, and has completed. */
 };
@@ -80,15 +86,15 @@ static bool is_deposed(const struct primary *primary)
     return feed_is_deposed(primary->options.feed);
 }
 
-/** Returns the position before which the partner has all records. */
-static uint64_t applied_position(const struct primary *primary)
+/** Returns the position before which the partner has all records: on its disk if it has a journal, otherwise in its memory. */
+static uint64_t stored_position(const struct primary *primary)
 {
     return atomic_load(&primary->receiver.consumed);
 }
 
 static bool can_send(const struct primary *primary)
 {
-    return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary);
+    return primary->recording && record_sender_state(&primary->sender) == DIAL_OPEN && !is_deposed(primary) && !primary->has_exited;
 }
 
 /** Feed callback. If the replication thread is asleep, sends on the calling thread, which is faster than waking it. */
@@ -139,9 +145,14 @@ bool primary_replication_is_disabled(const struct primary *primary)
     return atomic_load(&primary->disabled);
 }
 
+bool primary_is_behind_partner(const struct primary *primary)
+{
+    return atomic_load(&primary->is_behind);
+}
+
 uint64_t primary_resynced_bytes(const struct primary *primary)
 {
-    return primary_mode(primary) == PARTNER_RESYNCING ? resync_progress_bytes(primary->resync) : 0;
+    return primary_mode(primary) == PARTNER_RESYNCING && !atomic_load(&primary->awaits_checkpoint) ? resync_progress_bytes(primary->resync) : 0;
 }
 
 /* ---- state changes; the lock is held ---- */
@@ -267,14 +278,35 @@ static void propose_backup(struct primary *primary)
     primary->options.propose(primary->options.arg, COUNCIL_BACKUP, primary->row.entry);
 }
 
+/** Returns true if the partner's journal is fit for a backup, which must have the space to complete a checkpoint. That is not certain while it wants one,
+ *  or gets the records of one whose start it has missed. */
+static bool is_partner_journal_ready(const struct primary *primary)
+{
+    const struct partner_report *partner = &primary->sender.partner;
+    return !partner->has_journal || (partner->has_checkpoint && !partner->wants_checkpoint &&
+                                     !journal_writer_has_earlier_checkpoint(primary->options.journal, primary->subscribed_at));
+}
+
+/** Acts on the state of the partner's journal. */
+static void check_partner_journal(struct primary *primary)
+{
+    const struct partner_report *partner = &primary->sender.partner;
+    if (partner->wants_checkpoint)
+        journal_writer_request_checkpoint(primary->options.journal, partner->synced);
+    if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING && atomic_exchange(&primary->awaits_checkpoint, false))
+        resync_begin(primary->resync);
+}
+
 /** Advances the state machine after the resync or the partner has made progress. */
 static void check_progress(struct primary *primary)
 {
-    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_report_applied(primary->resync, applied_position(primary))) {
+    if (primary->sender.partner.has_journal)
+        check_partner_journal(primary);
+    if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_report_applied(primary->resync, primary->sender.partner.applied)) {
         enter_holding_state(primary);
         reset_backoff(primary);
     }
-    if (atomic_load(&primary->mode) == PARTNER_HOLDING && applied_position(primary) >= primary->hold_at)
+    if (atomic_load(&primary->mode) == PARTNER_HOLDING && stored_position(primary) >= primary->hold_at && is_partner_journal_ready(primary))
         propose_backup(primary);
 }
 
@@ -283,7 +315,7 @@ static bool may_exit(const struct primary *primary)
 {
     return atomic_load(&primary->stopped) &&
            (atomic_load(&primary->mode) != PARTNER_PAIRED || is_deposed(primary) || record_sender_state(&primary->sender) != DIAL_OPEN ||
-            primary->unresponsive_checks >= CHECKS_SLOW || applied_position(primary) == feed_position(primary->options.feed));
+            primary->unresponsive_checks >= CHECKS_SLOW || stored_position(primary) == feed_position(primary->options.feed));
 }
 
 /** Turns the segment into an unreplicated one. The partner has no copy, and only this thread could start one. */
@@ -291,6 +323,10 @@ static void finish_disabling_copies(struct primary *primary)
 {
     if (atomic_load(&primary->disabled))
         return;
+    if (primary->options.journal && !journal_writer_set_flag(primary->options.journal, JOURNAL_FLAG_REPLICATED, false)) {
+        schedule_retry(primary, HEALTH_CHECK_S);
+        return;
+    }
     segment_unmark_replicated(primary->options.segment);
     atomic_store(&primary->disabled, true);
     log_line(LOG_INFO, "copies", "off", "", "this process has the only copy of the node's bytes, until it is started again with copies = 2");
@@ -352,7 +388,7 @@ static bool is_record_boundary(const struct primary *primary, uint64_t position)
 {
     struct segment *segment = primary->options.segment;
     const uint8_t *records;
-    uint64_t at = applied_position(primary);
+    uint64_t at = stored_position(primary);
     if (position > segment_changes_end(segment))
         return false;
     for (size_t bytes = 1; at < position && bytes > 0; at += bytes)
@@ -360,16 +396,33 @@ static bool is_record_boundary(const struct primary *primary, uint64_t position)
     return at == position;
 }
 
-static enum mcomp_status resume_stream(struct primary *primary, bool follows, uint64_t next, struct err *err)
+static enum mcomp_status resume_stream(struct primary *primary, struct err *err)
 {
-    if (!follows || next < applied_position(primary) || !is_record_boundary(primary, next))
+    uint64_t next = primary->sender.partner.applied;
+    if (!primary->sender.partner.follows || next < stored_position(primary) || !is_record_boundary(primary, next))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "it is the backup, but does not have the records that it has confirmed");
     record_sender_seek(&primary->sender, next, false);
     return MCOMP_OK;
 }
 
+/** Returns true if a resync would overwrite acknowledged changes that only the partner has. That takes a disk that has lost synced data. Only the first
+ *  contact counts, because from then on the partner's journal has records of this epoch. */
+static bool is_behind_partner(struct primary *primary)
+{
+    const struct partner_report *partner = &primary->sender.partner;
+    if (primary->has_checked_partner || !partner->has_journal)
+        return false;
+    const struct journal_stamp start = journal_writer_start_stamp(primary->options.journal);
+    return partner->history == start.history && partner->committed > start.lsn;
+}
+
 static enum mcomp_status start_resync(struct primary *primary, struct err *err)
 {
+    bool is_behind = is_behind_partner(primary);
+    if (!atomic_exchange(&primary->is_behind, is_behind) && is_behind)
+        log_line(LOG_ERROR, "copies", "partner", "", PRIMARY_BEHIND_TEXT);
+    if (is_behind)
+        return err_set(err, MCOMP_DATA_LOSS, "it has newer data, which a resync would overwrite");
     pthread_mutex_lock(&primary->lock);
     bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
                !primary->recording && !resync_is_busy(primary->resync) && !atomic_load(&primary->disable_requested);
@@ -378,28 +431,32 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
     pthread_mutex_unlock(&primary->lock);
     if (!can)
         return err_set(err, MCOMP_UNAVAILABLE, "this process is not ready yet to fill its copy");
-    primary->recording = true;
+    primary->recording = primary->has_checked_partner = true;
     primary->unresponsive_checks = primary->slow_checks = 0;
-    record_sender_seek(&primary->sender, feed_subscribe(primary->options.feed, &primary->receiver, false), true);
-    resync_begin(primary->resync);
+    primary->subscribed_at = feed_subscribe(primary->options.feed, &primary->receiver, false);
+    record_sender_seek(&primary->sender, primary->subscribed_at, true);
+    atomic_store(&primary->awaits_checkpoint, primary->sender.partner.has_journal);
+    if (!primary->sender.partner.has_journal)
+        resync_begin(primary->resync);
     return MCOMP_OK;
 }
 
-static enum mcomp_status handshake_cb(void *arg, bool follows, uint64_t next, struct err *err)
+static enum mcomp_status handshake_cb(void *arg, struct err *err)
 {
     struct primary *primary = arg;
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
-    enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, follows, next, err);
+    enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, err);
     primary->handshake_done = code == MCOMP_OK;
     return code;
 }
 
-static void ack_cb(void *arg, uint64_t position, uint64_t confirmation)
+static void ack_cb(void *arg, uint64_t confirmation)
 {
     struct primary *primary = arg;
+    uint64_t position = primary->sender.partner.synced;
     struct receiver *receiver = &primary->receiver;
     /* the position may be old if this acknowledges the message that was queued before connecting */
-    bool more = primary->recording && position > applied_position(primary);
+    bool more = primary->recording && position > stored_position(primary);
     bool acks = confirmation > atomic_load(&receiver->answered);
     primary->acks += more || acks;
     if (more) {
@@ -479,6 +536,7 @@ static void check_lost_backup(struct primary *primary)
 static void abandon_partner(struct primary *primary)
 {
     feed_set_deposed(primary->options.feed);
+    record_sender_disconnect(&primary->sender, "this process stops serving"); /* first, because unsent messages point into the ring */
     feed_abandon(primary->options.feed, &primary->receiver);
     feed_notify(primary->options.feed);
 }
@@ -486,13 +544,13 @@ static void abandon_partner(struct primary *primary)
 static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct primary *primary = watcher->data;
-    bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || primary->sender.in_flight > 0;
-    uint64_t moved = applied_position(primary) - primary->checked_position, taken_ns = record_sender_last_progress_ns(&primary->sender);
+    bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || record_sender_is_waiting(&primary->sender);
+    uint64_t moved = stored_position(primary) - primary->checked_position, taken_ns = record_sender_last_progress_ns(&primary->sender);
     bool takes = taken_ns > primary->checked_taken_ns; /* a single large record may take long to send */
     primary->unresponsive_checks = waited_for && !takes && primary->acks == primary->checked_acks ? primary->unresponsive_checks + 1 : 0;
     primary->checked_taken_ns = taken_ns;
     primary->checked_acks = primary->acks;
-    primary->checked_position = applied_position(primary);
+    primary->checked_position = stored_position(primary);
     if (primary->unresponsive_checks > 0 && record_sender_state(&primary->sender) == DIAL_OPEN)
         record_sender_resume_reading(&primary->sender); /* the thread that was polling for the response may have stopped */
     if (atomic_load(&primary->stopped))
@@ -507,7 +565,8 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
     else
         check_lost_backup(primary);
     bool is_futile = is_deposed(primary) || (atomic_load(&primary->stopping) && primary->unresponsive_checks >= CHECKS_SLOW);
-    if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary)))
+    /* with a journal, the thread that records checkpoints may be waiting, too */
+    if (is_futile && (segment_changes_has_waiters(primary->options.segment) || has_waiting_replies(primary) || primary->options.journal))
         abandon_partner(primary);
 }
 
@@ -517,9 +576,9 @@ static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int 
 static void start_paired(struct primary *primary)
 {
     atomic_store(&primary->mode, PARTNER_PAIRED);
-    primary->recording = true;
+    primary->recording = primary->has_checked_partner = true;
     segment_mark_replicated(primary->options.segment);
-    (void)feed_subscribe(primary->options.feed, &primary->receiver, true);
+    primary->sender.origin = primary->sender.next = feed_subscribe(primary->options.feed, &primary->receiver, true);
     (void)feed_start_awaiting(primary->options.feed, &primary->receiver);
 }
 
@@ -542,7 +601,7 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     *primary = (struct primary){.receiver.wake = flush_cb, .options = *options, .row = options->row, .entry = options->row.entry,
                                 .disable_requested = options->copies_disabled, .pause_ns = PAUSE_FIRST_NS};
     primary->sender = (struct record_sender){.config = options->config, .node = options->node, .side = options->side, .segment = options->segment,
-                                             .on_handshake = handshake_cb, .on_ack = ack_cb, .on_differing = differing_stripes_cb,
+                                             .journal = options->journal, .on_handshake = handshake_cb, .on_ack = ack_cb, .on_differing = differing_stripes_cb,
                                              .on_lost = connection_lost_cb, .arg = primary};
     primary->loop = ev_loop_new(EVFLAG_AUTO);
     pthread_mutex_init(&primary->awake_lock, NULL);
@@ -577,6 +636,7 @@ static void *primary_main(void *arg)
     LOCK_GUARD(&primary->awake_lock);
     run_state_machine(primary);
     ev_run(primary->loop, 0);
+    primary->has_exited = true;
     return NULL;
 }
 
@@ -619,7 +679,7 @@ void primary_stop(struct primary *primary)
 
 bool primary_partner_is_identical(const struct primary *primary)
 {
-    return primary->recording && atomic_load(&primary->mode) == PARTNER_PAIRED && applied_position(primary) == feed_position(primary->options.feed);
+    return primary->recording && atomic_load(&primary->mode) == PARTNER_PAIRED && stored_position(primary) == feed_position(primary->options.feed);
 }
 
 void primary_free(struct primary *primary)

@@ -4,6 +4,7 @@
  *
  *  The partner is a receiver of the feed (feed.h). While the table names a backup, no reply is sent until the backup has all records up to
  *  that reply and has acknowledged a later message. Without a backup, replies do not wait, and changes are recorded only during a resync.
+ *  If both processes have a journal, the backup has a record only once it is on its disk.
  *  Replication has its own thread and connection, and records wait in the segment's ring, so clients cannot hold it up. */
 #ifndef SERVER_REPLICATION_PRIMARY_H
 #define SERVER_REPLICATION_PRIMARY_H
@@ -14,6 +15,7 @@
 #include "config/config.h"
 #include "core/council/table.h"
 
+struct journal_writer;
 struct primary;
 
 struct primary_options {
@@ -25,6 +27,7 @@ struct primary_options {
     bool copies_disabled;        /* primary_disable_replication() was called earlier in this process. */
     struct segment *segment;     /* borrowed; not in use yet */
     struct feed *feed;           /* borrowed; the segment's feed */
+    struct journal_writer *journal; /* borrowed; NULL without a journal */
     /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `entry` is the entry that it is based on. Called
      *  on the replication thread. */
     void (*propose)(void *arg, enum council_kind proposal, uint64_t entry);
@@ -63,6 +66,12 @@ bool primary_replication_is_disabled(const struct primary *primary);
 
 /** Returns the replication state, for status output and tests. Thread-safe. */
 enum primary_mode primary_mode(const struct primary *primary);
+
+/** Returns true if the partner is not resynced because its journal has acknowledged changes that this process lacks. Thread-safe. */
+bool primary_is_behind_partner(const struct primary *primary);
+#define PRIMARY_BEHIND_TEXT                                                                                                                              \
+    "the node's other process has acknowledged changes that this one lacks, perhaps because it runs on an old disk image: stop the process whose data " \
+    "is to be given up, and run 'mcompd --reset' for it"
 
 /** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
 uint64_t primary_resynced_bytes(const struct primary *primary);

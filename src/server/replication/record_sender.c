@@ -6,11 +6,12 @@
 #include "base/le.h"
 #include "base/varint.h"
 #include "copies.pb-c.h"
+#include "server/journal/replicated.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
 #define MESSAGE_BYTES (UINT64_C(256) << 10) /* Record bytes per message, unless a single record is larger. */
-#define HEADER_BYTES 64u                    /* Space for the part of a message before its records. */
+#define HEADER_BYTES 96u                    /* Space for the part of a message before its records. */
 #define RESPONSE_BYTES_MAX FRAME_OVERHEAD_BYTES
 
 /* ---- messages ---- */
@@ -23,6 +24,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Records records = MCOMP__COPIES__V1__RECORDS__INIT;
     Mcomp__Copies__V1__Sender self = MCOMP__COPIES__V1__SENDER__INIT;
+    Mcomp__Copies__V1__JournalStart journal = MCOMP__COPIES__V1__JOURNAL_START__INIT;
     self.grid = (char *)config->grid;
     self.node = node;
     self.nodes = config->nodes;
@@ -34,6 +36,11 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     self.row = sender->row;
     records.sender = &self;
     records.reign = sender->epoch;
+    if (sender->journal) {
+        journal.history = journal_writer_start_stamp(sender->journal).history;
+        journal.start_lsn = journal_writer_lsn_at(sender->journal, sender->origin);
+        records.journal = &journal;
+    }
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
     request.records = &records;
     return outgoing_message(&request.base);
@@ -49,10 +56,14 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
     *in++ = 2 << 3 | 1; /* Records.reign */
     le64_put(in, sender->epoch);
     in = varint_put(in + 8, 3 << 3); /* Records.first */
-    in = varint_put(in, sender->next);
+    in = varint_put(in, sender->next - sender->origin);
     if (sender->starts_resync) {
         *in++ = 5 << 3; /* Records.anew */
         *in++ = 1;
+    }
+    if (bytes > 0 && sender->journal) {
+        *in++ = 7 << 3; /* Records.committed */
+        in = varint_put(in, journal_writer_committed(sender->journal));
     }
     if (bytes > 0) {
         *in++ = 4 << 3 | 2; /* Records.records */
@@ -90,8 +101,9 @@ static bool send_message(struct record_sender *sender, uint64_t confirmation, co
 bool record_sender_send(struct record_sender *sender, uint64_t confirmation)
 {
     while (sender->in_flight < SENDER_IN_FLIGHT_MAX) {
-        const uint8_t *records;
-        size_t bytes = segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
+        const uint8_t *records = NULL;
+        /* A resync starts with an empty message, so that the partner can prepare its journal before the first record. */
+        size_t bytes = sender->starts_resync ? 0 : segment_changes_get(sender->segment, sender->next, MESSAGE_BYTES, &records);
         if ((bytes == 0 && confirmation == sender->last_confirmation && !sender->starts_resync) || !send_message(sender, confirmation, records, bytes))
             break;
     }
@@ -112,7 +124,7 @@ uint64_t record_sender_last_progress_ns(const struct record_sender *sender)
 bool record_sender_send_inline(struct record_sender *sender, uint64_t confirmation, bool polls)
 {
     struct stream *stream = dialler_stream(&sender->dialler, sender->node);
-    if (!polls || sender->in_flight == 0) /* a thread that sent earlier may not be polling */
+    if (!polls || !record_sender_is_waiting(sender)) /* a thread that sent earlier may not be polling */
         stream_hush(stream, polls);
     if (sender->in_flight > 0)
         return false;
@@ -140,15 +152,42 @@ void record_sender_seek(struct record_sender *sender, uint64_t first, bool start
 {
     sender->next = first;
     sender->starts_resync = starts_resync;
+    sender->resync_id = starts_resync ? sender->last_id + 1 : 0;
 }
 
-static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, uint64_t applied, struct err *err)
+static void read_report(struct record_sender *sender, uint64_t id, const Mcomp__Copies__V1__RecordsResult *result)
+{
+    const Mcomp__Copies__V1__JournalReport *journal = sender->journal ? result->journal : NULL;
+    struct partner_report *partner = &sender->partner;
+    partner->follows = result->follows;
+    partner->applied = partner->synced = sender->origin + result->applied;
+    partner->has_journal = journal != NULL;
+    if (!journal)
+        return;
+    sender->resync_id = id == sender->resync_id ? 0 : sender->resync_id;
+    partner->synced = sender->origin + (journal->synced < result->applied ? journal->synced : result->applied);
+    partner->has_checkpoint = journal->has_checkpoint && !sender->resync_id;
+    partner->wants_checkpoint = journal->wants_checkpoint && !sender->resync_id;
+    partner->history = journal->history;
+    partner->committed = journal->committed;
+}
+
+/** Handles the report that a partner with a journal sends after each sync. */
+static enum mcomp_status handle_sync(struct record_sender *sender, struct err *err)
+{
+    if (!sender->partner.has_journal || sender->partner.applied > sender->next)
+        return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
+    sender->on_ack(sender->arg, 0);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status handle_ack(struct record_sender *sender, uint64_t id, struct err *err)
 {
     struct sent_message *sent = &sender->sent[id % SENDER_IN_FLIGHT_MAX];
-    if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || applied != sent->end)
+    if (sender->in_flight == 0 || id != sender->last_id - sender->in_flight + 1 || sent->id != id || sender->partner.applied != sent->end)
         return err_set(err, MCOMP_INTERNAL, "its answer does not fit what was sent");
     sender->in_flight--;
-    sender->on_ack(sender->arg, applied, sent->confirmation);
+    sender->on_ack(sender->arg, sent->confirmation);
     return MCOMP_OK;
 }
 
@@ -161,13 +200,15 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
     enum mcomp_status code;
     const Mcomp__Copies__V1__RecordsResult *result =
         response && response->result_case == MCOMP__COPIES__V1__RESPONSE__RESULT_RECORDS ? response->records : NULL;
+    if (result)
+        read_report(sender, response->id, result);
     if (result && result->n_differ > 0)
         sender->on_differing(sender->arg, result->differ, result->n_differ);
     if (result && greeting) { /* the message queued before connecting has no records, and gets the same position */
-        sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = result->applied;
-        code = sender->on_handshake(sender->arg, result->follows, result->applied, &err);
+        sender->sent[sender->last_id % SENDER_IN_FLIGHT_MAX].end = sender->partner.applied;
+        code = sender->on_handshake(sender->arg, &err);
     } else if (result) {
-        code = handle_ack(sender, response->id, result->applied, &err);
+        code = response->id == 0 ? handle_sync(sender, &err) : handle_ack(sender, response->id, &err);
     } else {
         code = err_set(&err, MCOMP_FAILED_PRECONDITION, "%s", response && response->message[0] ? response->message : "it sends an unexpected answer");
     }

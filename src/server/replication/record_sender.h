@@ -18,6 +18,17 @@ struct sent_message {
     uint64_t end; /* Position after its records, which the acknowledgement must report. */
 };
 
+/** What the partner has last reported. Positions are those of the sender's segment. */
+struct partner_report {
+    bool follows;          /* It has records of this epoch. */
+    uint64_t applied;      /* Its memory has all records before this position. */
+    uint64_t synced;       /* So has its journal. Equal to `applied` unless both processes have a journal. */
+    bool has_journal;      /* Both processes have a journal, and the fields below are valid. */
+    bool has_checkpoint;   /* Its journal can be replayed. False until it has prepared the journal for a new resync. */
+    bool wants_checkpoint;
+    uint64_t history, committed; /* Of the data in its journal; valid only during `on_handshake`. */
+};
+
 /** A zeroed sender counts as closed. */
 struct record_sender {
     /* Set by the owner. */
@@ -25,20 +36,24 @@ struct record_sender {
     uint32_t node;
     enum council_side side;      /* Side of the sending process. */
     struct segment *segment;     /* borrowed */
-    /** Handles the partner's handshake reply. If `follows` is set, the partner has this epoch's records before `applied`. Must call record_sender_seek() or
-     *  return an error that explains the rejection. `on_ack` follows shortly; records can be sent after that. */
-    enum mcomp_status (*on_handshake)(void *arg, bool follows, uint64_t applied, struct err *err);
-    /** `on_ack` reports that the partner has all records before `applied` and has answered the confirmation request numbered `confirmation`. `on_differing` is
-     *  called before it, with any stripes that were newly found to differ. */
-    void (*on_ack)(void *arg, uint64_t applied, uint64_t confirmation);
+    struct journal_writer *journal; /* borrowed; NULL without a journal */
+    uint64_t origin;             /* Position in the segment's records that the partner knows as 0. */
+    /** Handles the partner's handshake reply, which is in `partner`. Must call record_sender_seek() or return an error that explains the rejection.
+     *  `on_ack` follows shortly; records can be sent after that. */
+    enum mcomp_status (*on_handshake)(void *arg, struct err *err);
+    /** `on_ack` reports that `partner` was updated, and that the confirmation request numbered `confirmation` is answered; that is 0 if the partner has
+     *  only synced. `on_differing` is called before it, with any stripes that were newly found to differ. */
+    void (*on_ack)(void *arg, uint64_t confirmation);
     void (*on_differing)(void *arg, const uint32_t *stripes, size_t count);
     /** Reports that connecting failed, or that the connection was lost or closed. */
     void (*on_lost)(void *arg, const struct err *err);
     void *arg;
+    struct partner_report partner; /* Read-only for the owner. */
     /* Private. */
     struct dialler dialler;
     uint64_t epoch, row;         /* Epoch and row entry sent in the handshake. */
     bool starts_resync;          /* The next message starts a resync. */
+    uint64_t resync_id;          /* ID of the message that starts the resync, until it is acknowledged; otherwise 0. */
     uint64_t next;               /* position of the next record to send */
     uint64_t last_confirmation;  /* Last confirmation request sent. */
     uint64_t last_id;
@@ -67,6 +82,12 @@ void record_sender_seek(struct record_sender *sender, uint64_t first, bool start
 /** Sends the available records, and the confirmation request `confirmation` if it is new. Returns true if it should be called again shortly,
  *  because a record is still being written and its writer will not notify us. */
 bool record_sender_send(struct record_sender *sender, uint64_t confirmation);
+
+/** Returns true if the partner still has to acknowledge or to sync something. */
+static inline bool record_sender_is_waiting(const struct record_sender *sender)
+{
+    return sender->in_flight > 0 || (sender->partner.has_journal && sender->partner.synced < sender->next);
+}
 
 /** Returns true if there are enough unsent records to fill a message. */
 bool record_sender_has_full_message(const struct record_sender *sender);

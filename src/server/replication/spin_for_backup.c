@@ -5,6 +5,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/replication/primary.h"
+#include "server/request/feed.h"
 
 /** Returns true if polling again is worthwhile while replies are still waiting. */
 static bool should_keep_spinning(struct io_thread *io)
@@ -38,12 +39,15 @@ void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *
     io->spin_for_backup.idle.data = io;
 }
 
-bool spin_for_backup_start(struct io_thread *io)
+bool spin_for_backup_start(struct io_thread *io, uint64_t position)
 {
     struct spin_for_backup *spin_for_backup = &io->spin_for_backup;
+    const struct node *node = &io->server->node;
+    if (node->journal && (!node->primary || feed_confirmed_position(node->feed, position) < position))
+        return false;
     if (ev_is_active(&spin_for_backup->idle))
         return true;
-    if (!io->server->node.primary || primary_mode(io->server->node.primary) != PARTNER_PAIRED)
+    if (!node->primary || primary_mode(node->primary) != PARTNER_PAIRED)
         return false;
     if (spin_for_backup->spin.started_ns || !spin_begin(&spin_for_backup->spin, clock_mono_ns()))
         return false;

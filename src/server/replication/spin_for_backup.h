@@ -23,8 +23,9 @@ struct spin_for_backup {
 /** Initializes the state. `flush` resumes the connections whose output has been confirmed. */
 void spin_for_backup_open(struct io_thread *io, void (*flush)(struct io_thread *io));
 
-/** Call it when a reply is about to wait. Returns true if this thread will poll, which is the `spins` argument of feed_request(). */
-bool spin_for_backup_start(struct io_thread *io);
+/** Call it when a reply is about to wait for the records before `position`. Returns true if this thread will poll, which is the `spins` argument of
+ *  feed_request(). It never polls for a disk. */
+bool spin_for_backup_start(struct io_thread *io, uint64_t position);
 
 /** Call it when a reply has stopped waiting. */
 void spin_for_backup_stop(struct io_thread *io);

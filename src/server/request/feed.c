@@ -122,6 +122,21 @@ void feed_stop_awaiting(struct receiver *receiver)
     atomic_store(&receiver->awaited, false);
 }
 
+void feed_wake_others(struct feed *feed, const struct receiver *receiver)
+{
+    for (struct receiver *at = feed->receivers; at; at = at->next)
+        if (at != receiver && at->subscribed)
+            at->wake(at, false);
+}
+
+uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored)
+{
+    for (const struct receiver *at = feed->receivers; at; at = at->next)
+        if (atomic_load(&at->awaited) && atomic_load(&at->stored) < stored)
+            stored = atomic_load(&at->stored);
+    return stored;
+}
+
 uint64_t feed_request_count(const struct feed *feed)
 {
     return atomic_load(&feed->confirmation_requests);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The feed of change records to their receivers: the node's backup process or its journal. See docs/internals/replication.md.
+/** The feed of change records to their receivers: the node's backup process and its journal. See docs/internals/replication.md.
  *
  *  A reply must not be sent until every awaited receiver has the records that it depends on. The sender gets a ticket from feed_request() and
  *  waits until it is confirmed, which is immediate if no receiver is awaited. Changes are recorded as long as any receiver is subscribed.
@@ -27,7 +27,7 @@ struct receiver {
     _Atomic uint64_t async_until_ns; /* Until this clock_coarse_ns() time, only feed_wait() and feed_request_all() wait for it. 0 if synchronous. */
     /* private to feed.c */
     _Atomic bool awaited;      /* Replies wait for this receiver. */
-    bool subscribed;           /* Set between feed_subscribe() and feed_unsubscribe(). */
+    _Atomic bool subscribed;   /* Set between feed_subscribe() and feed_unsubscribe(). */
     struct receiver *next;
 };
 
@@ -80,6 +80,12 @@ void feed_stop_awaiting(struct receiver *receiver);
 
 /** Wakes all waiters so that they recheck their tickets. */
 void feed_notify(struct feed *feed);
+
+/** Wakes all other subscribed receivers, for records that no reply will request. Thread-safe. */
+void feed_wake_others(struct feed *feed, const struct receiver *receiver);
+
+/** Returns the position up to which replies may have been sent, given that `stored` bounds it. Read `stored` before the call. Thread-safe. */
+uint64_t feed_confirmed_position(const struct feed *feed, uint64_t stored);
 
 /** Returns the number of confirmation requests so far. Reread it after feed_start_awaiting(), since the receiver is not woken for earlier ones. */
 uint64_t feed_request_count(const struct feed *feed);

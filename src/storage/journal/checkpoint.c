@@ -19,6 +19,12 @@ void journal_checkpoint_begin(struct journal *journal)
         journal->synced = journal->cursor;
 }
 
+void journal_checkpoint_clear(struct journal *journal)
+{
+    journal->cursor.checkpoint = journal->synced.checkpoint = (struct journal_location){0};
+    journal->cursor.checkpoint_stripe = journal->synced.checkpoint_stripe = 0;
+}
+
 void journal_checkpoint_advance(struct journal *journal, uint32_t next_stripe)
 {
     if (next_stripe > journal->cursor.checkpoint_stripe)

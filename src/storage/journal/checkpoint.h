@@ -12,6 +12,9 @@
 /** Starts a checkpoint at the next block, replacing any unfinished one. A checkpoint that starts in a gap is resumable only once the gap is closed. */
 void journal_checkpoint_begin(struct journal *journal);
 
+/** Forgets the unfinished checkpoint. All blocks must be synced. */
+void journal_checkpoint_clear(struct journal *journal);
+
 /** Declares that the blocks appended since the checkpoint's start contain all stripes below `next_stripe`. Ignores a lower value than before. */
 void journal_checkpoint_advance(struct journal *journal, uint32_t next_stripe);
 

@@ -14,6 +14,8 @@
 #define JOURNAL_HEADER_MAGIC UINT64_C(0x0a314c4e524a434d) /* the bytes "MCJRNL1\n" */
 #define JOURNAL_BLOCK_MAGIC UINT64_C(0x0a314b4c424a434d)  /* the bytes "MCJBLK1\n" */
 
+#define JOURNAL_NEEDS_COUNCIL UINT64_C(1) /* journal_info.replicated */
+
 struct journal_stored_checkpoint {
     uint64_t offset, position, end, since_ns;
     uint32_t previous_checksum;
@@ -46,7 +48,7 @@ struct journal_header {
     uint64_t magic;
     uint32_t checksum;          /* CRC-32C of the rest of the page */
     uint32_t format;
-    uint64_t required_features; /* feature bits that a reader must understand; none are defined yet */
+    uint64_t required_features; /* JOURNAL_NEEDS_ bits, which a reader must understand */
     uint64_t sequence;          /* incremented by each update */
     uint64_t id;
     uint64_t bytes_id;
@@ -61,7 +63,9 @@ struct journal_header {
     uint64_t file_bytes;        /* size of the file; a shorter file was truncated */
     uint64_t synced_position;   /* all records before this position were synced, so an invalid block before it is damage and not a torn write */
     uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */
-    uint8_t unused[368];
+    uint64_t generation;
+    uint32_t stale;
+    uint8_t unused[356];
     struct journal_stored_location unfinished; /* first block of the checkpoint in progress, or all zero */
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* all zero in files from development versions */
@@ -71,7 +75,7 @@ struct journal_header {
 };
 _Static_assert(sizeof(struct journal_header) == JOURNAL_PAGE && offsetof(struct journal_header, segment) == 512, "format");
 
-/** The header of a block. It is followed by records, and padded with zeros to `length`. */
+/** The header of a block. It is followed by records and perhaps a stamp, and padded with zeros to `length`. */
 struct journal_block_header {
     uint64_t magic;
     uint32_t checksum;          /* CRC-32C of the rest of the block */
@@ -87,9 +91,9 @@ struct journal_block_header {
     struct journal_mark mark[JOURNAL_MARKS]; /* unused entries are zero */
     uint64_t newest_mark_ns;    /* time of the newest mark up to this block; zero in files of version 0.3.0 */
     uint32_t paused;            /* 1 if the node was not serving clients, as during a restore */
-    uint32_t unused;
+    uint32_t stamp_bytes;       /* length of the struct journal_stamp after the records, or 0; earlier versions take it for padding */
 };
-_Static_assert(sizeof(struct journal_block_header) == 128, "format");
+_Static_assert(sizeof(struct journal_block_header) == 128 && sizeof(struct journal_stamp) == 24, "format");
 
 #define JOURNAL_FLAGS_KNOWN (JOURNAL_GAP_BEGIN | JOURNAL_GAP_END | JOURNAL_WRAP)
 #define JOURNAL_CHECKED_FROM 12u /* offset of the first checksummed byte, in the header and in a block */

@@ -13,6 +13,7 @@ struct journal_cursor {
     struct journal_location next; /* location of the next block */
     uint64_t last; /* offset of the previous block, or 0 */
     bool in_gap;   /* the cursor is between JOURNAL_GAP_BEGIN and JOURNAL_GAP_END */
+    struct journal_stamp stamp;         /* stamp of the previous block */
     struct journal_location checkpoint; /* first block of the checkpoint that was started last, if known (checkpoint.h) */
     uint32_t checkpoint_stripe;         /* first stripe that this checkpoint lacks */
 };
@@ -42,6 +43,7 @@ struct journal {
     struct journal_mark mark[JOURNAL_MARKS]; /* marks for the next block */
     uint32_t marks;
     struct journal_mark last_mark;   /* the last mark that was appended successfully */
+    struct journal_stamp stamp;      /* stamp for the next block */
     uint64_t newest_mark_ns;         /* time of the newest mark; copied into the next block's header */
     bool paused;                     /* the node is not serving clients; copied into the next block's header */
     struct journal_clocks clocks;    /* current values, written with each header */
@@ -83,6 +85,9 @@ bool journal_checkpoint_needs_header(const struct journal *journal);
 
 /** Restores the unfinished checkpoint from the header and the last block. */
 void journal_checkpoint_resume(struct journal *journal, const struct journal_block_header *last);
+
+/** Returns the stamp that follows a valid block's records, or zeros if it has none. */
+struct journal_stamp journal_block_stamp(const struct journal_block_header *block);
 
 /** Discards the read buffer, so that the next read sees the current file. */
 static inline void journal_drop_buffer(struct journal *journal)

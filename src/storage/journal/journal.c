@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
@@ -123,6 +124,9 @@ static void encode_header(struct journal_header *header, const struct journal_in
     header->base_end = info->base_end;
     header->outdated = info->outdated;
     header->may_lag = info->may_lag;
+    header->required_features = info->replicated ? JOURNAL_NEEDS_COUNCIL : 0;
+    header->stale = info->stale;
+    header->generation = info->generation;
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_checkpoint *start = &info->checkpoints[i];
         header->checkpoints[i] = (struct journal_stored_checkpoint){.offset = start->base.offset,
@@ -146,7 +150,10 @@ static void decode_header(struct journal *journal)
                                     .base = {header->base_offset, header->base_position, header->base_previous_checksum},
                                     .base_end = header->base_end,
                                     .outdated = header->outdated != 0,
-                                    .may_lag = header->may_lag != 0};
+                                    .may_lag = header->may_lag != 0,
+                                    .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
+                                    .stale = header->stale != 0,
+                                    .generation = header->generation};
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_stored_checkpoint *start = &header->checkpoints[i];
         info->checkpoints[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->previous_checksum},
@@ -171,7 +178,7 @@ static bool write_header_page(const struct journal *journal, struct journal_head
 static enum mcomp_status write_header(struct journal *journal, const struct journal_info *info, uint64_t sequence, struct err *err)
 {
     const struct journal_header *old = &journal->header;
-    bool advances = journal->durable_position > old->synced_position;
+    bool advances = journal->durable_position > old->synced_position || info->id != old->id;
     struct journal_header header;
     encode_header(&header, info, sequence);
     header.clocks = journal->clocks;
@@ -220,7 +227,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
     journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
     journal->header = pages[journal->header_page];
-    if (header->format != JOURNAL_FORMAT || header->required_features)
+    if (header->format != JOURNAL_FORMAT || header->required_features & ~JOURNAL_NEEDS_COUNCIL)
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
                        header->format, header->required_features);
     decode_header(journal);
@@ -276,6 +283,29 @@ enum mcomp_status journal_write_info(struct journal *journal, const struct journ
 {
     MC_ASSERT(info->id == journal->info.id && (info->base.offset == 0 || is_block_offset(journal, info->base.offset)));
     return write_header(journal, info, journal->header.sequence + 1, err);
+}
+
+enum mcomp_status journal_generate_id(uint64_t *id, struct err *err)
+{
+    for (*id = 0; *id == 0;)
+        if (getrandom(id, sizeof *id, 0) != (ssize_t)sizeof *id)
+            return err_sys(err, errno, "get a random number");
+    return MCOMP_OK;
+}
+
+enum mcomp_status journal_reset(struct journal *journal, uint64_t position, struct err *err)
+{
+    struct journal_info info = {.redo_bytes = journal->info.redo_bytes, .replicated = journal->info.replicated};
+    memcpy(info.segment, journal->info.segment, sizeof info.segment);
+    enum mcomp_status code = journal_generate_id(&info.id, err);
+    if (code != MCOMP_OK)
+        return code;
+    journal->cursor = journal->synced = (struct journal_cursor){.next = {.offset = JOURNAL_FIRST_BLOCK_AT, .position = position}};
+    journal->durable_position = position;
+    journal->expected_position = 0;
+    journal->last_mark = (struct journal_mark){0};
+    (void)journal_now(journal);
+    return write_header(journal, &info, journal->header.sequence + 1, err);
 }
 
 void journal_info_add_base(struct journal_info *info, const struct journal_checkpoint *start)
@@ -388,20 +418,36 @@ struct journal_location journal_location_after(const struct journal_location *lo
                                   .previous_checksum = block->checksum};
 }
 
-/** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this journal. */
-static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records)
+/** Returns the length of a block with `bytes` of records. */
+static size_t block_length(size_t bytes, const struct journal_stamp *stamp)
 {
-    size_t rest = block->length - sizeof *block - block->bytes;
+    return (sizeof(struct journal_block_header) + bytes + (stamp->history ? sizeof *stamp : 0) + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
+}
+
+/** Returns the stamp that the next block gets if it has these flags. */
+static const struct journal_stamp *next_stamp(const struct journal *journal, uint32_t flags)
+{
+    bool leaves_gap_open = (journal->cursor.in_gap || flags & JOURNAL_GAP_BEGIN) && !(flags & JOURNAL_GAP_END);
+    return leaves_gap_open || flags & JOURNAL_WRAP ? &journal->cursor.stamp : &journal->stamp;
+}
+
+/** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this journal. */
+static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records, struct journal_stamp stamp)
+{
+    block->stamp_bytes = stamp.history ? sizeof stamp : 0;
+    size_t rest = block->length - sizeof *block - block->bytes - block->stamp_bytes;
     block->previous_checksum = journal->cursor.next.previous_checksum;
     block->id = journal->info.id;
     block->position = journal->cursor.next.position;
     block->durable_position = journal->durable_position;
     block->checkpoint_stripe = journal->cursor.checkpoint_stripe;
     block->checksum = crc32c(0, (const uint8_t *)block + JOURNAL_CHECKED_FROM, sizeof *block - JOURNAL_CHECKED_FROM);
-    block->checksum = crc32c(crc32c(block->checksum, records, block->bytes), zeros, rest);
-    struct iovec parts[3] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {(void *)(uintptr_t)zeros, rest}};
-    if (!write_pages(journal, parts, 3, block->length, journal->cursor.next.offset))
+    block->checksum = crc32c(crc32c(crc32c(block->checksum, records, block->bytes), &stamp, block->stamp_bytes), zeros, rest);
+    struct iovec parts[4] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {&stamp, block->stamp_bytes},
+                             {(void *)(uintptr_t)zeros, rest}};
+    if (!write_pages(journal, parts, 4, block->length, journal->cursor.next.offset))
         return false;
+    journal->cursor.stamp = stamp;
     journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;
     journal->cursor.last = journal->cursor.next.offset;
     journal->cursor.next = journal_location_after(&journal->cursor.next, block);
@@ -421,7 +467,7 @@ static bool write_block(struct journal *journal, uint32_t flags, const uint8_t *
                                          .paused = journal->paused};
     if (!(flags & JOURNAL_WRAP))
         memcpy(block.mark, journal->mark, journal->marks * sizeof block.mark[0]);
-    if (!link_block(journal, &block, records))
+    if (!link_block(journal, &block, records, *next_stamp(journal, flags)))
         return false;
     if (flags & JOURNAL_WRAP || journal->marks == 0)
         return true;
@@ -464,7 +510,7 @@ static bool write_zeros_ahead(struct journal *journal, size_t length)
 
 enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const uint8_t *records, size_t bytes, struct err *err)
 {
-    size_t length = (sizeof(struct journal_block_header) + bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE;
+    size_t length = block_length(bytes, next_stamp(journal, flags));
     MC_ASSERT(length <= UINT32_MAX && !(flags & JOURNAL_WRAP));
     journal->buffer_end = journal->buffer_at;
     bool wrap = !block_fits(journal, journal->cursor.next.offset, length);
@@ -490,10 +536,21 @@ enum mcomp_status journal_append(struct journal *journal, uint32_t flags, const 
 enum mcomp_status journal_append_copy(struct journal *journal, const struct journal_block_header *block, struct err *err)
 {
     struct journal_block_header copy = *block;
-    copy.length = (uint32_t)((sizeof copy + copy.bytes + JOURNAL_PAGE - 1) / JOURNAL_PAGE * JOURNAL_PAGE);
+    const struct journal_stamp stamp = journal_block_stamp(block);
+    copy.length = (uint32_t)block_length(copy.bytes, &stamp);
     if (!block_fits(journal, journal->cursor.next.offset, copy.length))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the journal %s is full", journal->path);
-    return link_block(journal, &copy, (const uint8_t *)(block + 1)) ? MCOMP_OK : fail_write(journal, "write to", err);
+    return link_block(journal, &copy, (const uint8_t *)(block + 1), stamp) ? MCOMP_OK : fail_write(journal, "write to", err);
+}
+
+void journal_set_stamp(struct journal *journal, const struct journal_stamp *stamp)
+{
+    journal->stamp = *stamp;
+}
+
+struct journal_stamp journal_get_stamp(const struct journal *journal)
+{
+    return journal->synced.stamp;
 }
 
 void journal_add_mark(struct journal *journal, const struct journal_mark *mark)
@@ -527,7 +584,7 @@ uint64_t journal_synced_offset(const struct journal *journal)
 
 const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node)
 {
-    int bytes = snprintf(name, JOURNAL_NAME_BYTES, "%s.%" PRIu32 JOURNAL_SUFFIX, grid, node);
+    int bytes = snprintf(name, JOURNAL_NAME_BYTES, "%s.%" PRIu32 "%s" JOURNAL_SUFFIX, grid, node & ~JOURNAL_SECOND, node & JOURNAL_SECOND ? ".second" : "");
     MC_ASSERT(bytes > 0 && bytes < (int)JOURNAL_NAME_BYTES);
     return name;
 }

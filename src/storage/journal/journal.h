@@ -22,6 +22,7 @@
 
 #define JOURNAL_SUFFIX ".mcjournal"
 #define JOURNAL_NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
+#define JOURNAL_SECOND (UINT32_C(1) << 31) /* flag in a node number that selects its second process */
 #define JOURNAL_BYTES_MIN (UINT64_C(1) << 20) /* minimum file size */
 #define JOURNAL_BLOCK_BYTES (UINT64_C(1) << 20) /* target size of the records in a block; a single record may be longer */
 #define JOURNAL_SEGMENT_BYTES 512u
@@ -55,6 +56,13 @@ struct journal_mark {
 #define JOURNAL_MARKS 2u /* maximum number of marks in a block */
 #define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
 
+/** Places the state that a replay gives among the states of a node with two copies. All zero with one copy. */
+struct journal_stamp {
+    uint64_t history;   /* random, nonzero id of the sequence of changes; only LSNs of the same history can be compared */
+    uint64_t lsn;       /* log sequence number: a position in the records that is the same in both copies' journals */
+    uint64_t committed; /* LSN up to which changes may have been acknowledged */
+};
+
 /** The decoded contents of the file's header. */
 struct journal_info {
     uint64_t id;                  /* random, nonzero id of the journal */
@@ -64,17 +72,27 @@ struct journal_info {
     uint64_t base_end;            /* position after the base's last record; a replay that stops earlier is incomplete */
     bool outdated;                /* the journal is outdated, because the node has run without it */
     bool may_lag;                 /* acknowledged changes may be missing at the end */
+    bool replicated;              /* the node's other process may have newer data, so only the council may let a replay be served */
+    bool stale;                   /* an operator has accepted this data although it lacks acknowledged changes */
+    uint64_t generation;          /* generation of the segment if its primary writes the journal, otherwise 0 */
     struct journal_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* recent checkpoints, newest first, for reading past data; older ones may be overwritten */
     uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* fixed part of the segment's header, needed to interpret offsets in records */
 };
 
-/** Formats the file name of a node's journal into `name`, and returns it. */
+/** Formats the file name of a node's journal into `name`, and returns it. `node` may include JOURNAL_SECOND. */
 const char *journal_name(char name[JOURNAL_NAME_BYTES], const char *grid, uint32_t node);
 
 /** Creates a durable journal of `bytes` (at least JOURNAL_BYTES_MIN), replacing any existing file. Creates the directory if necessary.
  *  Errors: RESOURCE_EXHAUSTED, with the space needed; those of open(2) and other file calls, with the path. */
 MUST_CHECK enum mcomp_status journal_create(struct journal **journal, const char *directory, const char *name, uint64_t bytes, const struct journal_info *info,
                                             struct err *err);
+
+/** Generates a random, nonzero id for a journal or a history. Errors: those of getrandom(2). */
+MUST_CHECK enum mcomp_status journal_generate_id(uint64_t *id, struct err *err);
+
+/** Empties the journal in place and gives it a new id. The next record will have `position`. After an error, the disk may have the old or the empty journal,
+ *  and nothing may be appended until another call succeeds. Errors: as journal_write_info(). */
+MUST_CHECK enum mcomp_status journal_reset(struct journal *journal, uint64_t position, struct err *err);
 
 /** Opens and locks a journal, and positions it at its newest base, if it has one.
  *  Errors: NOT_FOUND; those of open(2); FAILED_PRECONDITION  another process has it open
@@ -208,6 +226,12 @@ uint64_t journal_to_utc(const struct journal *journal, uint64_t steady_ns);
 
 /** Converts the steady time of a mark to the leader's wall-clock time. */
 uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns);
+
+/** Sets the stamp for the next blocks. A block that leaves a gap open keeps the previous stamp, because a replay would not reach it. */
+void journal_set_stamp(struct journal *journal, const struct journal_stamp *stamp);
+
+/** Returns the stamp of the last synced block. Call it only after journal_create() or journal_resume(). */
+struct journal_stamp journal_get_stamp(const struct journal *journal);
 
 /** Sets the `paused` flag for the blocks that follow. */
 void journal_set_paused(struct journal *journal, bool paused);

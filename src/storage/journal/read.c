@@ -77,6 +77,14 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
     return code;
 }
 
+struct journal_stamp journal_block_stamp(const struct journal_block_header *block)
+{
+    struct journal_stamp stamp = {0};
+    if (block->stamp_bytes >= sizeof stamp && block->length - sizeof *block - block->bytes >= sizeof stamp)
+        memcpy(&stamp, (const uint8_t *)(block + 1) + block->bytes, sizeof stamp);
+    return stamp;
+}
+
 /* ---- the chain ---- */
 
 enum mcomp_status journal_load_block(struct journal *journal, const struct journal_location *location, const struct journal_block_header **found,
@@ -258,7 +266,8 @@ enum mcomp_status journal_resume(struct journal *journal, uint64_t last, struct 
     if (last % JOURNAL_PAGE != 0 || last < JOURNAL_FIRST_BLOCK_AT || !block || block->position + block->bytes < journal->expected_position)
         return err_set(err, MCOMP_DATA_LOSS, "the journal %s is damaged: it lacks its last block, at offset %" PRIu64, journal->path, last);
     const struct journal_location location = {.offset = last, .position = block->position};
-    journal->cursor = journal->synced = (struct journal_cursor){.next = journal_location_after(&location, block), .last = last, .in_gap = true};
+    journal->cursor = journal->synced = (struct journal_cursor){.next = journal_location_after(&location, block), .last = last, .in_gap = true,
+                                                                .stamp = journal_block_stamp(block)};
     journal->durable_position = block->durable_position;
     journal->now_ns = block->time_ns;
     journal->newest_mark_ns = block->newest_mark_ns;

@@ -130,6 +130,7 @@ struct segment_found {
     uint64_t journal; /* id of the journal that has all changes; 0: there is none */
     uint64_t journal_last; /* offset in it of the last block that is on the disk; 0: none is */
     bool lost;   /* it was made in place of lost memory, and not served since */
+    bool resyncing; /* a resync into it was interrupted */
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
     uint64_t generation; /* of two whole copies, the one with the higher number is the newer: see segment_bump_generation() */
     uint32_t max_round; /* the highest round that ever froze it */

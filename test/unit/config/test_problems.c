@@ -495,7 +495,7 @@ static void two_copies(void **unused)
     };
     static const struct wrong for_tests[] = {
         {"copies = 2\n" SOUND, {{5, "node 0 has no second_address"}}},
-        {"copies = 2 journal = always\n" SOUND, {{1, "a journal and copies = 2 cannot be combined yet|copies = 1"}, {5, "node 0 has no second_address"}}},
+        {"copies = 2 journal = \"1s\"\n" SOUND, {{1, "and copies = 2 cannot be combined|always"}, {5, "node 0 has no second_address"}}},
         {"copies = 2\n" HEAD "node 0 { address = \"a:1\" second_address = \"a:1\" }", {{5, "second_address = a:1 is already the address of node 0"}}},
     };
     check_all(for_users, sizeof for_users / sizeof for_users[0]);

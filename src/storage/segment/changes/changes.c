@@ -364,6 +364,18 @@ void recording_put_header(struct change_log *changes)
     recording_release(changes, SMALL_BYTES);
 }
 
+void recording_put_note(struct change_log *changes, const void *note, uint32_t bytes)
+{
+    changes = reserve_small(changes);
+    if (!changes)
+        return;
+    struct record_builder builder = builder_begin(changes, 0, bytes);
+    if (builder.record)
+        memcpy(builder.data, note, bytes);
+    builder_publish(&builder);
+    recording_release(changes, SMALL_BYTES);
+}
+
 /* ---- lifecycle ---- */
 
 static uint64_t ring_bytes(uint64_t capacity)
@@ -497,7 +509,8 @@ uint64_t segment_changes_start(struct segment *segment, bool in_sync)
         segment_session_unlock(segment, number);
     }
     atomic_store(&changes->state, RECORDING_ON);
-    recording_put_header(changes);
+    if (!changes->relays)
+        recording_put_header(changes);
     return first;
 }
 
@@ -509,6 +522,11 @@ void segment_changes_record_all(struct segment *segment, bool all)
 void segment_bump_generation(struct segment *segment)
 {
     atomic_fetch_add(&segment->header->copy.generation, 2);
+}
+
+uint64_t segment_generation(const struct segment *segment)
+{
+    return atomic_load(&segment->header->copy.generation);
 }
 
 static void set_state_and_wake(struct change_log *changes, enum recording_state state)

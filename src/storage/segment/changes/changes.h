@@ -55,6 +55,8 @@ void segment_mark_replicated(struct segment *segment);
  *  change. A backup's generation is one less than its primary's. */
 void segment_bump_generation(struct segment *segment);
 
+uint64_t segment_generation(const struct segment *segment);
+
 /** Undoes segment_mark_replicated(). Call it once no other process has, or can get, newer data. */
 void segment_unmark_replicated(struct segment *segment);
 
@@ -66,7 +68,7 @@ uint64_t segment_changes_end(const struct segment *segment);
 
 /** Sets *records to the complete records starting at `from`, up to `max_bytes` but at least one record if available. Returns their total size, or 0 if the
  *  next record is missing or incomplete. `from` is 0 or the end of a record, and must not have been dropped. *records stays valid until the records are
- *  dropped. Calls to this function and segment_changes_drop() must be serialized. */
+ *  dropped. Several threads may call it, as long as none drops records from `from` on. */
 size_t segment_changes_get(struct segment *segment, uint64_t from, size_t max_bytes, const uint8_t **records);
 
 /** Prefaults the ring, so that the first record on each page does not cause a page fault. May take a while; the log stays usable. Thread-safe. */
@@ -113,13 +115,14 @@ uint64_t segment_write_activity(const struct segment *segment);
 
 /* ---- applying ---- */
 
-/** Returns the maximum record size for the given redo_bytes. Open a segment that applies records with this value as its redo_bytes, and with `follow`. */
+/** Returns the maximum record size for the given redo_bytes. Open a segment that applies records with this value as its record_bytes, and with `follow`. */
 uint64_t changes_record_max(uint64_t redo_bytes);
 
 /** Returns the position up to which records have been applied, and sets *primary_epoch to their primary epoch. Both are 0 if none were applied. */
 uint64_t segment_applied_position(const struct segment *segment, uint64_t *primary_epoch);
 
-/** Makes this copy accept the records of a nonzero primary epoch from position `first`, replacing any earlier epoch. The copy then needs a resync. */
+/** Makes this copy accept the records of a nonzero primary epoch from position `first`, replacing any earlier epoch. The copy then needs a resync.
+ *  Empties the overflow area, whose live records the resync sends again. */
 void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t first);
 
 /** Makes this copy accept the records of a nonzero primary epoch from position 0. The segment must be identical to the primary's, and counts as in sync. */

@@ -136,7 +136,9 @@ static void start_following(struct segment *segment, uint64_t primary_epoch, uin
 
 void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t first)
 {
+    struct overflow_area *overflow = &segment->sessions.overflow;
     start_following(segment, primary_epoch, first, true);
+    overflow_mirror_free(overflow, 0, (uint64_t)overflow->pages * PAGE_BYTES);
 }
 
 void segment_follow_in_sync(struct segment *segment, uint64_t primary_epoch)
@@ -171,6 +173,9 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
         return err_set(err, MCOMP_DATA_LOSS, "the change record at %" PRIu64 " is invalid for this segment", first);
     }
+    bool relays = recording_relays(segment->recorder);
+    if (relays)
+        recording_relay_begin(segment->recorder, records, *done);
     copy_compiler_barrier(); /* the previous batch must be invalidated before it is overwritten */
     memcpy(follow->records, records, *done);
     follow->bytes = (uint32_t)*done;
@@ -178,6 +183,8 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
     follow->end = first + *done;
     atomic_store_explicit(&follow->valid, REDO_VALID_FOLLOWED, memory_order_release);
     store_batch(segment, follow);
+    if (relays)
+        recording_relay_end(segment->recorder, records, *done);
     return MCOMP_OK;
 }
 

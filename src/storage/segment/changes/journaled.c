@@ -152,6 +152,11 @@ static void atomic_raise_to(_Atomic uint64_t *at, uint64_t minimum)
         atomic_store(at, minimum);
 }
 
+void segment_replay_raise_generation(struct segment *segment, uint64_t generation)
+{
+    atomic_raise_to(&segment->header->copy.generation, generation);
+}
+
 /** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be reused. */
 static void skip_range(void *arg, const struct change_range *range, const uint8_t *from)
 {

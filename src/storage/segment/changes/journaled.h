@@ -69,6 +69,8 @@ MUST_CHECK enum mcomp_status segment_replay_skip(struct segment *segment, const 
  *  last round in the entire journal. */
 void segment_replay_await_grid(struct segment *segment, uint64_t time_ns);
 #define SEGMENT_RESTORE_JOURNAL 1u /* segment_restore.file after a rollback to a mark */
+/** Raises the generation to at least `generation`. Records carry the backup's generation, which is 1 less than that of the primary that wrote them. */
+void segment_replay_raise_generation(struct segment *segment, uint64_t generation);
 /** Completes the replay and attaches the journal to the segment. */
 void segment_replay_end(struct segment *segment, const struct segment_journal *journal);
 

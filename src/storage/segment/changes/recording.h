@@ -82,6 +82,8 @@ struct change_log {
     _Atomic bool all;                      /* record every change, even during a resync; set by segment_changes_record_all() */
     _Atomic bool writers_blocked;          /* set by segment_changes_block_writers() */
     bool journaled;                        /* stripes store the end position of their last record (journaled.h) */
+    bool has_notes;                        /* set by segment_notes_enable() */
+    bool relays;                           /* the records come from segment_apply() (relay.h) */
     _Atomic uint8_t *stripe_synced;        /* owned; per stripe during a resync: 1 if the copy has its data or checksum; set under its permits */
 };
 
@@ -158,5 +160,19 @@ void recording_put_session(struct change_log *changes, const struct layout_sessi
 
 /** Records the header fields after one has changed. Reserves its own log space. */
 void recording_put_header(struct change_log *changes);
+
+/** Appends a record without ranges that holds `note` (notes.h). Reserves its own log space. */
+void recording_put_note(struct change_log *changes, const void *note, uint32_t bytes);
+
+/** Relays valid records that a follower has received (relay.h). There must be space for them. Call the first function before they are applied, so that
+ *  after a kill the stripes show what the journal lacks. Call the second one afterwards, so that the journal is never ahead of the memory. */
+void recording_relay_begin(struct change_log *changes, const uint8_t *records, size_t bytes);
+void recording_relay_end(struct change_log *changes, const uint8_t *records, size_t bytes);
+
+/** Returns true if segment_apply() must relay its records. Accepts NULL. */
+static inline bool recording_relays(const struct change_log *changes)
+{
+    return changes && changes->relays;
+}
 
 #endif

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/notes.h"
 #include "storage/segment/copy.h"
 #include "storage/segment/semaphore.h"
 #include "storage/segment/txn/transaction.h"
@@ -68,12 +69,22 @@ bool resync_receiver_alloc(struct segment *segment)
     return segment->fill_copy;
 }
 
+/* Returns true if this copy's journal lacks changes to the stripe, so that it must be sent even if the memory is right. */
+static bool is_dirty(const struct segment *segment, uint32_t stripe)
+{
+    return recording_relays(segment->recorder) && atomic_load_explicit(&segment->stripes[stripe].recorded, memory_order_relaxed) == LAYOUT_LACKING;
+}
+
 void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum)
 {
     struct resync_receiver *copy = segment->fill_copy;
-    struct stripe_checksum local = stripe_compute_checksum(segment, stripe, sum->key, &copy->words);
-    if (memcmp(&local, sum, sizeof local) == 0)
+    if (atomic_load(&segment->header->needs) & LAYOUT_NEEDS_REPLAY) /* the journal has the checksums of a past resync */
         return;
+    if (!is_dirty(segment, stripe)) {
+        struct stripe_checksum local = stripe_compute_checksum(segment, stripe, sum->key, &copy->words);
+        if (memcmp(&local, sum, sizeof local) == 0)
+            return;
+    }
     copy->differs[stripe / BITS] |= UINT64_C(1) << stripe % BITS;
     copy->found = true;
 }
@@ -99,10 +110,6 @@ void segment_resync_begin(struct segment *segment)
         atomic_store_explicit(&segment->recorder->stripe_synced[stripe], 0, memory_order_relaxed);
     atomic_store(&segment->recorder->resyncing, true);
     recording_put_header(segment->recorder);
-    struct change_log *changes = recording_reserve_for_resync(segment->recorder, RECORDING_EXTRA_BYTES);
-    /* Live overflow records are resent with their sessions. */
-    recording_put_overflow_freed(changes, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES);
-    recording_end(changes, RECORDING_EXTRA_BYTES);
 }
 
 /* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */
@@ -209,4 +216,5 @@ void segment_resync_end(struct segment *segment)
 {
     atomic_store(&segment->recorder->resyncing, false);
     recording_put_header(segment->recorder);
+    segment_note_record(segment, SEGMENT_NOTE_RESYNC_END, 0);
 }

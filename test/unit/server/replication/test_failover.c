@@ -57,9 +57,9 @@ enum mcomp_status council_member_open(struct council_member **out, const struct 
     return MCOMP_OK;
 }
 
-void council_member_restart(struct council_member *self, bool has_copy)
+void council_member_restart(struct council_member *self, struct council_copy copy)
 {
-    (void)has_copy;
+    (void)copy;
     pthread_mutex_lock(&self->lock);
     self->starts++;
     pthread_mutex_unlock(&self->lock);

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/journal/replicated.h"
+
+#include "base/clock.h"
+#include "base/lock_guard.h"
+#include "server/journal/writer_internal.h"
+#include "storage/segment/changes/changes.h"
+
+#define FINISH_POLL_NS UINT64_C(1000000) /* interval for checking whether the jobs have finished */
+
+/* ---- flags ---- */
+
+static uint32_t flags_of(const struct journal_info *info)
+{
+    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u);
+}
+
+void writer_init_flags(struct journal_writer *writer)
+{
+    uint32_t flags = flags_of(journal_get_info(writer->options.journal));
+    atomic_store(&writer->wanted_flags, flags);
+    atomic_store(&writer->stored_flags, flags);
+}
+
+void writer_store_flags(struct journal_writer *writer)
+{
+    uint32_t flags = atomic_load(&writer->wanted_flags);
+    if (flags == atomic_load(&writer->stored_flags))
+        return;
+    struct journal_info info = *journal_get_info(writer->options.journal);
+    struct err err;
+    info.replicated = flags & JOURNAL_FLAG_REPLICATED;
+    info.stale = flags & JOURNAL_FLAG_STALE;
+    if (writer_write_header(writer, &info, &err) == MCOMP_OK)
+        atomic_store(&writer->stored_flags, flags);
+}
+
+bool journal_writer_set_flag(struct journal_writer *writer, enum journal_flag flag, bool on)
+{
+    uint32_t before = on ? atomic_fetch_or(&writer->wanted_flags, (uint32_t)flag) : atomic_fetch_and(&writer->wanted_flags, ~(uint32_t)flag);
+    if (((before & flag) != 0) == on)
+        return ((atomic_load(&writer->stored_flags) & flag) != 0) == on;
+    writer_request_work(writer);
+    return false;
+}
+
+/* ---- LSNs ---- */
+
+struct journal_stamp journal_writer_get_stamp(struct journal_writer *writer)
+{
+    LOCK_GUARD(&writer->lock);
+    return writer->stamp;
+}
+
+struct journal_stamp journal_writer_start_stamp(const struct journal_writer *writer)
+{
+    return writer->options.start;
+}
+
+uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t position)
+{
+    return position + writer->lsn_offset;
+}
+
+uint64_t journal_writer_committed(const struct journal_writer *writer)
+{
+    return journal_writer_lsn_at(writer, feed_confirmed_position(writer->options.feed, atomic_load(&writer->receiver.stored)));
+}
+
+/* ---- checkpoints ---- */
+
+void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t position)
+{
+    if (atomic_exchange(&writer->checkpoint_request, position + 1) == 0)
+        writer_request_work(writer);
+}
+
+bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position)
+{
+    return atomic_load(&writer->checkpoint_from) <= position;
+}
+
+/* ---- stopping ---- */
+
+void journal_writer_finish_jobs(struct journal_writer *writer)
+{
+    uint64_t end = UINT64_MAX;
+    if (!writer || !writer->started)
+        return;
+    journal_base_interrupt(writer->base);
+    while (!atomic_load(&writer->given_up)) {
+        if (end == UINT64_MAX && journal_base_has_stopped(writer->base)) {
+            end = segment_changes_end(writer->options.segment);
+            writer_request_work(writer);
+        }
+        if (atomic_load(&writer->receiver.consumed) >= end)
+            return;
+        pthread_mutex_lock(&writer->lock);
+        (void)clock_cond_wait(&writer->changed, &writer->lock, clock_mono_ns() + FINISH_POLL_NS);
+        pthread_mutex_unlock(&writer->lock);
+        journal_writer_check_disk(writer);
+    }
+}
+
+bool journal_writer_has_everything(const struct journal_writer *writer)
+{
+    return writer_has_usable_base(writer) && writer->job != JOURNAL_JOB_GAP && !atomic_load(&writer->refuses_changes) && !writer_has_records(writer);
+}

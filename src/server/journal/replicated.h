@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The parts of a journal's writer (writer.h) that only a node with two copies uses. All functions are thread-safe unless noted.
+ *
+ *  An LSN (log sequence number) is a position in the records that is the same in both processes' journals, and continues across primaries. */
+#ifndef SERVER_JOURNAL_REPLICATED_H
+#define SERVER_JOURNAL_REPLICATED_H
+
+#include "server/journal/writer.h"
+
+/** Flags in the journal's header. */
+enum journal_flag {
+    JOURNAL_FLAG_REPLICATED = 1, /* journal_info.replicated */
+    JOURNAL_FLAG_STALE = 2       /* journal_info.stale */
+};
+
+/** Has the writer store a flag. Returns true once that value is on disk; poll until then. */
+bool journal_writer_set_flag(struct journal_writer *writer, enum journal_flag flag, bool on);
+
+/** Returns the stamp of the state that a replay would give. It is all zero without a checkpoint. */
+struct journal_stamp journal_writer_get_stamp(struct journal_writer *writer);
+
+/* ---- for a primary ---- */
+
+/** Returns the history and the LSN at which this primary started. */
+struct journal_stamp journal_writer_start_stamp(const struct journal_writer *writer);
+
+/** Converts a position in the segment's records to an LSN. */
+uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t position);
+
+/** Returns the LSN up to which changes may have been acknowledged. Every in-sync journal has them. */
+uint64_t journal_writer_committed(const struct journal_writer *writer);
+
+/** Starts a checkpoint for a partner that wanted one when it had the records before `position`. Does nothing if one is running, or ended after that
+ *  position; the partner will ask again if it still needs one. */
+void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t position);
+
+/** Returns true if a checkpoint is running that a partner cannot use if its records start at `position`, or if this journal has none yet. */
+bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position);
+
+/** Waits until the gap is recorded or the checkpoint interrupted, and the disk has all records so far. Gives up if the disk fails or hangs. Call it after
+ *  journal_writer_begin_stop(). Accepts NULL. */
+void journal_writer_finish_jobs(struct journal_writer *writer);
+
+/** Returns true if a replay would give exactly the segment's data. Call it after journal_writer_stop(). */
+bool journal_writer_has_everything(const struct journal_writer *writer);
+
+#endif

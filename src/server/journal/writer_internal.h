@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The state of a journal's writer, and the functions that its files share. They run on the writer's thread unless noted. Private to this directory. */
+#ifndef SERVER_JOURNAL_WRITER_INTERNAL_H
+#define SERVER_JOURNAL_WRITER_INTERNAL_H
+
+#include <pthread.h>
+
+#include "server/journal/base.h"
+#include "server/journal/follower.h"
+#include "server/request/feed.h"
+
+#define HANG_NS UINT64_C(10000000000) /* a sync that takes this long counts as failed */
+#define QUEUED_MARKS 8u /* capacity of the queue of unwritten marks */
+#define RESERVED_BASES 3u /* free space needed to start a base, in base sizes: one for it, one for concurrent writes, one for an interrupted base */
+
+/** What a follower's journal is in the middle of, as of its last block. */
+struct follower_state {
+    bool in_gap;
+    enum {
+        CHECKPOINT_NONE,     /* none is running, or the journal lacks its start */
+        CHECKPOINT_ARRIVING,
+        CHECKPOINT_RECEIVED  /* it is complete, but not the base yet */
+    } checkpoint;
+};
+
+struct follower {
+    struct follower_state state;
+    uint64_t history;
+    /* Shared with the thread that applies records. */
+    _Atomic uint32_t request;  /* enum journal_follower_start of a pending journal_follower_attach(), or 0 */
+    struct journal_stamp next; /* its argument */
+    _Atomic uint64_t committed;
+    _Atomic uint32_t percent;  /* progress of the checkpoint */
+    _Atomic bool wants_checkpoint, is_full, has_ended;
+};
+
+struct journal_writer {
+    _Atomic bool refuses_changes;     /* must be first, for journal_writer_refuses_changes() */
+    struct receiver receiver;
+    struct journal_writer_options options;
+    struct journal_base *base; /* owned */
+    pthread_t thread;
+    bool started;
+    /* Used only by the writer thread. */
+    enum journal_job job;      /* current job of the base thread */
+    struct journal_location begin; /* where the base in progress starts */
+    uint64_t last_base_end;    /* position after the last base that this writer has completed, or 0 */
+    uint64_t lsn_offset;       /* LSN minus position; constant, and readable by any thread, for a primary */
+    struct follower follower;
+    bool paused;               /* the node is not serving clients, as during a restore */
+    uint64_t awaited;          /* position from which replies wait for a new journal; 0 until its first base (checkpoint) is recorded */
+    uint64_t verified_ns, header_updated_ns; /* when the file was last checked, and when its header last got the durable position; monotonic */
+    /* Shared between threads. */
+    _Atomic uint64_t header_position; /* copy of journal_recorded_position() */
+    _Atomic uint64_t bad_offset, bad_base_position; /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
+    _Atomic bool damaged;      /* a replay from the newest base would fail */
+    _Atomic bool sleeping, is_complete;
+    _Atomic bool has_request;  /* there is work other than records, such as a finished job */
+    _Atomic uint32_t wanted_flags, stored_flags; /* enum journal_flag */
+    _Atomic uint64_t checkpoint_request; /* 1 + the position of a pending journal_writer_request_checkpoint(), or 0 */
+    _Atomic uint64_t checkpoint_from;    /* position from which a partner needs the records to use the running checkpoint; UINT64_MAX if none is needed */
+    _Atomic bool expedited;      /* async mode: a reply is waiting, so sync now */
+    _Atomic bool stopping;          /* the server is shutting down */
+    _Atomic bool must_exit;         /* no thread changes the segment any more */
+    _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
+    _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
+    _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
+    pthread_mutex_t lock;           /* guards the fields below */
+    pthread_cond_t work;            /* signalled when there are records to write */
+    pthread_cond_t changed;         /* signalled when the journal becomes complete or fails, or the thread exits */
+    struct err problem;             /* the current failure, or MCOMP_OK */
+    bool exited;
+    struct journal_stamp stamp;     /* see journal_writer_get_stamp() */
+    struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
+    struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
+    uint32_t mark_count;
+    uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
+    struct timeline mark_timeline;
+    uint64_t marked_ns;        /* when a mark was last written, monotonic */
+    uint64_t marks_from;       /* marks before this position are invalid, because the journal lacks changes from that period */
+};
+
+/* ---- disk.c ---- */
+
+/** Wakes the writer's thread. Use the second function for work other than records. Any thread. */
+void writer_wake(struct journal_writer *writer);
+void writer_request_work(struct journal_writer *writer);
+
+/** Returns true if some records are not on disk yet. */
+bool writer_has_records(const struct journal_writer *writer);
+
+/** Returns true if a replay would succeed. Any thread. */
+bool writer_has_usable_base(const struct journal_writer *writer);
+
+/** Updates the result of journal_writer_get_stamp(). */
+void writer_publish_stamp(struct journal_writer *writer);
+
+/** Starts or stops refusing changes. The first may be called on any thread. */
+void writer_report_failure(struct journal_writer *writer, const struct err *err);
+void writer_clear_failure(struct journal_writer *writer);
+
+/** Syncs the appended blocks, and tells the segment. `io_started_ns` must be set. Errors: as journal_sync(). */
+MUST_CHECK enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err);
+
+/** Writes the header, and reports a failure. Errors: as journal_write_info(). */
+MUST_CHECK enum mcomp_status writer_write_header(struct journal_writer *writer, const struct journal_info *info, struct err *err);
+
+/** Records in the header that no acknowledged change is missing. If this write fails, a later replay only assigns a new segment id unnecessarily. */
+void writer_clear_lag_flag(struct journal_writer *writer);
+
+/** Returns true if journal_append() has failed because the ring is full. Unlike other errors, that keeps the blocks since the last sync. */
+static inline bool writer_is_out_of_space(enum mcomp_status code, const struct err *err)
+{
+    return code == MCOMP_RESOURCE_EXHAUSTED && err->sys_errno == 0;
+}
+
+/* ---- checkpoints.c ---- */
+
+/** Returns true if the journal has space for this many bases, and for the records that may be pending. */
+bool writer_has_space_for(const struct journal_writer *writer, uint32_t bases);
+
+/** Makes replays start at a checkpoint whose records are all synced. Returns false, and reports the failure, if the header cannot be written. */
+bool writer_set_base(struct journal_writer *writer, const struct journal_location *begin, uint64_t end);
+
+/** Finishes the base (checkpoint) in progress, resumes an interrupted one, or starts a new one before space runs out. Older blocks are freed only
+ *  when a base is complete. */
+void writer_manage_bases(struct journal_writer *writer);
+
+/* ---- replicated.c ---- */
+
+/** Adopts the flags that the header has, or writes the header if other flags are wanted. */
+void writer_init_flags(struct journal_writer *writer);
+void writer_store_flags(struct journal_writer *writer);
+
+/* ---- follower.c ---- */
+
+/** Handles a pending journal_follower_attach(), or writes the pending records. Returns true if it made progress. */
+bool follower_write_pending(struct journal_writer *writer);
+
+#endif
