@@ -80,14 +80,19 @@ static void suggest_structure(const struct region_directory *directory, const ch
     }
 }
 
-enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
+enum mcomp_status place_read_snapshot_directory(struct snapshot_reader *reader, struct region_directory *directory, struct err *err)
 {
     const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
     struct region_source source = {snapshot_initial_nodes(header) * header->segment_size, header->segment_size, UINT64_MAX, read_snapshot, reader, NULL};
+    return region_directory_read(directory, &source, err);
+}
+
+enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name, struct mcomp_region_info *info, struct err *err)
+{
     struct region_directory directory;
     const struct region_entry *entry;
     char when[SNAPSHOT_TIME_BYTES];
-    enum mcomp_status status = region_directory_read(&directory, &source, err);
+    enum mcomp_status status = place_read_snapshot_directory(reader, &directory, err);
     if (status != MCOMP_OK)
         return status;
     status = region_lookup(&directory, name, &entry, err);

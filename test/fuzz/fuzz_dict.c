@@ -28,7 +28,7 @@ static void visit_piece(void *arg, const struct dict_piece *piece)
 }
 
 /** Treats the step's key as the ID of a piece of a long value, and looks up the piece and its owner. */
-static void probe_long_value(const uint8_t *block, const struct dict_step *step, uint64_t now_ms, struct dict_change *change)
+static void probe_long_value(const struct dict *dict, const uint8_t *block, const struct dict_step *step, uint64_t now_ms, struct dict_change *change)
 {
     struct dict_piece piece = {0};
     struct dict_value value;
@@ -37,7 +37,7 @@ static void probe_long_value(const uint8_t *block, const struct dict_step *step,
     if (dict_get_piece(block, step->hash, &piece, &value) == DICT_DONE)
         MC_ASSERT(value.data + value.bytes <= block + DICT_BLOCK_BYTES);
     piece.owner = step->hash;
-    if (dict_find_owner(block, &piece, &end_ms) == DICT_DONE && dict_drop_owner(block, &piece, now_ms, change) == DICT_DONE)
+    if (dict_find_owner(dict, block, &piece, &end_ms) == DICT_DONE && dict_drop_owner(block, &piece, now_ms, change) == DICT_DONE)
         MC_ASSERT(change->store_count > 0);
 }
 
@@ -55,9 +55,9 @@ static void run_on_block_copy(const struct region *region, const struct dict_ste
     if (dict_get(block, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
         visit(&sum, 0, &entry);
     (void)!dict_for_each(&region->dict, block, now_us / 1000, visit, &sum);
-    (void)!dict_count_expired(block, now_us / 1000, &(struct dict_expired_counts){0});
+    (void)!dict_count_expired(&region->dict, block, now_us / 1000, &(struct dict_expired_counts){0});
     (void)!dict_for_each_piece(block, visit_piece, &sum);
-    probe_long_value(block, step, now_us / 1000, &change);
+    probe_long_value(&region->dict, block, step, now_us / 1000, &change);
     if (dict_eval_step(block, step, now_us, &change, &result) == DICT_DONE && result.has_value && result.value.bytes)
         sum += result.value.data[result.value.bytes - 1];
     free(block);

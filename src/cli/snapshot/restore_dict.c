@@ -42,7 +42,7 @@ struct old_region {
 struct dict_restore {
     const struct cli *cli;
     const struct restore_part *part;
-    const char *name;
+    const char *name, *region_name;
     struct old_region *old_regions;          /* Owned. */
     uint32_t old_count;
     const struct old_region *current_region; /* The region being read. */
@@ -269,7 +269,7 @@ static int remove_if_new(void *arg, const struct mcomp_dict_entry *entry)
 static enum cli_exit report_unreadable(const struct cli *cli, const struct dict_restore *restore, const char *reason)
 {
     return cli_quit(cli, CLI_FAILED, "dictionary %s %s: to replace it, run 'mcomp region drop %s', and repeat the restore", restore->name, reason,
-                    restore->old_regions->info.name);
+                    restore->region_name);
 }
 
 static enum cli_exit report_live_error(const struct cli *cli, const struct dict_restore *restore, const struct mcomp_error *error)
@@ -290,7 +290,7 @@ static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *
     struct mcomp_error error;
     mcomp_dict_close(restore->dict);
     restore->dict = NULL;
-    enum cli_exit code = restore_find_live(cli, restore->part->grid, restore->old_regions->info.name, &restore->live);
+    enum cli_exit code = restore_find_live(cli, restore->part->grid, restore->region_name, &restore->live);
     if (code != CLI_DONE || restore->live.header_status == MCOMP_NOT_FOUND)
         return code;
     if (restore->live.header_status != MCOMP_OK)
@@ -302,9 +302,16 @@ static enum cli_exit open_live_dict(const struct cli *cli, struct dict_restore *
 
 /* ---- recreating a dropped dictionary ---- */
 
-/** Returns the kind, size and node count of the dictionary in the snapshot. */
+static bool was_split(const struct dict_restore *restore)
+{
+    return hash_range_is_set(restore->old_regions->dict.range) && !restore->old_regions->dict.cache;
+}
+
+/** Returns the kind, size and node count of the dictionary in the snapshot. One that was split gets the defaults, and grows again by itself. */
 static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore *restore)
 {
+    if (was_split(restore))
+        return (struct mcomp_dict_options){0};
     uint32_t nodes = mcomp_nodes(restore->part->grid);
     struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache, .nodes = restore->old_count < nodes ? restore->old_count : nodes};
     for (uint32_t i = 0; i < restore->old_count; i++)
@@ -322,6 +329,7 @@ static bool needs_new_dict(const struct dict_restore *restore)
     if (!restore->dict || !restore->was_dropped)
         return !restore->dict;
     bool is_smaller = live->dict.parts < old.nodes || live->info.bytes * live->dict.parts < restore->old_regions->info.bytes * restore->old_count;
+    is_smaller &= !was_split(restore) && !hash_range_is_set(live->dict.range);
     return live->dict.cache != old.cache || (is_smaller && !live->dict.has_windows);
 }
 
@@ -340,9 +348,9 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     char retired[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error;
     int has_retired;
-    restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.id);
+    restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.seed);
     enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, copy_rate_limiter) : CLI_DONE;
-    if (code == CLI_DONE && region_replace(grid, restore->old_regions->info.name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE && region_replace(grid, restore->region_name, staging, retired, &has_retired, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code != CLI_DONE) {
         (void)!mcomp_region_drop(grid, staging, cli_timeout_ms(cli), &error);
@@ -368,7 +376,7 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
     const struct mcomp_dict_options options = snapshot_dict_options(restore);
     char staging[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error, ignored;
-    restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.id);
+    restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.seed);
     if (mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options, &restore->staging, cli_timeout_ms(cli), &error) == MCOMP_OK)
         return switch_to_staging(cli, restore, staging);
     /* Clean up: some parts of the staging dictionary may have been created. */
@@ -447,7 +455,7 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
 {
     char when[SNAPSHOT_TIME_BYTES];
     enum cli_exit code = open_live_dict(cli, restore);
-    restore->was_dropped = !restore->dict || restore->live.dict.id != restore->old_regions->dict.id;
+    restore->was_dropped = !restore->dict || restore->live.dict.seed != restore->old_regions->dict.seed;
     if (code == CLI_DONE)
         code = plan_updates(cli, restore);
     if (code == CLI_DONE && !restore->part->yes) {
@@ -465,40 +473,48 @@ static enum cli_exit run(const struct cli *cli, struct dict_restore *restore)
     return code == CLI_DONE ? report(cli, restore) : code;
 }
 
+static enum mcomp_status add_old_region(struct dict_restore *restore, const struct mcomp_region_info *region, struct err *err)
+{
+    struct old_region *old = &restore->old_regions[restore->old_count];
+    uint8_t header[DICT_CLOCK_END];
+    enum mcomp_status status = snapshot_reader_read(restore->part->reader, region->address, sizeof header, header, err);
+    if (status == MCOMP_OK)
+        status = dict_parse_header(header, region->bytes, &old->dict, err);
+    if (status != MCOMP_OK)
+        return status;
+    old->info = *region;
+    memcpy(&old->clock, header + DICT_CLOCK_AT, sizeof old->clock);
+    restore->old_count++;
+    return MCOMP_OK;
+}
+
 /** Finds all of the dictionary's regions in the snapshot. Errors: those of dict_parse_header() and of reading the snapshot. */
 static enum mcomp_status find_old_regions(struct dict_restore *restore, const struct mcomp_region_info *first, struct err *err)
 {
-    struct mcomp_region_info region = *first;
-    char name[MCOMP_REGION_NAME_BYTES];
-    uint32_t parts = 1;
-    for (uint32_t i = 0; i < parts; i++) {
-        uint8_t header[DICT_CLOCK_END];
-        struct dict dict;
-        enum mcomp_status status = region_format_part_name(first->name, i, name, err);
-        if (status == MCOMP_OK && i > 0)
-            status = place_find_snapshot_region(restore->part->reader, name, &region, err);
-        if (status == MCOMP_OK)
-            status = snapshot_reader_read(restore->part->reader, region.address, sizeof header, header, err);
-        if (status == MCOMP_OK)
-            status = dict_parse_header(header, region.bytes, &dict, err);
-        if (status == MCOMP_NOT_FOUND && i > 0) /* This part was still being created. */
-            continue;
-        if (status != MCOMP_OK)
-            return status;
-        parts = i ? parts : dict.parts;
-        restore->old_regions = restore->old_regions ? restore->old_regions : calloc(parts, sizeof *restore->old_regions);
-        if (!restore->old_regions)
-            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        struct old_region *old = &restore->old_regions[restore->old_count++];
-        *old = (struct old_region){.info = region, .dict = dict};
-        memcpy(&old->clock, header + DICT_CLOCK_AT, sizeof old->clock);
+    struct region_directory directory;
+    struct region_parts parts;
+    enum mcomp_status status = place_read_snapshot_directory(restore->part->reader, &directory, err);
+    if (status != MCOMP_OK)
+        return status;
+    status = region_list_parts(&directory, first->name, &parts, err);
+    if (status == MCOMP_OK) {
+        restore->old_regions = calloc(parts.count, sizeof *restore->old_regions);
+        status = restore->old_regions ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     }
-    return MCOMP_OK;
+    for (uint32_t i = 0; status == MCOMP_OK && i < parts.count; i++) {
+        if (i > 0 && !parts.is_ranged && region_parse_part_name(parts.entry[i]->info.name, NULL) >= restore->old_regions->dict.parts)
+            break;
+        status = add_old_region(restore, &parts.entry[i]->info, err);
+        if (status == MCOMP_NOT_FOUND && (i > 0 || parts.is_ranged)) /* This part was still being created, or its node had lost its memory. */
+            status = i + 1 < parts.count || restore->old_count > 0 ? MCOMP_OK : status;
+    }
+    region_directory_free(&directory);
+    return status;
 }
 
 enum cli_exit restore_dict(const struct cli *cli, const struct restore_part *part, const struct mcomp_region_info *region)
 {
-    struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1};
+    struct dict_restore restore = {.cli = cli, .part = part, .name = region->name + sizeof REGION_DICT_PREFIX - 1, .region_name = region->name};
     struct err err;
     if (strchr(part->location.region, '+') || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE, "a dictionary can only be restored as a whole: leave out the offset and the length");

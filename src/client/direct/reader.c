@@ -34,7 +34,7 @@ static const struct layout_section *find_section(const struct layout_fixed *fixe
 static bool is_supported_layout(const struct layout_header *header)
 {
     return header->fixed.magic == LAYOUT_MAGIC && header->fixed.version == LAYOUT_VERSION && atomic_load(&header->ready) == LAYOUT_READY &&
-           atomic_load(&header->reading.needs) == 0;
+           (atomic_load(&header->reading.needs) & ~(uint64_t)READING_NEEDS_GROWTH) == 0;
 }
 
 /* Returns true if the segment has the memory id that its server announces to clients. A backup copy has the id of the original. */

@@ -65,8 +65,8 @@ static enum mcomp_status apply_options(struct create_context *context, const cha
     info->alignment = options->alignment ? options->alignment : options->in_place ? 1 : info->bytes >= REGION_PAGE_BYTES ? REGION_PAGE_BYTES : ALIGNMENT;
     if (info->alignment & (info->alignment - 1))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the alignment of %" PRIu64 " is not a power of 2", info->alignment);
-    if (options->on_node && options->node >= mcomp_nodes(grid))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no node %" PRIu32 ": the grid has %" PRIu32, options->node, mcomp_nodes(grid));
+    if (options->on_node && options->node >= mcomp_total_nodes(grid))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no node %" PRIu32 ": the grid has %" PRIu32, options->node, mcomp_total_nodes(grid));
     if (options->in_place && options->at % info->alignment != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "address 0x%" PRIx64 " is not a multiple of the alignment, %" PRIu64, options->at, info->alignment);
     info->in_place = options->in_place != 0;
@@ -97,7 +97,8 @@ static bool is_still_zero(const struct create_context *context, const struct reg
 static enum mcomp_status exclude_used_range(struct create_context *context, const struct region_directory *directory, uint64_t at)
 {
     struct region_span span = {.from = at / REGION_PAGE_BYTES * REGION_PAGE_BYTES};
-    enum mcomp_status status = region_find_unused(&context->call, at + 1, region_directory_start(directory), context->entry.info.bytes, &span.to);
+    uint64_t end = region_area(directory, at >= directory->grid_bytes).to;
+    enum mcomp_status status = region_find_unused(&context->call, at + 1, end, context->entry.info.bytes, &span.to);
     if (status != MCOMP_OK)
         return status;
     struct region_span *used = reallocarray(context->used, context->used_count + 1, sizeof *used);
@@ -139,9 +140,12 @@ static enum mcomp_status choose_address(struct create_context *context, const st
 static enum mcomp_status check_in_place_range(const struct create_context *context, const struct region_directory *directory, struct err *err)
 {
     const struct mcomp_region_info *info = &context->entry.info;
-    uint64_t end = region_directory_start(directory), segment = directory->segment_bytes;
+    bool is_added = directory->added_nodes > 0 && info->address >= directory->grid_bytes;
+    uint64_t end = region_area(directory, is_added).to, segment = directory->segment_bytes;
     if (info->address >= end || info->bytes > end - info->address)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "a region may extend up to 0x%" PRIx64 ": only the region directory follows, at the end of the grid", end);
+        return err_set(err, MCOMP_OUT_OF_RANGE, "a region may extend up to 0x%" PRIx64 ": %s", end,
+                       is_added ? "the rest of the last node is reserved for the region directory" :
+                       directory->added_nodes ? "the region directory follows" : "only the region directory follows, at the end of the grid");
     if (info->one_node && (info->address / segment != context->spec.node || (info->address + info->bytes - 1) / segment != context->spec.node))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the bytes from 0x%" PRIx64 " on are not all on node %" PRIu32, info->address, context->spec.node);
     const struct region_entry *other = region_find_overlap(directory, info->address, info->address + info->bytes, NULL);
@@ -188,8 +192,15 @@ static enum mcomp_status open_existing(const struct create_context *context, con
     return region_set_error(&context->call, &err);
 }
 
-/** Tries once to create the region. Sets *again if the directory changed concurrently, or if space was freed. */
-static enum mcomp_status try_create(struct create_context *context, const struct region_directory *directory, struct mcomp_region **region, bool *again)
+/** Returns true if the grid has more nodes than `directory` knew, and the region may be placed on them. */
+static bool has_new_nodes(const struct create_context *context, struct region_directory *directory)
+{
+    uint32_t known = mcomp_nodes(context->call.grid) + directory->added_nodes;
+    return context->spec.node == MCOMP_NO_NODE && !context->entry.info.in_place && region_has_node(&context->call, directory, known);
+}
+
+/** Tries once to create the region. Sets *again if the directory changed concurrently, or if there is more space now. */
+static enum mcomp_status try_create(struct create_context *context, struct region_directory *directory, struct mcomp_region **region, bool *again)
 {
     struct region_entry *entry = &context->entry;
     const struct region_entry *existing = region_find(directory, entry->info.name);
@@ -218,12 +229,58 @@ static enum mcomp_status try_create(struct create_context *context, const struct
     if (status != MCOMP_OK)
         return status;
     if (!found || entry->slot == directory->header.slots) {
-        *again = has_dropped;
-        return has_dropped ? region_clear_dropped(&context->call, directory, 0) : report_no_space(context, found);
+        *again = has_dropped || (!found && has_new_nodes(context, directory));
+        return *again ? region_clear_dropped(&context->call, directory, 0) : report_no_space(context, found);
+    }
+    if (!region_set_address(directory, entry, entry->info.address)) {
+        *again = true;
+        return region_ensure_placeholder(&context->call, directory);
     }
     entry->info.id = directory->header.next_id;
     status = region_store_entry(&context->call, directory, entry, again);
     return status == MCOMP_OK && !*again ? region_new_handle(&context->call, entry, region) : status;
+}
+
+static enum mcomp_status create(struct create_context *context, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
+                                struct mcomp_region **region)
+{
+    struct mcomp *grid = context->call.grid;
+    enum mcomp_status status = MCOMP_OK;
+    struct err err;
+    if ((options->on_node && options->node >= mcomp_total_nodes(grid)) || (options->in_place && options->at >= mcomp_size(grid)))
+        status = mcomp_refresh_nodes(grid, context->call.timeout_ms, context->call.error);
+    if (status == MCOMP_OK && apply_options(context, name, bytes, options, &err) != MCOMP_OK)
+        return region_set_error(&context->call, &err);
+    for (bool again = true; again && status == MCOMP_OK;) {
+        struct region_directory directory;
+        again = false;
+        status = region_load_or_create_directory(&context->call, &directory);
+        if (status == MCOMP_OK) {
+            status = try_create(context, &directory, region, &again);
+            region_directory_free(&directory);
+        }
+    }
+    free(context->used);
+    return status;
+}
+
+enum mcomp_status region_ensure_placeholder(const struct region_call *call, const struct region_directory *directory)
+{
+    const struct mcomp_region_options options = {.on_node = 1, .node = mcomp_nodes(call->grid) - 1};
+    const struct region_entry *existing = region_find(directory, REGION_PLACEHOLDER_NAME);
+    struct create_context context = {.call = *call, .entry.is_protected = true};
+    struct err err;
+    if (existing && !region_is_placeholder(existing)) {
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "regions on added nodes need the name %s, which another region has: move its data, and drop it",
+                      REGION_PLACEHOLDER_NAME);
+        return region_set_error(call, &err);
+    }
+    enum mcomp_status status = existing ? MCOMP_OK : create(&context, REGION_PLACEHOLDER_NAME, REGION_PLACEHOLDER_BYTES, &options, NULL);
+    if (status != MCOMP_RESOURCE_EXHAUSTED)
+        return status == MCOMP_ALREADY_EXISTS ? MCOMP_OK : status;
+    (void)err_set(&err, status, "regions on added nodes need the region %s on node %" PRIu32 ": %.300s", REGION_PLACEHOLDER_NAME, options.node,
+                  call->error->text);
+    return region_set_error(call, &err);
 }
 
 enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint64_t bytes, const struct mcomp_region_options *options,
@@ -238,19 +295,5 @@ enum mcomp_status region_create_part(struct mcomp *grid, const char *name, uint6
     static const struct mcomp_region_options defaults = {0};
     struct mcomp_error local_error;
     struct create_context context = {.call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error}, .first = first};
-    struct err err;
-    if (apply_options(&context, name, bytes, options ? options : &defaults, &err) != MCOMP_OK)
-        return region_set_error(&context.call, &err);
-    enum mcomp_status status = MCOMP_OK;
-    for (bool again = true; again && status == MCOMP_OK;) {
-        struct region_directory directory;
-        again = false;
-        status = region_load_or_create_directory(&context.call, &directory);
-        if (status == MCOMP_OK) {
-            status = try_create(&context, &directory, region, &again);
-            region_directory_free(&directory);
-        }
-    }
-    free(context.used);
-    return status;
+    return create(&context, name, bytes, options ? options : &defaults, region);
 }

@@ -15,7 +15,18 @@ struct region_call {
 /** Copies an internal error into call->error. Returns its code. */
 enum mcomp_status region_set_error(const struct region_call *call, const struct err *err);
 
-/** Reads the directory. Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
+/** Returns true if this node has joined the grid. If it is not known yet, asks the grid, and updates directory->added_nodes. Leaves call->error alone. */
+bool region_has_node(const struct region_call *call, struct region_directory *directory, uint32_t node);
+
+/** Checks that the handle knows all nodes of the region, and asks the grid if not. Errors: FAILED_PRECONDITION; those of mcomp_refresh_nodes(). */
+MUST_CHECK enum mcomp_status region_check_reachable(const struct region_call *call, const struct region_entry *entry);
+
+/** Creates the placeholder, which an entry on an added node needs, unless it exists. Read the directory again afterwards.
+ *  Errors: FAILED_PRECONDITION if a user's region has its name; those of mcomp_region_create(). */
+MUST_CHECK enum mcomp_status region_ensure_placeholder(const struct region_call *call, const struct region_directory *directory);
+
+/** Reads the directory, and sets its `added_nodes` to those that the handle knows.
+ *  Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
 MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory);
 
 /** Like region_load_directory(), but creates the directory if it is missing. Errors: FAILED_PRECONDITION if its range is in use or the nodes are too small. */

@@ -85,7 +85,9 @@ enum mcomp_status region_clear_dropped(const struct region_call *call, const str
         bool removed = false;
         if (entry->state != REGION_DROPPED || (id != 0 && entry->info.id != id))
             continue;
-        status = region_renew_epochs(call, entry->info.address, entry->info.bytes);
+        status = region_check_reachable(call, entry);
+        if (status == MCOMP_OK)
+            status = region_renew_epochs(call, entry->info.address, entry->info.bytes);
         if (status == MCOMP_OK)
             status = clear_region(call, directory, entry, &removed);
         if (status == MCOMP_OK && !removed)
@@ -104,7 +106,7 @@ static void report_incomplete_drop(struct mcomp_error *error)
 }
 
 /** Marks the named region, and the other parts of a dictionary, as dropped in the local copy of the directory, and lists their entries.
- *  Errors: NOT_FOUND; FAILED_PRECONDITION if the name is that of a secondary part. */
+ *  Errors: NOT_FOUND; FAILED_PRECONDITION if the name is that of a secondary part, or of the placeholder while it is needed. */
 static enum mcomp_status select_entries(struct region_directory *directory, const char *name, const struct region_entry **selected, size_t *count,
                                         struct err *err)
 {
@@ -113,6 +115,10 @@ static enum mcomp_status select_entries(struct region_directory *directory, cons
     *count = 0;
     if (found && region_part_number(&found->info, base_name) && region_find(directory, base_name))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s is a part of the dictionary in %s: drop that", name, base_name);
+    for (size_t i = 0; found && region_is_placeholder(found) && i < directory->count; i++)
+        if (directory->entries[i].is_extended)
+            return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s must stay while regions are on added nodes, such as %s", name,
+                           directory->entries[i].info.name);
     for (size_t i = 0; i < directory->count && *count < REGION_DICT_PARTS_MAX; i++) {
         struct region_entry *entry = &directory->entries[i];
         const char *entry_name = entry->info.name;
@@ -132,7 +138,9 @@ static enum mcomp_status finish_drop(const struct region_call *call, const struc
     for (size_t i = 0; i < count && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &dropped[i]->info;
         if (info->in_place) {
-            status = region_renew_epochs(call, info->address, info->bytes);
+            status = region_check_reachable(call, dropped[i]);
+            if (status == MCOMP_OK)
+                status = region_renew_epochs(call, info->address, info->bytes);
             continue;
         }
         status = region_clear_dropped(call, directory, info->id);

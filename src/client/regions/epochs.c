@@ -225,6 +225,8 @@ enum mcomp_status mcomp_region_fence(const struct mcomp_region *region, struct m
 {
     uint64_t address = region_entry_address(mcomp_size(region->grid), region->slot);
     enum mcomp_status status = txn_compare_address(txn, address, region->entry, REGION_ADDRESS_PREFIX_BYTES, error);
+    if (status == MCOMP_OK && region->info.address >= mcomp_size(region->grid)) /* The prefix of an extended entry has the placeholder's address. */
+        status = txn_compare_address(txn, address + REGION_EXTENDED_ADDRESS_AT, region->entry + REGION_EXTENDED_ADDRESS_AT, sizeof(uint64_t), error);
     /* Also compare the creation time, since ids may be reused after a restore. */
     return status == MCOMP_OK ? txn_compare_address(txn, address + REGION_CREATED_AT, region->entry + REGION_CREATED_AT, sizeof(uint64_t), error) : status;
 }

@@ -35,11 +35,13 @@ static bool holds_structure(const struct region_call *call, const struct mcomp_r
            (mcomp_read(call->grid, info->address, magic, sizeof magic, call->timeout_ms, &ignored) != MCOMP_OK || memcmp(magic, "mcomp", sizeof magic) == 0);
 }
 
-/** Returns the address up to which the region may extend: the next region, the directory, or the end of its node. */
+/** Returns the address up to which the region may extend: the next region, the end of its area, or the end of its node. */
 static uint64_t growth_limit(const struct region_call *call, const struct region_directory *directory, const struct region_entry *entry)
 {
     const struct mcomp_region_info *info = &entry->info;
-    uint64_t limit = region_directory_start(directory), node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
+    uint64_t limit = region_area(directory, entry->is_extended).to, node_end = (info->address / directory->segment_bytes + 1) * directory->segment_bytes;
+    if (limit < info->address + info->bytes || region_is_placeholder(entry))
+        return info->address + info->bytes;
     const struct region_entry *next = region_find_overlap(directory, info->address + info->bytes, limit, entry);
     if (next)
         limit = next->info.address;
@@ -76,7 +78,7 @@ static enum mcomp_status finish_grow(const struct region_call *call, const struc
 }
 
 /** Tries once to grow the region. Sets *again if the directory changed concurrently, or if space was freed. */
-static enum mcomp_status try_grow(const struct region_call *call, const struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
+static enum mcomp_status try_grow(const struct region_call *call, struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
 {
     const struct region_entry *found;
     struct err err;
@@ -87,6 +89,8 @@ static enum mcomp_status try_grow(const struct region_call *call, const struct r
         return region_set_error(call, &err);
     if (bytes == found->info.bytes)
         return finish_grow(call, &found->info);
+    if (found->is_extended) /* The end of the area depends on whether a later node has joined. */
+        (void)region_has_node(call, directory, (uint32_t)((found->info.address + found->info.bytes - 1) / directory->segment_bytes) + 1);
     uint64_t old_end = found->info.address + found->info.bytes, limit = growth_limit(call, directory, found), used;
     if (bytes > limit - entry.info.address) {
         const struct region_entry *next = region_find_overlap(directory, old_end, limit + 1, found);

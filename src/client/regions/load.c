@@ -19,6 +19,35 @@ enum mcomp_status region_set_error(const struct region_call *call, const struct 
     return err->code;
 }
 
+/* ---- added nodes ---- */
+
+static uint32_t known_added_nodes(const struct mcomp *grid)
+{
+    return mcomp_total_nodes(grid) - mcomp_nodes(grid);
+}
+
+bool region_has_node(const struct region_call *call, struct region_directory *directory, uint32_t node)
+{
+    if (node >= mcomp_total_nodes(call->grid) && mcomp_refresh_nodes(call->grid, call->timeout_ms, NULL) != MCOMP_OK)
+        return false;
+    directory->added_nodes = known_added_nodes(call->grid);
+    return node < mcomp_nodes(call->grid) + directory->added_nodes;
+}
+
+enum mcomp_status region_check_reachable(const struct region_call *call, const struct region_entry *entry)
+{
+    uint64_t end = entry->info.address + entry->info.bytes;
+    struct err err;
+    if (!entry->is_extended || end <= mcomp_total_size(call->grid))
+        return MCOMP_OK;
+    enum mcomp_status status = mcomp_refresh_nodes(call->grid, call->timeout_ms, call->error);
+    if (status != MCOMP_OK || end <= mcomp_total_size(call->grid))
+        return status;
+    (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "region %s is on node %" PRIu64 ", which has not joined the grid: add that node to mcomp.cfg and start it",
+                  entry->info.name, (end - 1) / mcomp_segment_size(call->grid));
+    return region_set_error(call, &err);
+}
+
 /* ---- reading ---- */
 
 /** Read callback for struct region_source. The full error is left in call->error. */
@@ -46,6 +75,7 @@ enum mcomp_status region_load_directory(const struct region_call *call, struct r
     struct err err;
     call->error->status = MCOMP_OK;
     enum mcomp_status status = region_directory_read(directory, &source, &err);
+    directory->added_nodes = known_added_nodes(call->grid);
     if (status == MCOMP_OK)
         return status;
     struct mcomp_error *error = call->error;

@@ -52,7 +52,7 @@ static bool overlaps(const struct mcomp_region_info *region, const struct mcomp_
 /** Returns true if an in-place region covers the whole range. The directory's own bytes are ignored, since no region can cover them. */
 static bool covers_range(const struct region_directory *directory, const struct mcomp_region_info *region, const struct mcomp_region_info *range)
 {
-    uint64_t end = range->address + range->bytes, limit = region_directory_start(directory);
+    uint64_t end = range->address + range->bytes, limit = region_area(directory, range->address >= directory->grid_bytes).to;
     return region->in_place && region->address <= range->address && (end < limit ? end : limit) <= region->address + region->bytes;
 }
 

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/limits.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
 
@@ -20,7 +21,10 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     struct err err;
     if (!region)
         return MCOMP_OK;
-    *region = calloc(1, sizeof **region + mcomp_nodes(call->grid) * sizeof *(*region)->epochs);
+    enum mcomp_status status = region_check_reachable(call, entry);
+    if (status != MCOMP_OK)
+        return status;
+    *region = calloc(1, sizeof **region + GRID_NODES_MAX * sizeof *(*region)->epochs); /* Nodes may join while the handle is open. */
     if (!*region) {
         (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         return region_set_error(call, &err);
@@ -28,6 +32,7 @@ enum mcomp_status region_new_handle(const struct region_call *call, const struct
     (*region)->grid = call->grid;
     (*region)->info = entry->info;
     (*region)->bytes = entry->info.bytes;
+    (*region)->range_of_keys = entry->range;
     (*region)->slot = entry->slot;
     region_entry_encode(entry, (*region)->entry);
     init_txn_context(*region);
@@ -96,14 +101,15 @@ enum mcomp_status mcomp_region_refresh(struct mcomp_region *region, uint32_t tim
         return status;
     const struct region_entry *entry = region_find(&directory, region->info.name);
     bool exists = entry && entry->info.id == region->info.id && entry->info.created_ns == region->info.created_ns;
-    if (exists) {
+    status = exists ? region_check_reachable(&call, entry) : MCOMP_OK;
+    if (exists && status == MCOMP_OK) {
         region->info = entry->info;
         region->bytes = entry->info.bytes;
         init_txn_context(region);
     }
     region_directory_free(&directory);
     if (exists)
-        return MCOMP_OK;
+        return status;
     struct err err;
     (void)err_set(&err, MCOMP_NOT_FOUND, "region %s was dropped%s", region->info.name, entry ? "; there is another of that name: open it" : "");
     return region_set_error(&call, &err);

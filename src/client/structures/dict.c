@@ -5,6 +5,7 @@
 
 #include "base/json_check.h"
 #include "base/text.h"
+#include "client/engine.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
 #include "client/structures/open.h"
@@ -279,21 +280,47 @@ enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict
 
 /* ---- scanning ---- */
 
-/** Reads one page of part `number`, following the dictionary if it has moved. Sets *page to NULL if there is no such part. */
-static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uint64_t from, bool only_keys, struct dict_page **page, uint32_t timeout_ms,
-                                   struct mcomp_error *error)
+/** The keys of a hash range that a scan has not visited yet: those from a cursor on. */
+struct scan_range {
+    struct hash_range range;
+    uint64_t from;
+};
+
+/** The ranges that remain, as a stack with the lowest hashes on top. The halves of a split part keep its slots, so both continue at its cursor. */
+struct scan {
+    uint32_t count;
+    struct scan_range ranges[2 * REGION_DICT_PARTS_MAX];
+};
+
+/** Cuts the top range at the end of the part that owns its first hash, and returns that part in *part. */
+static enum mcomp_status select_part(struct mcomp_dict *dict, struct scan *scan, struct part_location *part, struct mcomp_error *error)
+{
+    struct scan_range *top = &scan->ranges[scan->count - 1];
+    *part = location_find_part(&dict->location, top->range.first);
+    if (part->range.last >= top->range.last)
+        return MCOMP_OK;
+    if (scan->count == sizeof scan->ranges / sizeof *scan->ranges)
+        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the dictionary was replaced again and again during the scan: start over");
+    scan->ranges[scan->count++] = (struct scan_range){{top->range.first, part->range.last}, top->from};
+    top->range.first = part->range.last + 1;
+    return MCOMP_OK;
+}
+
+/** Reads the next page of the top range, following the dictionary if it has moved or was split. Sets *part to the part that the page is from. */
+static enum mcomp_status read_page(struct mcomp_dict *dict, struct scan *scan, bool only_keys, struct part_location *part, struct dict_page **page,
+                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
     uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
     struct open_part_args args = {0};
     for (;;) {
-        const struct wire_part part = location_get_part(&dict->location, number);
-        *page = NULL;
-        if (part.length == 0)
-            return MCOMP_OK;
-        enum mcomp_status status = dict_read_page(dict->grid, &part, from, only_keys, page, region_io_remaining_ms(deadline_ns), error);
-        if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK || *page)
+        enum mcomp_status status = select_part(dict, scan, part, error);
+        if (status == MCOMP_OK)
+            status = dict_read_page(dict->grid, &part->part, scan->ranges[scan->count - 1].from, only_keys, page, region_io_remaining_ms(deadline_ns), error);
+        if (status != MCOMP_NOT_FOUND)
+            return status;
+        location_mark_stale(&dict->location, &part->part, false);
+        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
+        if (status != MCOMP_OK)
             return status;
     }
 }
@@ -301,20 +328,22 @@ static enum mcomp_status read_page(struct mcomp_dict *dict, uint32_t number, uin
 enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms,
                                   struct mcomp_error *error)
 {
-    uint64_t from = 0;
-    uint32_t number = 0;
-    for (;;) {
+    struct scan scan = {.count = 1, .ranges = {{.range = {0, UINT32_MAX}}}};
+    bool stop = false;
+    while (scan.count > 0 && !stop) {
+        struct part_location part;
         struct dict_page *page;
-        bool stop = false;
-        enum mcomp_status status = read_page(dict, number, from, only_keys, &page, timeout_ms, error);
-        if (status != MCOMP_OK || !page)
+        enum mcomp_status status = read_page(dict, &scan, only_keys, &part, &page, timeout_ms, error);
+        if (status != MCOMP_OK)
             return status;
-        from = page->next;
-        number += from == 0; /* a cursor of 0 ends this part, so continue with the next */
-        for (size_t i = 0; i < page->count && !stop; i++)
-            stop = visitor(arg, &page->entries[i]) != 0;
+        struct scan_range *top = &scan.ranges[scan.count - 1];
+        bool is_whole_part = hash_range_equals(part.range, top->range); /* After a restore, the part may be wider. */
+        for (const struct mcomp_dict_entry *entry = page->entries; entry < page->entries + page->count && !stop; entry++)
+            if (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes)))
+                stop = visitor(arg, entry) != 0;
+        top->from = page->next;
+        scan.count -= page->next == 0;
         free(page);
-        if (stop)
-            return MCOMP_OK;
     }
+    return MCOMP_OK;
 }

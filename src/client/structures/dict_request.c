@@ -302,6 +302,8 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
         opened->opening->jobs = (struct mcomp_jobs_counts){jobs->waiting, jobs->delayed, jobs->taken, jobs->failed};
     if (log)
         opened->opening->log = (struct mcomp_log_state){log->first, log->next - 1, log->first_ms, log->used_bytes, log->room_bytes};
+    if (state && state->options)
+        opened->opening->found_range = (struct hash_range){state->options->hash_first, state->options->hash_last};
     if (state)
         opened->opening->state = (struct mcomp_dict_state){state->options && state->options->cache, state->entries, state->used_bytes, state->room_bytes,
                                                            state->dropped, state->options && state->options->parts ? state->options->parts : 1};
@@ -327,6 +329,8 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     Mcomp__V1__Part message = dict_part_to_message(part);
     options.cache = args->cache;
     options.parts = args->parts;
+    options.hash_first = args->range.first;
+    options.hash_last = args->range.last;
     jobs.attempts = args->attempts;
     open.part = &message;
     open.dict = args->create && args->kind == LOCATION_DICT ? &options : NULL;

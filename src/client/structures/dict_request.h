@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "base/err.h"
+#include "base/hash_range.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 #include "net/wire/dict.h"
@@ -15,7 +16,10 @@ enum location_kind { LOCATION_DICT, LOCATION_JOBS, LOCATION_LOG };
 /** Cached location of one part of a structure. */
 struct part_location {
     struct wire_part part;
-    bool full; /* the node reported that the part is full at this length */
+    struct hash_range range; /* the keys that the part owns */
+    uint32_t number;         /* the K of "dict-K/NAME", or 0 */
+    bool failed;             /* the node reported that the part is full or missing */
+    bool full;               /* the node reported that the part is full at this length */
 };
 
 /** Cached location of a dictionary, job queue or event log. Until it is first looked up, everything except the lock and the constants is zero. */
@@ -26,7 +30,7 @@ struct structure_location {
     enum mcomp_status (*refresh)(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error);
     pthread_mutex_t lock;                 /* guards the fields below */
     struct part_location first;
-    struct part_location *later;          /* owned; parts 1 and up of a multi-node dictionary */
+    struct part_location *later;          /* owned; the other parts of a dictionary, sorted by hash range */
     uint32_t later_count;
     uint32_t stale_count, resolved_count; /* how often a part was reported full or missing, and that count at the start of the last lookup */
 };
@@ -35,8 +39,8 @@ struct structure_location {
  *  Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status location_check_grid(const struct structure_location *location, const struct mcomp *grid, struct mcomp_error *error);
 
-/** Returns part `number`, counted from 0. The result is all zero if there is no such part. */
-struct wire_part location_get_part(struct structure_location *location, uint32_t number);
+/** Returns the part that owns a hash. A job queue or event log has one part for all hashes. */
+struct part_location location_find_part(struct structure_location *location, uint32_t hash);
 
 /** Return the part that holds a key, given the key or its location_hash_key(). */
 struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes);
@@ -49,12 +53,15 @@ void location_mark_stale(struct structure_location *location, const struct wire_
 /** Returns true if the location must be looked up again, or if `part` (may be NULL) is no longer one of its parts. */
 bool location_is_stale(struct structure_location *location, const struct wire_part *part);
 
+/** Returns true if a part that was full or missing begins in this range. */
+bool location_has_failed_part(struct structure_location *location, struct hash_range range);
+
 /** Finds a part that is marked full, clears the mark, and returns its number and length. Returns false if there is none. */
 bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length);
 
 /** Call location_stale_count() before a lookup, and pass its result to location_update() afterwards. location_update() takes ownership of `later`. */
 uint32_t location_stale_count(struct structure_location *location);
-void location_update(struct structure_location *location, const struct wire_part *first, struct part_location *later, uint32_t later_count,
+void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
                      uint32_t resolved_count);
 
 /** Where to store the results of a step. */
@@ -86,10 +93,12 @@ struct open_part_args {
     enum location_kind kind;
     bool cache;                 /* for a new dictionary: evict entries when full */
     uint32_t parts;             /* for a new dictionary: number of parts; 0 means 1 */
+    struct hash_range range;    /* for a new part of a dictionary with hash ranges */
     uint32_t attempts;          /* for a new job queue: attempts per job */
     bool count;                 /* count the entries, to fill all of `state` or `jobs` */
     uint64_t region_epoch;      /* region epoch that the node must have, or 0 for any */
     enum location_kind found;   /* output: the kind of structure in the region */
+    struct hash_range found_range; /* output: the hash range in the part's header */
     struct mcomp_dict_state state;
     struct mcomp_jobs_counts jobs;
     struct mcomp_log_state log; /* output; complete even without `count` */

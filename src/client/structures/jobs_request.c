@@ -136,7 +136,7 @@ uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)
 static struct dict_request *build_request(struct mcomp *grid, struct structure_location *location, struct jobs_step *step)
 {
     struct step_message message;
-    step->part = location_get_part(location, 0);
+    step->part = location_part_for_hash(location, 0);
     build_step_message(&message, step);
     size_t bytes = mcomp__v1__step__get_packed_size(&message.step);
     struct dict_request *request = calloc(1, sizeof *request + bytes);

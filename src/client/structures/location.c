@@ -31,38 +31,41 @@ static struct part_location *part_at(struct structure_location *location, uint32
     return number ? &location->later[number - 1] : &location->first;
 }
 
-struct wire_part location_get_part(struct structure_location *location, uint32_t number)
+static const struct part_location *part_of_hash(struct structure_location *location, uint32_t hash)
 {
-    struct wire_part part = {0};
-    pthread_mutex_lock(&location->lock);
-    if (number <= location->later_count)
-        part = part_at(location, number)->part;
-    pthread_mutex_unlock(&location->lock);
-    return part;
+    uint32_t low = 0, high = location->later_count;
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        if (location->later[middle].range.first <= hash)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return part_at(location, low);
 }
 
-static struct wire_part part_of_hash(struct structure_location *location, uint32_t hash)
+struct part_location location_find_part(struct structure_location *location, uint32_t hash)
 {
-    return part_at(location, (uint32_t)((uint64_t)hash * (location->later_count + 1) >> 32))->part;
+    pthread_mutex_lock(&location->lock);
+    struct part_location part = *part_of_hash(location, hash);
+    pthread_mutex_unlock(&location->lock);
+    return part;
 }
 
 struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash)
 {
-    pthread_mutex_lock(&location->lock);
-    struct wire_part part = part_of_hash(location, hash);
-    pthread_mutex_unlock(&location->lock);
-    return part;
+    return location_find_part(location, hash).part;
 }
 
 struct wire_part location_part_for_key(struct structure_location *location, const void *key, size_t key_bytes)
 {
     pthread_mutex_lock(&location->lock);
-    struct wire_part part = location->later_count ? part_of_hash(location, crc32_compute(key, key_bytes)) : location->first.part;
+    struct wire_part part = location->later_count ? part_of_hash(location, crc32_compute(key, key_bytes))->part : location->first.part;
     pthread_mutex_unlock(&location->lock);
     return part;
 }
 
-/** Returns the current number of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the lock. */
+/** Returns the current index of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the lock. */
 static uint32_t find_part(struct structure_location *location, const struct wire_part *part)
 {
     uint32_t number = 0;
@@ -76,6 +79,7 @@ void location_mark_stale(struct structure_location *location, const struct wire_
     pthread_mutex_lock(&location->lock);
     uint32_t number = find_part(location, part);
     if (number <= location->later_count) {
+        part_at(location, number)->failed = true;
         part_at(location, number)->full |= full;
         location->stale_count++;
     }
@@ -90,6 +94,16 @@ bool location_is_stale(struct structure_location *location, const struct wire_pa
     return stale;
 }
 
+bool location_has_failed_part(struct structure_location *location, struct hash_range range)
+{
+    bool found = false;
+    pthread_mutex_lock(&location->lock);
+    for (uint32_t i = 0; i <= location->later_count && !found; i++)
+        found = part_at(location, i)->failed && hash_range_contains(range, part_at(location, i)->range.first);
+    pthread_mutex_unlock(&location->lock);
+    return found;
+}
+
 bool location_pop_full_part(struct structure_location *location, uint32_t *number, uint64_t *length)
 {
     bool found = false;
@@ -98,7 +112,7 @@ bool location_pop_full_part(struct structure_location *location, uint32_t *numbe
         struct part_location *part = part_at(location, i);
         found = part->full;
         part->full = false;
-        *number = i;
+        *number = part->number;
         *length = part->part.length;
     }
     pthread_mutex_unlock(&location->lock);
@@ -113,12 +127,12 @@ uint32_t location_stale_count(struct structure_location *location)
     return stale_count;
 }
 
-void location_update(struct structure_location *location, const struct wire_part *first, struct part_location *later, uint32_t later_count,
+void location_update(struct structure_location *location, const struct part_location *first, struct part_location *later, uint32_t later_count,
                      uint32_t resolved_count)
 {
     pthread_mutex_lock(&location->lock);
     struct part_location *old = location->later;
-    location->first = (struct part_location){.part = *first};
+    location->first = *first;
     location->later = later;
     location->later_count = later_count;
     location->resolved_count = resolved_count;

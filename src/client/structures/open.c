@@ -12,6 +12,7 @@
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
 #include "client/regions/region_io.h"
+#include "client/structures/ranged.h"
 
 #define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region, and of a default length */
 #define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* bounds of a default length */
@@ -33,21 +34,6 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 #define FAIL(error, ...) (err_set(&err, __VA_ARGS__), set_error(error, &err))
 
 /* ---- creating the region ---- */
-
-/** Returns the number of bytes on a node that belong to no region. */
-static uint64_t free_bytes(const struct region_directory *directory, uint32_t node)
-{
-    uint64_t begin = node * directory->segment_bytes, end = begin + directory->segment_bytes, limit = region_directory_start(directory);
-    end = end < limit ? end : limit;
-    uint64_t left = end > begin ? end - begin : 0;
-    for (size_t i = 0; i < directory->count; i++) {
-        uint64_t from = directory->entries[i].info.address, to = from + directory->entries[i].info.bytes;
-        from = from > begin ? from : begin;
-        to = to < end ? to : end;
-        left -= to > from && left > to - from ? to - from : to > from ? left : 0;
-    }
-    return left;
-}
 
 static uint64_t default_length(uint64_t free)
 {
@@ -77,6 +63,7 @@ static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 struct part_lookup {
     uint32_t number;
     struct mcomp_region_info region;
+    bool is_ranged;        /* the entry has a hash range */
     struct wire_part part;
     uint64_t region_epoch; /* the node's region epoch at the time when the region was verified */
 };
@@ -107,7 +94,7 @@ static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node,
 }
 
 /** Creates the region of a part, or opens it if another client created it first. The node is derived from the name and part number, to
- *  spread the load; if it is full, the next is tried. `first` is part 0, or NULL when creating part 0. */
+ *  spread the load; if it is full, the next is tried, and the added nodes last. `first` is part 0, or NULL when creating part 0. */
 static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, uint32_t number,
                                        struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
 {
@@ -119,9 +106,9 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
         return status;
     uint32_t nodes = mcomp_nodes(dict->grid), preferred = (hash_name(dict->region) % nodes + number) % nodes;
     status = MCOMP_RESOURCE_EXHAUSTED;
-    for (uint32_t i = 0; i < nodes && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
-        struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = (preferred + i) % nodes};
-        uint64_t bytes = dict->bytes ? requested_part_bytes(dict) : default_length(free_bytes(&directory, options.node));
+    for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i)); i++) {
+        struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
+        uint64_t bytes = dict->bytes ? requested_part_bytes(dict) : default_length(region_free_bytes(&directory, options.node));
         options.alignment = growth_alignment(dict, bytes);
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)
@@ -153,6 +140,7 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
     if (status != MCOMP_OK)
         return status;
     found->region = *mcomp_region_info(region);
+    found->is_ranged = hash_range_is_set(region->range_of_keys);
     found->part = (struct wire_part){.address = found->region.address, .length = found->region.bytes, .id = first ? first->part.id : 0};
     uint64_t segment = mcomp_segment_size(dict->grid), node = found->part.address / segment;
     status = region_confirm_node(region, (uint32_t)node, region_io_remaining_ms(deadline_ns), error);
@@ -242,11 +230,11 @@ static enum mcomp_status diagnose_foreign_part(const struct mcomp_dict *dict, co
     struct part_lookup now = {0}, later_now = {.number = later->number};
     struct err err;
     enum mcomp_status status = find_region(dict, NULL, &now, deadline_ns, error);
-    if (status == MCOMP_OK && region_is_same(&now.region, &first->region))
+    if (status == MCOMP_OK && !now.is_ranged && region_is_same(&now.region, &first->region))
         status = find_region(dict, &now, &later_now, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
-    if (!is_unchanged(&later_now, later))
+    if (now.is_ranged || !is_unchanged(&later_now, later))
         return FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", later->region.name);
     return FAIL(error, MCOMP_FAILED_PRECONDITION, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, "
                   "too", later->region.name, strchr(dict->region, '/') + 1, dict->region);
@@ -261,13 +249,15 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
         struct part_lookup found = {.number = number};
         struct open_part_args args = {.count = all->count};
         enum mcomp_status status = find_region(dict, first, &found, deadline_ns, error);
+        if (status == MCOMP_OK && found.is_ranged)
+            return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
         if (status == MCOMP_OK)
             status = open_part(dict, true, &found, &args, deadline_ns, error);
         if (status == MCOMP_NOT_FOUND)
             return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
         if (status != MCOMP_OK)
             return status;
-        later[number - 1] = (struct part_location){.part = found.part};
+        later[number - 1] = (struct part_location){.part = found.part, .range = hash_range_of_equal_part(number, all->state.parts), .number = number};
         all->state.entries += args.state.entries;
         all->state.used_bytes += args.state.used_bytes;
         all->state.room_bytes += args.state.room_bytes;
@@ -276,14 +266,18 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
     return MCOMP_OK;
 }
 
-static enum mcomp_status find_first_part(const struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
+static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
                                     struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
     struct err err;
     enum mcomp_status status = find_region(dict, NULL, first, deadline_ns, error);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK && !first->is_ranged)
         status = open_part(dict, !dict->must_exist, first, args, deadline_ns, error);
+    if (status == MCOMP_OK && dict->location.kind == LOCATION_DICT && (first->is_ranged || hash_range_is_set(args->found_range))) {
+        atomic_store(&dict->is_ranged, true);
+        return FAIL(error, MCOMP_ABORTED, "%s has been split", name);
+    }
     if (status == MCOMP_NOT_FOUND)
         return FAIL(error, MCOMP_NOT_FOUND, "there is no %s %s", kind, name);
     if (status != MCOMP_OK)
@@ -304,6 +298,8 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
     struct part_lookup first = {0};
     struct err err;
     *args = (struct open_part_args){.count = args->count};
+    if (atomic_load(&dict->is_ranged))
+        return ranged_locate(dict, args, deadline_ns, error);
     enum mcomp_status status = find_first_part(dict, &first, args, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
@@ -313,7 +309,8 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
         return FAIL(error, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     status = find_other_parts(dict, &first, args, later, deadline_ns, error);
     if (status == MCOMP_OK)
-        location_update(&dict->location, &first.part, later, others, stale_count);
+        location_update(&dict->location, &(struct part_location){.part = first.part, .range = hash_range_of_equal_part(0, others + 1)}, later, others,
+                        stale_count);
     else
         free(later);
     return status;
@@ -340,7 +337,7 @@ bool dict_has_moved(struct mcomp_dict *dict, const struct wire_part *part)
 
 struct wire_part dict_first_part(struct mcomp_dict *dict)
 {
-    return location_get_part(&dict->location, 0);
+    return location_part_for_hash(&dict->location, 0);
 }
 
 static enum mcomp_status refresh_location(struct structure_location *location, uint32_t timeout_ms, struct mcomp_error *error)

@@ -16,6 +16,7 @@ struct mcomp_dict {
     bool must_exist;
     bool allows_malformed; /* see dict_allow_malformed() */
     uint64_t bytes;        /* total size of a new structure; 0 to choose it from the free memory */
+    _Atomic bool is_ranged; /* the last lookup found hash ranges (ranged.h) */
     char region[MCOMP_REGION_NAME_BYTES]; /* region name of part 0 */
 };
 

@@ -28,6 +28,7 @@
 #define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
 #define REGION_PLACEHOLDER_NAME "mcomp/placeholder" /* the region at which legacy clients see all extended entries */
 #define REGION_PLACEHOLDER_BYTES 64u
+#define REGION_NEEDS_NEWER_TEXT "this region needs a newer mcomp: upgrade this program to version 0.4 or later" /* for legacy clients */
 
 /** Parses a name of the form "dict-N/NAME". Returns the part number N, and stores the name of part 0 in `base_name` unless that is NULL.
  *  Returns 0 for other names. */

@@ -279,7 +279,7 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return DICT_DAMAGED;
-            if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms))
+            if (entry_is_piece(&entry) || entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry))
                 continue;
             struct dict_entry shown;
             fill_entry(block, at, &entry, &shown);
@@ -306,7 +306,7 @@ static uint64_t total_piece_bytes(uint32_t value_bytes)
     return ((uint64_t)full * entry_units(key_bytes + DICT_PIECE_BYTES) + (remainder ? entry_units(key_bytes + remainder) : 0)) * UNIT;
 }
 
-bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired)
+bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired)
 {
     struct block_header header;
     if (!block_header_load(block, &header))
@@ -317,7 +317,7 @@ bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expir
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &header, at, &entry))
                 return false;
-            if (entry_is_piece(&entry) || !entry_has_expired(&entry, now_ms))
+            if (entry_is_piece(&entry) || !(entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry)))
                 continue;
             expired->entries++;
             expired->bytes += entry.units * UNIT + (entry_is_long(&entry) ? total_piece_bytes(entry_long_ref(block, at, &entry).bytes) : 0);
@@ -566,14 +566,14 @@ static bool find_owner(const uint8_t *block, const struct block_header *header, 
     return true;
 }
 
-enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms)
+enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms)
 {
     struct block_header header;
     struct search_result found;
     if (!block_header_load(block, &header) || !find_owner(block, &header, piece, &found))
         return DICT_DAMAGED;
     *expiry_ms = entry_expiry_ms(&found.entry);
-    return found.at ? DICT_DONE : DICT_REFUSED;
+    return found.at && !entry_is_foreign(dict, block, found.at, &found.entry) ? DICT_DONE : DICT_REFUSED;
 }
 
 enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)

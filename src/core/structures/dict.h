@@ -213,7 +213,7 @@ struct dict_expired_counts {
     uint64_t bytes; /* Includes the pieces of their long values, which are in other blocks. */
 };
 /** Adds the expired entries of a block to *expired. Returns false if the block is damaged. */
-MUST_CHECK bool dict_count_expired(const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired);
+MUST_CHECK bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t now_ms, struct dict_expired_counts *expired);
 
 /* ---- steps ---- */
 
@@ -368,5 +368,9 @@ struct dict_full_block {
 /** Frees space in a full block. It discards expired and removed entries, moves slots to the other block, and in a cache evicts entries, but never referenced
  *  pieces. The output must be stored atomically. Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
 MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *compaction);
+
+/** Rewrites full->from_block without its foreign keys and unreferenced pieces, into compaction->from. Sets from_bytes to 0 if it has none. Of `full`, it uses
+ *  only the block and the released ids. */
+MUST_CHECK enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full, struct dict_compaction *compaction);
 
 #endif

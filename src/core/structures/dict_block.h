@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/crc32.h"
 #include "core/structures/dict.h"
 
 #define UNIT 16u
@@ -143,6 +144,12 @@ static inline bool entry_has_expired(const struct entry_header *entry, uint64_t 
 {
     uint64_t expiry_ms = entry_expiry_ms(entry);
     return expiry_ms && expiry_ms <= now_ms;
+}
+
+/** Returns true if a split has given the entry's key to another part. Such an entry counts as expired. */
+static inline bool entry_is_foreign(const struct dict *dict, const uint8_t *block, uint32_t at, const struct entry_header *entry)
+{
+    return dict->has_foreign_keys && !entry_is_piece(entry) && !hash_range_contains(dict->range, crc32_compute(entry_key(block, at), entry->key_bytes));
 }
 
 #endif

@@ -33,7 +33,7 @@ MUST_CHECK enum dict_status dict_for_each_piece(const uint8_t *block, dict_piece
 
 /** Finds the entry that refers to this piece's value, and sets *expiry_ms to its expiry time. `block` must be the block for the hash piece->owner. Returns
  *  DICT_REFUSED if there is no such entry. */
-MUST_CHECK enum dict_status dict_find_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms);
+MUST_CHECK enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, const struct dict_piece *piece, uint64_t *expiry_ms);
 
 /** Removes the entry that refers to this piece's value. Unless it has expired, this counts as an eviction. */
 MUST_CHECK enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change);

@@ -76,7 +76,7 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))
                 return false;
-            if (entry_has_expired(&entry, now_ms) || is_garbage(full, block, at, &entry)) {
+            if (entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry) || is_garbage(full, block, at, &entry)) {
                 record_removal(list, entry.version);
                 continue;
             }
@@ -284,5 +284,14 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     }
     compaction->reads = (struct dict_read_bitmap){.swept = swept};
     compaction->from_bytes = write_block(compaction->from, &from, kept, NULL, 0, &compaction->reads);
+    return DICT_DONE;
+}
+
+enum dict_status dict_discard_foreign_keys(const struct dict *dict, const struct dict_full_block *full, struct dict_compaction *compaction)
+{
+    struct entry_list list;
+    if (!list_entries(&list, dict, full, full->from_block, compaction->listed[0], 0))
+        return DICT_DAMAGED;
+    compaction->from_bytes = list.count < list.head.entries ? write_block(compaction->from, &list, list.count, NULL, 0, NULL) : 0;
     return DICT_DONE;
 }

@@ -7,7 +7,8 @@ enum structure_status structure_count_block(struct structure_source source, cons
     struct dict_expired_counts expired = {0};
     struct dict_counts stored;
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_HEADER_BYTES, buffer);
-    bool reads_entries = bytes && (dict->attempts || time->may_expire) && dict_parse_counts(bytes, &stored) && stored.entries > 0;
+    bool reads_entries = bytes && (dict->attempts || time->may_expire || dict->has_foreign_keys) &&
+                         dict_parse_counts(bytes, &stored) && stored.entries > 0;
     if (reads_entries)
         bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_BYTES, buffer);
     if (!bytes)
@@ -15,7 +16,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
     bool is_valid = dict_parse_counts(bytes, &stored);
     if (is_valid && reads_entries)
         is_valid = dict->attempts ? jobs_count_block(dict, bytes, time->now_us, time->started_us, &usage->jobs)
-                                  : dict_count_expired(bytes, time->now_us / 1000, &expired);
+                                  : dict_count_expired(dict, bytes, time->now_us / 1000, &expired);
     if (!is_valid || expired.entries > stored.entries)
         return STRUCTURE_DAMAGED;
     usage->entries += stored.entries - expired.entries;

@@ -9,6 +9,7 @@
 #include "server/request/execute.h"
 #include "server/request/feed.h"
 #include "server/request/lock_service.h"
+#include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
 
 enum execute_result run_restore_begin(const struct executor *executor, const struct wire_request *request, struct reply *reply)
@@ -50,6 +51,7 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
 {
     const struct node *node = executor->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
+    legacy_guard_stop_direct_reads(node); /* the placeholder may be about to be created */
     restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);

@@ -5,11 +5,13 @@
 #include <string.h>
 
 #include "base/text.h"
+#include "core/regions/format.h"
 #include "net/wire/plain.h"
 #include "server/conn/buffers.h"
 #include "server/conn/tenants.h"
 #include "server/journal/writer.h"
 #include "server/request/feed.h"
+#include "server/request/legacy_guard.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -71,10 +73,27 @@ static inline bool needs_worker(const struct node *node, const struct operation 
     return operation->flags & OP_SLOW || (payload > node->inline_max && !(operation->flags & (OP_TRY_INLINE | OP_DEFERRED_REPLY)));
 }
 
+/** Returns true if a legacy client's request may run. Otherwise it is denied or deferred, and *executed is its result. */
+static __attribute__((noinline)) bool passes_legacy_guard(const struct executor *executor, const struct wire_request *request, struct reply *reply,
+                                                          enum execute_result *executed)
+{
+    do {
+        enum segment_outcome outcome = legacy_guard_check(executor, request);
+        if (outcome == SEGMENT_DONE)
+            return true;
+        *executed = outcome == SEGMENT_UNDONE ? reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT)
+                                              : reply_defer(reply, outcome);
+    } while (*executed == EXECUTED_WAIT && !segment_last_conflict(executor->node->segment, &reply->wait.location, &reply->wait.writes));
+    return false;
+}
+
 static ALWAYS_INLINE enum execute_result run_operation(const struct executor *executor, const struct wire_request *request, uint64_t payload,
                                                  struct reply *reply)
 {
     const struct operation *operation = &server_operations[request->op];
+    enum execute_result executed;
+    if (__builtin_expect(legacy_guard_applies(executor->node, reply->caller), 0) && !passes_legacy_guard(executor, request, reply, &executed))
+        return executed;
     if (!executor->may_sleep) {
         if (request->op == WIRE_OP_READ && payload >= DIRECT_READ_BYTES && payload <= DIRECT_READ_MAX &&
             !journal_writer_refuses_changes(executor->node->journal))
@@ -86,7 +105,7 @@ static ALWAYS_INLINE enum execute_result run_operation(const struct executor *ex
         MC_ASSERT(!executor->may_sleep);
         return EXECUTED_WORKER;
     }
-    enum execute_result executed = operation->run(executor, request, reply);
+    executed = operation->run(executor, request, reply);
     while (executed == EXECUTED_WAIT && reply->wait.kind == WAIT_LINE && !segment_last_conflict(executor->node->segment, &reply->wait.location,
                                                                                                 &reply->wait.writes))
         executed = executor->may_sleep ? operation->run(executor, request, reply) : EXECUTED_WORKER;
@@ -331,6 +350,7 @@ unsigned execute_short(const struct executor *executor, const struct request *re
     if (!ticket)
         return 0;
     uint64_t length_max = short_length_max(node);
+    bool is_guarded = legacy_guard_applies(node, caller);
     uint8_t *out = reply->at;
     struct request_totals reads = {0}, writes = {0};
     unsigned done = 0;
@@ -341,6 +361,8 @@ unsigned execute_short(const struct executor *executor, const struct request *re
         if (offset >= node->size || length > node->size - offset || length > length_max || (size_t)(reply->limit - out) < WIRE_HEADER_BYTES + length)
             break;
         bool is_read = message->op == WIRE_OP_READ;
+        if (__builtin_expect(is_guarded, 0) && legacy_guard_may_deny(node, message->address, length, !is_read))
+            break;
         if (caller->rights && rights_check(caller->rights, !is_read, message->address, message->address + length, &refusal) != MCOMP_OK)
             break;
         uint8_t *data = put_reply_header(request, out);

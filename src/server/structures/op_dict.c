@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/regions/format.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/event_log.h"
@@ -49,6 +50,8 @@ enum mcomp_status check_open_part(const struct node *node, const struct wire_req
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", open->dict->parts, DICT_PARTS_MAX);
     if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
+    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes) /* A legacy client sees extended regions so. */
+        return err_set(err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     return dict_check_part(node, open->part, err);
 }
 
@@ -89,6 +92,13 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
     return executed;
 }
 
+/** Checks the id again after blocks were read without their header. If the part was split meanwhile, keys may have been missing from them. */
+static enum segment_outcome check_still_there(const struct executor *executor, const struct structure_ref *structure, struct err *err)
+{
+    struct dict dict;
+    return dictionary_read_header(executor, structure, &dict, err);
+}
+
 /* ---- OpenPart ---- */
 
 /** Replaces the NOT_FOUND in *err with PERMISSION_DENIED if the region is empty. Otherwise the region has grown, and the client must look it up again. */
@@ -125,10 +135,12 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
     struct structure_ref structure = structure_ref_from_part(executor->node, open->part);
-    struct dict dict;
+    struct dict dict = {0};
     struct err err;
     structure.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
+    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth) /* Also if the id differs: after NOT_FOUND, it would advise dropping the region. */
+        return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     if (open->dict && dict.cache != (bool)open->dict->cache)
@@ -138,6 +150,9 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     structure.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
     outcome = dict.is_log ? event_log_usage(executor, &structure, &usage, &err) : open->count ? structure_count(executor, &structure, &dict, &usage, &err) :
         SEGMENT_DONE;
+    structure.id = dict.id;
+    if (outcome == SEGMENT_DONE && open->count && !dict.is_log)
+        outcome = check_still_there(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
@@ -287,6 +302,8 @@ enum execute_result run_dict_scan(const struct executor *executor, const struct 
     enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
         outcome = dict_scan(executor, &structure, context.time.now_us / 1000, &next, scan->only_keys, add_entry, &context, &err);
+    if (outcome == SEGMENT_DONE)
+        outcome = check_still_there(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     Mcomp__V1__DictScanResult result = MCOMP__V1__DICT_SCAN_RESULT__INIT;

@@ -117,10 +117,11 @@ struct layout_mailbox {
  *  follow. */
 struct layout_reading {
     _Atomic uint64_t allowed; /* odd: they may; even: the server has to be asked. Grows with each change, and at least at each start of a server */
-    _Atomic uint64_t needs;   /* bits: what they must know of to read at all, else they ask the server. None has a meaning yet */
+    _Atomic uint64_t needs;   /* bits: what they must know of to read at all, else they ask the server. See READING_NEEDS_GROWTH */
     _Atomic uint32_t server;  /* number of a thread that lives as long as the server, see alive.h: with FUTEX_OWNER_DIED it is dead; 0: nobody can tell */
     uint8_t unused[44];
 };
+#define READING_NEEDS_GROWTH 1u /* the node may hold the placeholder of regions on added nodes, which a reader must not mistake for such a region */
 
 /** Of a segment that is a copy (changes.h): bytes_id, reign and record; and generation. Of one with a journal (journaled.h): log_id and log_last. The rest is
  *  reserved. All zero: it is neither. */

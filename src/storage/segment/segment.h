@@ -158,6 +158,9 @@ uint64_t segment_size(const struct segment *segment);
 /** What readers in other processes find in layout_reading.allowed while they may read: now, or when a restore is over. Any thread. */
 uint64_t segment_reading(const struct segment *segment);
 
+/** Sets READING_NEEDS_GROWTH for good, so that readers in older processes ask the server from now on. Any thread. */
+void segment_stop_legacy_readers(const struct segment *segment);
+
 /** HelloResult.region_epoch: another number after segment_renew_region_epoch(), each start of a server, and each restore; the numbers of another segment
  *  differ. Readers in other processes notice it, too. Any thread. */
 uint64_t segment_region_epoch(const struct segment *segment);

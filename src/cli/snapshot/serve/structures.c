@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/messages.h"
@@ -67,7 +68,9 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
     const struct dict *dict = &structure->dict;
     enum expected_kind found = dict->attempts ? QUEUE : dict->is_log ? LOG : DICTIONARY;
-    if (part->id && part->id != dict->id)
+    if (view->is_for_legacy_client && hash_range_is_set(dict->range))
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
+    else if (part->id && part->id != dict->id)
         (void)err_set(view->err, MCOMP_NOT_FOUND, "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != ANY && kind != found)
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s", found == QUEUE ? "job queue" : found == LOG ? "log" : "dictionary");

@@ -24,7 +24,7 @@ static void add_value(void *arg, const struct dict_piece *piece)
 
 static enum dict_status find_owner(struct long_block_op *block, const uint8_t *bytes)
 {
-    return dict_find_owner(bytes, block->lookup.piece, &block->end_ms);
+    return dict_find_owner(&block->lookup.dict, bytes, block->lookup.piece, &block->end_ms);
 }
 
 static enum dict_status drop_owner(struct long_block_op *block, const uint8_t *bytes)

@@ -183,10 +183,10 @@ static void test_owning_entry(void **state)
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
     const uint8_t *block = region_block(&region, region_find(&region, step.hash));
     struct dict_piece piece = {.id = 5, .owner = step.hash};
-    assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_DONE);
+    assert_int_equal(dict_find_owner(&region.dict, block, &piece, &end_ms), DICT_DONE);
     assert_int_equal(end_ms, NOW_US / 1000 + 1000);
     piece.id = 6;
-    assert_int_equal(dict_find_owner(block, &piece, &end_ms), DICT_REFUSED);
+    assert_int_equal(dict_find_owner(&region.dict, block, &piece, &end_ms), DICT_REFUSED);
     assert_int_equal(dict_drop_owner(block, &piece, NOW_US / 1000, &change), DICT_REFUSED);
     step.value = (struct dict_value){DICT_TEXT, 1, key};
     assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
