@@ -2,10 +2,13 @@
 /* The parts of a configuration that change while a program runs: the list of added nodes, and the node count. */
 #include "config/config.h"
 
+#include <string.h>
+
 void config_set_added_node(const struct config *config, uint32_t node, const struct config_node *addresses)
 {
     MC_ASSERT(node >= config_node_count(config) && node <= config_listed_nodes(config) && node < GRID_NODES_MAX);
-    config->node[node] = *addresses;
+    if (memcmp(&config->node[node], addresses, sizeof *addresses) != 0) /* an added node's own processes may already be reading it */
+        config->node[node] = *addresses;
     if (node == config_listed_nodes(config))
         atomic_store(&config->growth->listed, node + 1);
 }

@@ -12,6 +12,9 @@
 #include "net/tls/context.h"
 #include "server/conn/tenants.h"
 #include "server/council/member.h"
+#include "server/join/count_file.h"
+#include "server/join/joiner.h"
+#include "server/join/membership.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
 #include "server/recovery/state_file.h"
@@ -76,7 +79,10 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     uint32_t others = council_member_connections_max(config) + OTHER_DESCRIPTORS + (tls_context_get_default() ? 2 * TLS_ACCEPT_PENDING_MAX : 0);
     daemon_need_descriptors(config->server.max_connections + others,
                             "fewer file descriptors than max_connections needs: raise the hard limit or lower max_connections");
-    enum mcomp_status code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
+    enum mcomp_status code = membership_open(&(struct member){config, node, own->second, own->restore_path}, &err);
+    if (code == MCOMP_OK)
+        code = config->copies > 1 ? failover_run(&role, &err) : standalone_run(&single, &err);
+    joiner_stop();
     bool in_time = code != MCOMP_ABORTED || !signals_stop_pending();
     if (code != MCOMP_OK && in_time) {
         log_err(LOG_ERROR, "main", "start", "", &err);
@@ -112,6 +118,8 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     /* Behind the bytes: if this ends in between, the next server finds bytes lost, which is the safe mistake. */
     if (state_file_remove(config->state, config->grid, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         return err_wrap(err, err->code, "the %s is deleted, but not the record that the node had data: the next server will report lost memory", which);
+    if (count_file_remove(config, node, second, err) != MCOMP_OK)
+        return err->code;
     if (state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         log_line(LOG_WARN, "main", "reset", "", "%s: if there are snapshots of the grid, the next server will report lost memory", err->text);
     log_line(LOG_INFO, "main", "reset", "", "the %s of node %u of grid \"%s\" is deleted", which, node, config->grid);

@@ -17,6 +17,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/council/member.h"
+#include "server/join/membership.h"
 #include "server/journal/replicated.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
@@ -200,7 +201,7 @@ static enum mcomp_status check_state_file(const struct server *server, struct er
 {
     const struct config *config = &server->config;
     struct segment_found found;
-    bool decides_alone = config->nodes == 1 && config->copies == 1 && config->on_loss != CONFIG_ON_LOSS_EMPTY;
+    bool decides_alone = config_node_count(config) == 1 && config->copies == 1 && config->on_loss != CONFIG_ON_LOSS_EMPTY;
     if (!decides_alone && !server->restore_path)
         return MCOMP_OK;
     enum mcomp_status code = segment_find(config->grid, server->node.number | (server->side == COUNCIL_SECOND ? SEGMENT_SECOND : 0), &found, err);
@@ -224,7 +225,7 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     const char *path = server->restore_path;
     struct snapshot_reader *reader = NULL;
     bool restore = false;
-    enum mcomp_status code = path ? snapshot_reader_open_fitting(&reader, path, config_grid_bytes(&server->config), err) : MCOMP_OK;
+    enum mcomp_status code = path ? snapshot_reader_open_fitting(&reader, path, config_total_bytes(&server->config), err) : MCOMP_OK;
     uint64_t file = code == MCOMP_OK && path ? snapshot_identity_of_copies(snapshot_reader_identity(reader)) : 0;
     if (code == MCOMP_NOT_FOUND && node_state_started_with_path(&server->node.lost->state, path)) {
         log_line(LOG_WARN, "segment", "restore", "", "%s: the node was already started with this snapshot, and continues without it", err->text);
@@ -243,7 +244,7 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     if (code == MCOMP_OK)
         code = check_state_file(server, err);
     if (code == MCOMP_OK && !server->restore_path && !server->row.had_backup)
-        first_start_check(server->node.lost, server->side == COUNCIL_SECOND);
+        code = first_start_check(server->node.lost, server->side == COUNCIL_SECOND, err);
     if (code == MCOMP_OK)
         code = open_segment(server, file, &restore, err);
     if (restore) {
@@ -337,6 +338,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = open_restoring(server, err);
     }
     if (code == MCOMP_OK)
+        code = membership_attach(server->node.gate, err);
+    if (code == MCOMP_OK)
         code = txn_sessions_open(&server->node.sessions, server->node.segment, actor_count(&server->config), err);
     if (code == MCOMP_OK && !(server->node.structures = structure_table_open()))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
@@ -387,6 +390,7 @@ void server_stop(struct server *server)
     txn_sessions_close(server->node.sessions);
     structure_table_close(server->node.structures);
     free(server->node.cache_reads);
+    membership_detach();
     restore_gate_close(server->node.gate);
     /* not before: all threads that change the segment have ended */
     server->primary_partner_is_identical = server->node.primary && primary_partner_is_identical(server->node.primary) &&
@@ -579,7 +583,7 @@ void server_fill_journal(const struct config *config, const struct node_journal 
     result->journal_used = status.used;
     result->journal_syncs = status.syncs;
     result->journal_slow_syncs = status.slow_syncs;
-    result->journal_unmarked_ms = config->nodes > 1 ? status.unmarked_ns / 1000000u : 0;
+    result->journal_unmarked_ms = config_node_count(config) > 1 ? status.unmarked_ns / 1000000u : 0;
 }
 
 void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)

@@ -11,11 +11,13 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "core/snapshot/freeze.h"
+#include "server/join/test_bugs.h"
 #include "server/journal/writer.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
 #include "server/request/node.h"
 #include "server/request/waiting.h"
+#include "storage/segment/node_count.h"
 #include "storage/segment/segment.h"
 
 #define HOLD_MS_MAX 1000u
@@ -80,6 +82,12 @@ static void check_capture(struct snapshot_agent *agent)
         agent->freeze.capture_live = false;
 }
 
+/** Returns true if the command's round or mark leaves out an added node. Call it after restore_gate_freeze_begin(), which keeps the count from rising. */
+static bool omits_node(const struct snapshot_agent *agent, const struct segment_command *command)
+{
+    return command->node_count < segment_node_count(agent->node->segment) && !JOIN_BUG("old_round");
+}
+
 /* ---- marks ---- */
 
 static void send_mark_answer(struct snapshot_agent *agent, const struct segment_command *command, enum segment_answer_result result, uint64_t pause_ns)
@@ -104,6 +112,11 @@ static void begin_hold(struct snapshot_agent *agent, const struct segment_comman
         now_ns >= agent->hold.gap_end_ns;
     if (!allowed || !restore_gate_freeze_begin(agent->node->gate)) {
         send_mark_answer(agent, command, SEGMENT_ANSWER_BUSY, 0);
+        return;
+    }
+    if (omits_node(agent, command)) {
+        restore_gate_freeze_end(agent->node->gate);
+        send_mark_answer(agent, command, SEGMENT_ANSWER_GROWN, 0);
         return;
     }
     agent->hold = (struct hold){.mark = command->mark, .since_ns = now_ns, .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000), .pending = *command};
@@ -166,6 +179,11 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
     if (!restore_gate_freeze_begin(agent->node->gate)) { /* a restore is running, so there is nothing to snapshot */
         const struct segment_answer reply = {.result = SEGMENT_ANSWER_RESTORING, .max_round = agent->freeze.max_round};
         segment_mailbox_answer(agent->node->segment, command, &reply);
+        return;
+    }
+    if (omits_node(agent, command)) {
+        restore_gate_freeze_end(agent->node->gate);
+        segment_mailbox_answer(agent->node->segment, command, &(struct segment_answer){.result = SEGMENT_ANSWER_GROWN, .max_round = agent->freeze.max_round});
         return;
     }
     freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* a restore may have raised it */

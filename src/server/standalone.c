@@ -11,6 +11,7 @@
 #include "base/signals.h"
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
+#include "server/join/lobby.h"
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 
@@ -165,7 +166,9 @@ enum mcomp_status standalone_run(const struct standalone_options *options, struc
     ev_async_init(&self.restart, restart_cb);
     self.restart.data = &self;
     ev_async_start(self.loop, &self.restart);
-    code = lost_memory_open(&self.lost, options->config, options->node, false, options->listen_at, err);
+    code = lobby_wait(&self.listeners, self.loop, err);
+    if (code == MCOMP_OK)
+        code = lost_memory_open(&self.lost, options->config, options->node, false, options->listen_at, err);
     if (code != MCOMP_OK) {
         listeners_close(&self.listeners);
         return code;

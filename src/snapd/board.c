@@ -14,9 +14,9 @@
 #include "snapd/exchange.h"
 #include "snapd/files/listing.h"
 
-void board_open(struct board *board, uint32_t node, uint32_t nodes, const char *directory)
+void board_open(struct board *board, uint32_t node, const char *directory)
 {
-    *board = (struct board){.node = node, .nodes = nodes, .directory = directory};
+    *board = (struct board){.node = node, .directory = directory};
     pthread_mutex_init(&board->lock, NULL);
     board->state.phase = MCOMP__SNAPSHOT__V1__ROUND_STATUS__PHASE__PHASE_IDLE;
 }
@@ -107,7 +107,7 @@ struct outgoing *board_answer(struct board *board, uint64_t id, struct snapshot_
     status.phase = state.phase;
     status.round = state.round;
     status.elapsed_ns = runs ? clock_mono_ns() - state.started_ns : 0;
-    status.n_node_bytes = runs ? board->nodes : 0;
+    status.n_node_bytes = runs ? state.nodes : 0;
     status.node_bytes = state.node_bytes;
     status.bytes_written = runs ? state.bytes_written : 0;
     status.rounds_done = state.rounds_done;

@@ -26,6 +26,7 @@ struct board_state {
     Mcomp__Snapshot__V1__RoundStatus__Phase phase;
     uint32_t round;        /* running, or the last one */
     uint64_t started_ns;   /* of the running round */
+    uint32_t nodes;        /* in the running round */
     uint64_t node_bytes[GRID_NODES_MAX];
     uint64_t bytes_written;
     uint64_t rounds_done, rounds_failed;
@@ -37,7 +38,7 @@ struct board_state {
 };
 
 struct board {
-    uint32_t node, nodes;
+    uint32_t node;
     const char *directory; /* borrowed: where snapshots go */
     pthread_mutex_t lock; /* guards: what follows */
     struct board_state state;
@@ -46,7 +47,7 @@ struct board {
     char copy_problem[ERR_TEXT_BYTES];
 };
 
-void board_open(struct board *board, uint32_t node, uint32_t nodes, const char *directory);
+void board_open(struct board *board, uint32_t node, const char *directory);
 void board_close(struct board *board);
 
 /** Replace what is known. The director's thread. */

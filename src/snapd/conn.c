@@ -293,7 +293,7 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
 
 void conns_open(struct conns *conns, struct snapd *snapd, struct ev_loop *loop)
 {
-    *conns = (struct conns){.snapd = snapd, .loop = loop, .max = CONNECTIONS_MAX + snapd->config->nodes};
+    *conns = (struct conns){.snapd = snapd, .loop = loop, .max = CONNECTIONS_MAX + config_listed_nodes(snapd->config)};
     ev_timer_init(&conns->tick, tick_cb, 1., 1.);
     conns->tick.data = conns;
     ev_timer_start(loop, &conns->tick);

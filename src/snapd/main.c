@@ -86,8 +86,8 @@ static const struct config_endpoint *own_address(const struct config *config, ui
 /** Every node must say where its snapshot process listens, or no round could have them all. */
 static enum mcomp_status check_addresses(const struct config *config, uint32_t node, bool second, struct err *err)
 {
-    for (uint32_t i = 0; i < config->nodes; i++)
-        if (!config->node[i].snapshot_address.host[0])
+    for (uint32_t i = 0; i < config_listed_nodes(config); i++)
+        if (!config->node[i].snapshot_address.host[0] && (i < config->nodes || i == node))
             return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: node %" PRIu32 " has no snapshot_address: give each node one, as in node %" PRIu32
                            " { address = \"HOST:PORT\" snapshot_address = \"HOST:PORT\" }", config->path, i, i);
     if (second && !config->node[node].second_snapshot_address.host[0])
@@ -110,7 +110,7 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    board_open(&snapd->board, node, config->nodes, config->snapshot.directory);
+    board_open(&snapd->board, node, config->snapshot.directory);
     inbox_open(&snapd->answers, running.loop, answers_cb, &running);
     conns_open(&running.conns, snapd, running.loop);
     priority_expendable();
@@ -180,7 +180,8 @@ int main(int argc, char **argv)
     struct err err;
     enum mcomp_status code = check_addresses(&config, node, second, &err);
     if (code == MCOMP_OK) {
-        daemon_need_descriptors(CONNECTIONS_MAX + 3 * config.nodes + OTHER_DESCRIPTORS + (tls_context_get_default() ? TLS_ACCEPT_PENDING_MAX : 0),
+        daemon_need_descriptors(CONNECTIONS_MAX + 3 * config_listed_nodes(&config) + OTHER_DESCRIPTORS +
+                                    (tls_context_get_default() ? TLS_ACCEPT_PENDING_MAX : 0),
                                 "fewer file descriptors than connections may need: raise the hard limit");
         code = serve(&config, node, second, &options, &err);
     }

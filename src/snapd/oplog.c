@@ -34,7 +34,7 @@ void oplog_append_event(const struct config *config, const struct channel *chann
     struct oplog_line line = {.utc_ns = clock_utc_ns(),
                               .client = format_peer_address(channel->fd, client),
                               .op = op,
-                              .length = file && status == MCOMP_OK ? config->nodes * config->segment_size : 0,
+                              .length = file && status == MCOMP_OK ? config_total_bytes(config) : 0,
                               .status = status,
                               .identity = who,
                               .file = file};

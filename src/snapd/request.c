@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/log.h"
 #include "base/priority.h"
 #include "base/text.h"
 #include "snapd/conn.h"
@@ -48,7 +49,7 @@ static enum mcomp_status check_copy(const struct snapd *snapd, const Mcomp__Snap
 {
     if (!snapshot_is_name(copy->name, snapd->config->grid) || !copy->header)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "this is not a snapshot of the grid");
-    if (copy->node >= snapd->config->nodes || copy->node == snapd->node)
+    if (copy->node >= config_node_count(snapd->config) || copy->node == snapd->node)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "no file can be copied from node %" PRIu32 " to this one", copy->node);
     return MCOMP_OK;
 }
@@ -104,6 +105,7 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         task->op = TASK_FREEZE;
         task->round = request->freeze->round;
         task->lease_ms = request->freeze->lease_ms;
+        task->node_count = request->freeze->node_count;
         return code;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_CUT:
         task->op = TASK_CUT;
@@ -147,6 +149,7 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         task->mark = request->mark->number;
         task->step = request->mark->step;
         task->lease_ms = request->mark->lease_ms;
+        task->node_count = request->mark->node_count;
         task->time_ns = request->mark->time_ns;
         task->shift_ns = request->mark->shift_ns;
         task->measured = request->mark->measured;
@@ -266,6 +269,16 @@ static void run(struct conn *conn, Request **taken)
         hand_over(conn, &task, taken);
 }
 
+/** Catches up with added nodes before a request that depends on them: a copy may come from one, and a file may have data that a user's range excludes. */
+static void follow_node_count(const struct conn *conn, const Request *request)
+{
+    uint32_t count;
+    struct err err;
+    if ((request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY || request->op_case == MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE) &&
+        snapd_follow_node_count(conn->conns->snapd, &count, &err) != MCOMP_OK)
+        log_err(LOG_DEBUG, "conn", "nodes", "", &err);
+}
+
 void conn_request(struct conn *conn, const uint8_t *body, size_t bytes)
 {
     Request *request = mcomp__snapshot__v1__request__unpack(NULL, bytes, body);
@@ -278,6 +291,7 @@ void conn_request(struct conn *conn, const uint8_t *body, size_t bytes)
         conn_answer(conn, exchange_answer(0, MCOMP_INVALID_ARGUMENT, "the frame is not a valid Request of package mcomp.snapshot.v1"));
         return;
     }
+    follow_node_count(conn, request);
     if (conn_refresh_rights(conn))
         run(conn, &request);
     else

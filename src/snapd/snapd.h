@@ -52,6 +52,10 @@ static inline uint64_t snapd_grid_utc_ns(const struct snapd *snapd)
     return clock_utc_ns() + atomic_load(&snapd->leader_offset_ns);
 }
 
+/** Reads the node count from the segment. If nodes have joined, rereads mcomp.cfg for their addresses and for rights, and raises config_node_count(). Any
+ *  thread. Errors: UNAVAILABLE if this node has not joined; those of added_nodes_load(). */
+MUST_CHECK enum mcomp_status snapd_follow_node_count(const struct snapd *snapd, uint32_t *count, struct err *err);
+
 #define SNAPD_DOUBT_NS UINT64_C(2000000000)
 
 /** The server beside this process did not answer: if it is frozen, the node's other one may have taken over, and this process cannot see that. */

@@ -36,6 +36,17 @@ target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)
 add_executable(council_steps replication/council_steps.c)
 target_link_libraries(council_steps PRIVATE mcomp_server mcomp_flags)
 
+add_executable(join_user growth/join_user.c)
+target_link_libraries(join_user PRIVATE mcomp_client mcomp_flags)
+
+if(NOT MCOMP_SANITIZE) # mcompd with the bugs of src/server/join/test_bugs.h. These objects take the place of those in the library.
+  set(join_bug_sources main.c join/joiner.c join/membership.c recovery/restore_gate.c snapshot_agent.c)
+  list(TRANSFORM join_bug_sources PREPEND ${PROJECT_SOURCE_DIR}/src/server/)
+  add_executable(mcompd_join_bugs ${join_bug_sources})
+  target_compile_definitions(mcompd_join_bugs PRIVATE JOIN_TEST_BUGS)
+  target_link_libraries(mcompd_join_bugs PRIVATE mcomp_server mcomp_flags)
+endif()
+
 # These are preloaded into daemons before any sanitizer runtime, so they are never instrumented.
 foreach(preloaded clock_shift weak_disk)
   add_library(${preloaded} MODULE ../lib/${preloaded}.c)
@@ -91,6 +102,7 @@ mcomp_integration_test(copies_lost 1800)
 mcomp_integration_test(copies_restore 1800)
 mcomp_integration_test(power_cut 1800)
 mcomp_integration_test(switching 1800)
+mcomp_integration_test(join 1800)
 mcomp_integration_test(watch 1800 address thread)
 mcomp_integration_test(locks 1800 address thread)
 mcomp_integration_test(lock_changes 1800)
@@ -145,6 +157,7 @@ endfunction()
 mcomp_some_integration_tests(basics_tls basics 1 in_flight largest_message very_long end_of_sending)
 if(MCOMP_SANITIZE STREQUAL thread)
   # The recovery thread, restores concurrent with reads, and tests with many clients or interrupted operations. Sequential tests are left to AddressSanitizer.
+  mcomp_some_integration_tests(join join 0 under_load running_program)
   mcomp_some_integration_tests(lost lost 0 the_newest_snapshot_comes_back)
   mcomp_some_integration_tests(restore_running restore_running 0 Others)
   mcomp_some_integration_tests(basics basics 0 bench in_flight come_together leaves_its_range very_long end_of_sending status)
@@ -154,6 +167,7 @@ if(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(snapd snapd 0 shows_what_was request_is_answered progress gives_way writers killed stopped takes_over ending_within many_requests
     more_connections clients_that_leave)
 elseif(MCOMP_SANITIZE) # AddressSanitizer: damaged, rejected or malformed input. The other tests of these files mostly kill and start processes.
+  mcomp_some_integration_tests(join join 0 wrong_addresses rights_follow)
   mcomp_some_integration_tests(lost lost 0 damaged cannot_be_read each_choice upgrade wrong_use StateDirectory)
   mcomp_some_integration_tests(restore_running restore_running 0 compressed damaged refused ways_out Hostile)
   mcomp_some_integration_tests(snapd snapd 0 compressed list progress Failures.test_a_ crash Nonsense Requests Process)

@@ -19,6 +19,7 @@ import tempfile
 
 from lib.certificates import Authority
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
+from lib.wire import Closed, Connection, Malformed
 
 READY_S = END_S = PATIENCE_S
 NO_TAKEOVER = ' takeover = "1h"'  # a slow machine is no reason to let another node lead
@@ -176,7 +177,8 @@ class Grid:
     def __init__(self, nodes=1, segment_size="1MiB", server="", oplog="", name=None, arguments=(), environment=None, launcher=(), start=True,
                  snapd=False, snapshot="interval = 0", tls=None):
         Grid.count += 1
-        self.nodes = nodes
+        self.nodes = nodes  # including added ones
+        self.added = 0
         self.name = name or f"test-{os.getpid()}-{Grid.count}"
         self.segment_size = segment_size
         self.snapd = snapd
@@ -221,6 +223,43 @@ class Grid:
         if faults:
             print("\n".join(faults), file=sys.stderr)
 
+    @property
+    def initial_nodes(self):
+        return self.nodes - self.added
+
+    def list_node(self, **options):
+        """Appends an added_node section to mcomp.cfg, and issues the node's certificate. Starts nothing. options: as in write_config(). Returns its number."""
+        self.ports.append(Port())
+        self.snapshot_ports += [Port()] if self.snapd else []
+        for authority in self.authorities.values():
+            authority.node(self.nodes)
+        self.nodes += 1
+        self.added += 1
+        self.write_config(**options)
+        return self.nodes - 1
+
+    def start_added(self, node):
+        """Starts all processes of a listed node, without waiting for it to join."""
+        self.servers[node] = self.launch(node)
+        if self.snapd:
+            self.start_snapd(node)
+
+    def wait_until_joined(self, node):
+        def has_joined():
+            try:
+                with Connection(self.port(node), hello=False, tls=self.tls) as connection:
+                    return connection.call("status").get("node_status", {}).get("segment_id")
+            except (OSError, Closed, Malformed):  # Malformed: a farewell
+                return False
+        wait_until(has_joined, what=f"node {node} to join")
+
+    def add_node(self, **options):
+        """Adds a node to the running grid, and waits until it serves. options: as in write_config(). Returns its number."""
+        node = self.list_node(**options)
+        self.start_added(node)
+        self.wait_until_joined(node)
+        return node
+
     def path(self, name):
         return os.path.join(self.directory, name)
 
@@ -241,10 +280,10 @@ class Grid:
         options = {**self.options, **options}
         if self.tls:
             options.setdefault("security", self.security(name or self.name))
-        lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.nodes}"]
+        lines = [f'grid = "{name or self.name}"', f'segment_size = "{segment_size or self.segment_size}"', f"nodes = {self.initial_nodes}"]
         for i in range(self.nodes):
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""
-            lines.append(f'node {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')
+            lines.append(f'{"node" if i < self.initial_nodes else "added_node"} {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')
         lines += [f"{section} {{ {text} }}" for section, text in options.items() if text]
         with open(self.config, "w", encoding="utf-8") as file:
             file.write("\n".join(lines) + "\n")

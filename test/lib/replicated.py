@@ -7,7 +7,7 @@ import signal
 from lib.grid import SHARED_MEMORY, Daemon, Grid, Port
 from lib.pairs import segment_data
 from lib.waiting import wait_until
-from lib.wire import Closed, Connection
+from lib.wire import Closed, Connection, Malformed
 
 os.environ["MCOMP_FEW_NODES"] = "1"
 
@@ -18,7 +18,7 @@ STATUS_S = 20  # timeout of a status request: the process may be frozen or parti
 
 class ReplicatedGrid(Grid):
     """Processes are identified by (node, side). Machine i runs the home process of node i and the second process of node i - 1. With `own_disks`, each machine
-    has its own directory for snapshots and state."""
+    has its own directory for snapshots and state. The second process of an added node runs on one of the initial machines."""
 
     def __init__(self, nodes: int = 3, own_disks: bool = False, **options) -> None:
         super().__init__(nodes=nodes, start=False, **options)
@@ -64,10 +64,12 @@ class ReplicatedGrid(Grid):
     # ---- machines ----
 
     def machine_of(self, node: int, side: int) -> int:
-        return (node + side) % self.nodes
+        if node >= self.initial_nodes:
+            return node % self.initial_nodes if side == SECOND else node
+        return (node + side) % self.initial_nodes
 
     def processes_of(self, machine: int) -> list[tuple[int, int]]:
-        return [(machine, HOME), ((machine - 1) % self.nodes, SECOND)]
+        return [(machine, HOME), *((node, SECOND) for node in range(self.nodes) if self.machine_of(node, SECOND) == machine)]
 
     def disk(self, machine: int, name: str) -> str:
         """Returns the path of a file on this machine's disk. Only for grids with `own_disks`."""
@@ -123,12 +125,20 @@ class ReplicatedGrid(Grid):
         for process in started:
             process.wait_notice("READY=1")
 
+    def start_added(self, node: int) -> None:
+        self.start_processes((node, HOME), (node, SECOND))
+        if self.snapd:
+            self.start_snapshot_processes((node, HOME), (node, SECOND))
+
+    def wait_until_joined(self, node: int) -> None:
+        self.primary(node)
+
     def status(self, node: int, side: int) -> dict:
         """Returns a process's status, or {} if it is down or changing its role."""
         try:
             with Connection(self.address(node, side), hello=False, timeout_s=STATUS_S) as connection:
                 return connection.call("status").get("node_status", {})
-        except (OSError, Closed):
+        except (OSError, Closed, Malformed):  # Malformed: a farewell
             return {}
 
     def primary(self, node: int) -> int:

@@ -15,7 +15,7 @@ HEADER_BYTES = 4096
 TRAILER_BYTES = 64
 NONE, ZSTD = 1, 2
 IDLE, FREEZE, CUT, COLLECT, COMMIT = 1, 2, 3, 4, 5
-FROZEN, OLD, BUSY = 1, 2, 3
+FROZEN, OLD, BUSY, GROWN = 1, 2, 3, 4
 SUFFIX = ".mcsnap"
 # What a round says that ended because somebody in it was slow, or because one before it did.
 LATE = re.compile(r"not frozen in time|answer the cut in time|its lease ran out|another round holds it|stopped sending its part|be reached in time|"
@@ -27,7 +27,7 @@ SCHEMA = {
                6: ("chunk_bytes", "uint"), 7: ("round", "uint"), 8: ("cut_utc_ns", "uint"), 9: ("longest_pause_ns", "uint"),
                10: ("duration_ns", "uint"), 11: ("freeze_ns", "uint"), 12: ("cut_ns", "uint"), 13: ("collect_ns", "uint"),
                14: ("pages_stored", "uint"), 15: ("pages_preserved", "uint"), 16: ("written_by", "string"), 17: ("lost_before", "*uint"),
-               127: ("padding", "bytes")},
+               19: ("initial_nodes", "uint"), 127: ("padding", "bytes")},
     "Chunk": {1: ("address", "uint"), 2: ("pages", "fixed64"), 3: ("crc32c", "fixed32"), 4: ("compression", "uint"), 5: ("data_crc32c", "fixed32"),
               6: ("data", "bytes")},
     "IndexBlock": {1: ("node", "uint"), 2: ("address", "*uint"), 3: ("offset", "*uint"), 4: ("crc32c", "*fixed32")},
@@ -38,8 +38,8 @@ SCHEMA = {
     "Response": {1: ("id", "uint"), 2: ("status", "uint"), 3: ("message", "string"), 8: ("freeze", "FreezeResult"), 9: ("cut", "CutResult"),
                  11: ("pull", "PullResult"), 16: ("take_snapshot", "TakeSnapshotResult"), 17: ("round_status", "RoundStatus"),
                  18: ("list", "ListResult"), 19: ("copy", "CopyResult"), 21: ("mark", "MarkResult")},
-    "Freeze": {1: ("round", "uint"), 2: ("lease_ms", "uint"), 3: ("segment_size", "uint"), 4: ("nodes", "uint")},
-    "FreezeResult": {1: ("outcome", "uint"), 2: ("max_round", "uint")},
+    "Freeze": {1: ("round", "uint"), 2: ("lease_ms", "uint"), 3: ("segment_size", "uint"), 4: ("nodes", "uint"), 5: ("node_count", "uint")},
+    "FreezeResult": {1: ("outcome", "uint"), 2: ("max_round", "uint"), 3: ("node_count", "uint")},
     "Cut": {1: ("round", "uint")},
     "CutResult": {1: ("done", "bool"), 2: ("pause_ns", "uint"), 3: ("lost_before", "uint")},
     "Unfreeze": {1: ("round", "uint")},
@@ -59,7 +59,7 @@ SCHEMA = {
     "Copy": {1: ("node", "uint"), 2: ("name", "string"), 3: ("bytes", "uint"), 4: ("header", "Header"), 5: ("inode", "uint"), 6: ("changed_ns", "uint")},
     "CopyResult": {1: ("outcome", "uint")},
     "Mark": {1: ("number", "uint"), 2: ("step", "uint"), 3: ("lease_ms", "uint"), 4: ("time_ns", "uint"), 5: ("shift_ns", "uint"),
-             6: ("measured", "bool")},
+             6: ("measured", "bool"), 7: ("node_count", "uint")},
     "MarkResult": {1: ("done", "bool"), 2: ("pause_ns", "uint"), 3: ("last_time_ns", "uint"), 4: ("last_shift_ns", "uint")},
     "PullFile": {1: ("name", "string"), 2: ("address", "uint"), 3: ("header", "bool"), 4: ("range_start", "*uint"), 5: ("range_end", "*uint"),
                  6: ("relative", "bool")},

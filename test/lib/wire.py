@@ -51,12 +51,13 @@ SCHEMA = {
                  67: ("log_read", "LogReadResult")},
     "Hello": {1: ("protocol_version", "uint"), 2: ("grid", "string"), 3: ("segment_size", "uint"), 4: ("nodes", "uint"),
               5: ("node_plus_one", "uint"), 6: ("client", "string"), 7: ("takes_farewell", "bool"), 8: ("unix_key", "uint"),
-              9: ("end_use", "uint"), 10: ("program", "string"), 11: ("library", "string"), 12: ("process_id", "uint")},
+              9: ("end_use", "uint"), 10: ("program", "string"), 11: ("library", "string"), 12: ("process_id", "uint"),
+              13: ("supports_growth", "bool")},
     "HelloResult": {1: ("protocol_version", "uint"), 2: ("grid", "string"), 3: ("segment_size", "uint"), 4: ("nodes", "uint"),
                     5: ("node", "uint"), 6: ("max_message", "uint"), 7: ("max_in_flight", "uint"), 8: ("segment_id", "uint"),
                     9: ("server", "string"), 10: ("local_reads", "uint"), 11: ("unix_socket", "uint"), 12: ("unix_key", "uint"),
                     13: ("client_port", "uint"), 14: ("address", "string"), 15: ("second_address", "string"),
-                    16: ("region_epoch", "fixed64")},
+                    16: ("region_epoch", "fixed64"), 17: ("node_count", "uint")},
     "Read": {1: ("address", "uint"), 2: ("length", "uint")},
     "ReadResult": {1: ("data", "bytes")},
     "Write": {1: ("address", "uint"), 2: ("data", "bytes")},
@@ -67,7 +68,7 @@ SCHEMA = {
     "CompareAndSwapResult": {1: ("swapped", "bool"), 2: ("found", "uint")},
     "Multi": {1: ("reads", "*Read"), 2: ("writes", "*Write")},
     "MultiResult": {1: ("data", "*bytes")},
-    "StatusQuery": {1: ("snapshot_addresses", "bool")},
+    "StatusQuery": {1: ("snapshot_addresses", "bool"), 2: ("added_nodes", "bool")},
     "StatusResult": {
         1: ("grid", "string"), 2: ("node", "uint"), 3: ("nodes", "uint"), 4: ("segment_size", "uint"), 5: ("segment_id", "uint"),
         6: ("server", "string"), 7: ("process_id", "uint"), 8: ("uptime_ms", "uint"), 9: ("attach_count", "uint"),
@@ -87,11 +88,13 @@ SCHEMA = {
         62: ("copy_role", "uint"), 63: ("second_process", "bool"), 64: ("copies", "uint"), 65: ("copy_filled", "uint"), 66: ("copy_text", "string"),
         67: ("delay_ns", "uint"), 68: ("journal_state", "uint"), 69: ("journal_text", "string"), 70: ("journal_used", "uint"),
         71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint"), 74: ("journal_warning", "string"),
-        75: ("snapshot_addresses", "*string"), 76: ("second_snapshot_addresses", "*string")},
+        75: ("snapshot_addresses", "*string"), 76: ("second_snapshot_addresses", "*string"),
+        100: ("node_count", "uint"), 101: ("added_nodes", "*AddedNode"), 102: ("joining", "bool"), 103: ("join_text", "string"), 104: ("joined_ns", "uint")},
+    "AddedNode": {1: ("address", "string"), 2: ("second_address", "string"), 3: ("snapshot_address", "string"), 4: ("second_snapshot_address", "string")},
     "ConnectedUser": {1: ("user", "string"), 2: ("address", "string")},
     "OperationCount": COUNT,
     "WrongNode": {1: ("node", "uint"), 2: ("address", "string"), 3: ("second_address", "string")},
-    "RestoreBegin": {1: ("restore_id", "uint"), 2: ("file", "uint"), 3: ("round", "uint")},
+    "RestoreBegin": {1: ("restore_id", "uint"), 2: ("file", "uint"), 3: ("round", "uint"), 4: ("node_count", "uint")},
     "RestoreBeginResult": {},
     "RestoreData": {1: ("restore_id", "uint"), 2: ("address", "uint"), 3: ("zeros", "uint"), 4: ("crc32c", "uint"), 5: ("data", "bytes")},
     "RestoreDataResult": {},
@@ -383,7 +386,8 @@ def tls_context(environment=os.environ):
 
 class Connection:
     """One connection. Every wait on it is bounded by timeout_s. port: a number, an address as (host, number), or the number of a
-    Unix socket as HelloResult.unix_socket has it, in a list. source: the address that it comes from; environment: has the client's certificate."""
+    Unix socket as HelloResult.unix_socket has it, in a list. source: the address that it comes from; environment: has the client's certificate.
+    hello="legacy": greet as a client that knows no added nodes."""
 
     def __init__(self, port, hello=True, timeout_s=PATIENCE_S, receive_buffer=0, tls=os.environ.get("MCOMP_TEST_TLS") == "1", source="",
                  environment=os.environ):
@@ -404,7 +408,7 @@ class Connection:
             if tls:
                 self.socket = tls_context(environment).wrap_socket(self.socket)
             if hello:
-                answer = self.call("hello", protocol_version=1, client="test")
+                answer = self.call("hello", protocol_version=1, client="test", supports_growth=hello != "legacy")
                 if answer["status"] != "OK":
                     raise Malformed(f"hello was answered {answer}")
                 self.hello = answer["hello"]

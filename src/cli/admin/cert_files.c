@@ -238,7 +238,7 @@ enum mcomp_status cert_files_find(const struct config *config, struct cert_file 
     struct cert_search search = {.config = config};
     struct cert_paths paths;
     bool ok = add_certificate(&search, config->security.ca) && add_ca_directory(&search);
-    for (uint32_t i = 0; i < config->nodes && ok; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(config) && ok; i++) {
         if (cert_files_identity_paths(config, &(struct identity){.role = IDENTITY_NODE, .node = i}, &paths, NULL) == MCOMP_OK)
             ok = add_certificate(&search, paths.cert);
     }

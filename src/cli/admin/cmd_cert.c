@@ -184,16 +184,16 @@ static enum mcomp_status parse_node(const struct cert_context *context, uint32_t
 {
     uint64_t number;
     char quoted[TEXT_QUOTE_BYTES];
-    if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK || number >= context->config.nodes)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a node of the grid: use a number from 0 to %" PRIu32 ", or nothing for all nodes",
-                       text_quote(context->settings->subject, quoted), context->config.nodes - 1);
+    if (units_parse_integer(context->settings->subject, &number, NULL) != MCOMP_OK || number >= config_listed_nodes(&context->config))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a node of the grid: use a number from 0 to %" PRIu32 ", or nothing for all nodes. To add a "
+                       "node, first append its added_node section", text_quote(context->settings->subject, quoted), config_listed_nodes(&context->config) - 1);
     *node = (uint32_t)number;
     return MCOMP_OK;
 }
 
 static enum mcomp_status run_node(struct cert_context *context, struct err *err)
 {
-    uint32_t first = 0, end = context->config.nodes, issued = 0;
+    uint32_t first = 0, end = config_listed_nodes(&context->config), issued = 0;
     struct identity identity = {.role = IDENTITY_NODE};
     char text[IDENTITY_TEXT_BYTES];
     enum mcomp_status code = context->settings->subject ? parse_node(context, &first, err) : MCOMP_OK;
@@ -214,7 +214,7 @@ static enum mcomp_status run_node(struct cert_context *context, struct err *err)
         return MCOMP_OK;
     print_hint(context, "Copy the files of each node, and %s, to the same place on its machine.\n", context->authority.cert);
     print_tls_hint(context);
-    print_hint(context, "Next: mcomp cert admin NAME --mine\n");
+    print_hint(context, "Next: %s\n", first < context->config.nodes ? "mcomp cert admin NAME --mine" : "copy mcomp.cfg to all nodes, and start the new one");
     return MCOMP_OK;
 }
 

@@ -24,10 +24,10 @@ static const struct arg_spec operands[] = {
      .help = "check this file instead of the one from --config"},
 };
 
-static json_t *nodes_json(const struct config *config)
+static json_t *nodes_json(const struct config *config, uint32_t first, uint32_t end)
 {
     json_t *nodes = json_array();
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = first; i < end; i++) {
         const struct config_node *node = &config->node[i];
         json_t *snapshot = node->snapshot_address.host[0] ? output_json_text(node->snapshot_address.text) : json_null();
         json_t *object = json_pack("{s:i, s:o, s:o}", "node", (int)i, "address", output_json_text(node->address.text), "snapshot_address", snapshot);
@@ -92,7 +92,9 @@ static json_t *config_json(const struct config *config)
     if (!config->security.on)
         json_object_set_new(object, "security", json_null());
     json_object_set_new(object, "users", users_json(config));
-    json_object_set_new(object, "nodes", nodes_json(config));
+    json_object_set_new(object, "nodes", nodes_json(config, 0, config->nodes));
+    if (config_listed_nodes(config) > config->nodes)
+        json_object_set_new(object, "added_nodes", nodes_json(config, config->nodes, config_listed_nodes(config)));
     json_object_set_new(object, "warnings", advice_json(config));
     return object;
 }

@@ -47,7 +47,7 @@ static enum council_side other_side(enum council_side side)
 
 struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random)
 {
-    struct council_leader *leader = calloc(1, sizeof *leader + nodes * sizeof *leader->state);
+    struct council_leader *leader = calloc(1, sizeof *leader + GRID_NODES_MAX * sizeof *leader->state);
     if (!leader)
         return NULL;
     uint64_t ticks = timeout_ns / tick_ns;
@@ -57,6 +57,11 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
     leader->random = random;
     leader->nodes = nodes;
     return leader;
+}
+
+void council_leader_add_nodes(struct council_leader *leader, uint32_t count)
+{
+    leader->nodes = count > leader->nodes ? count : leader->nodes;
 }
 
 void council_leader_free(struct council_leader *leader)

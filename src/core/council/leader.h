@@ -41,6 +41,9 @@ struct council_leader;
 struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, uint64_t timeout_ns, uint64_t random);
 void council_leader_free(struct council_leader *leader);
 
+/** Raises the number of nodes that the leader decides for. The timeouts of the new ones start now. */
+void council_leader_add_nodes(struct council_leader *leader, uint32_t count);
+
 /** Returns a new, unique token for the next reply. */
 uint64_t council_leader_next_token(struct council_leader *leader);
 

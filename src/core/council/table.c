@@ -2,6 +2,7 @@
 #include "core/council/table.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/le.h"
 
@@ -9,6 +10,7 @@
 #define TABLE_FORMAT 1u
 #define TABLE_HEADER_BYTES 24u
 #define ROW_BYTES 48u
+_Static_assert(COUNCIL_TABLE_BYTES_MAX == TABLE_HEADER_BYTES + ROW_BYTES * GRID_NODES_MAX, "format");
 
 /* Flags in the last word of a serialized row. */
 #define ROW_SIDE 1u
@@ -17,7 +19,7 @@
 
 bool council_table_open(struct council_table *table, uint32_t nodes)
 {
-    *table = (struct council_table){.nodes = nodes, .row = calloc(nodes, sizeof *table->row)};
+    *table = (struct council_table){.initial_nodes = nodes, .nodes = nodes, .row = calloc(GRID_NODES_MAX, sizeof *table->row)};
     return table->row != NULL;
 }
 
@@ -104,9 +106,10 @@ static bool apply_to_row(struct council_row *row, const struct council_entry *en
 bool council_table_apply(struct council_table *table, const struct council_entry *entry)
 {
     uint64_t number = ++table->last;
-    if (!is_valid_entry(entry) || entry->node >= table->nodes)
+    if (!is_valid_entry(entry) || entry->node >= GRID_NODES_MAX)
         return false;
     struct council_row *row = &table->row[entry->node];
+    table->nodes = entry->node < table->nodes ? table->nodes : entry->node + 1;
     row->last = number;
     if (!apply_to_row(row, entry))
         return false;
@@ -116,7 +119,7 @@ bool council_table_apply(struct council_table *table, const struct council_entry
 
 bool council_table_accepts(const struct council_table *table, const struct council_entry *entry)
 {
-    if (!is_valid_entry(entry) || entry->node >= table->nodes)
+    if (!is_valid_entry(entry) || entry->node >= GRID_NODES_MAX)
         return false;
     struct council_row row = table->row[entry->node];
     return apply_to_row(&row, entry);
@@ -160,10 +163,16 @@ size_t council_table_bytes(const struct council_table *table)
     return TABLE_HEADER_BYTES + (size_t)table->nodes * ROW_BYTES;
 }
 
+/** Returns the header word for a table of `nodes` rows. A grown table also has the initial count, in the upper half. */
+static uint64_t encode_shape(const struct council_table *table, uint32_t nodes)
+{
+    return nodes | (nodes > table->initial_nodes ? (uint64_t)table->initial_nodes << 32 : 0);
+}
+
 void council_table_encode(const struct council_table *table, uint8_t *bytes)
 {
     le64_put(bytes, TABLE_FORMAT);
-    le64_put(bytes + 8, table->nodes);
+    le64_put(bytes + 8, encode_shape(table, table->nodes));
     le64_put(bytes + 16, table->last);
     bytes += TABLE_HEADER_BYTES;
     for (uint32_t node = 0; node < table->nodes; node++, bytes += ROW_BYTES) {
@@ -197,15 +206,19 @@ static bool decode_row(struct council_row *row, const uint8_t *bytes, uint64_t l
 
 bool council_table_decode(struct council_table *table, const uint8_t *bytes, size_t count)
 {
-    if (count != council_table_bytes(table) || le64_get(bytes) != TABLE_FORMAT || le64_get(bytes + 8) != table->nodes)
+    uint32_t nodes = count >= TABLE_HEADER_BYTES ? le32_get(bytes + 8) : 0;
+    if (nodes < table->initial_nodes || nodes > GRID_NODES_MAX || count != TABLE_HEADER_BYTES + (size_t)nodes * ROW_BYTES || le64_get(bytes) != TABLE_FORMAT ||
+        le64_get(bytes + 8) != encode_shape(table, nodes))
         return false;
     uint64_t last = le64_get(bytes + 16);
     const uint8_t *rows = bytes + TABLE_HEADER_BYTES;
     struct council_row row;
-    for (uint32_t node = 0; node < table->nodes; node++)
+    for (uint32_t node = 0; node < nodes; node++)
         if (!decode_row(&row, rows + (size_t)node * ROW_BYTES, last))
             return false;
-    for (uint32_t node = 0; node < table->nodes; node++)
+    memset(table->row, 0, table->nodes * sizeof *table->row);
+    table->nodes = nodes;
+    for (uint32_t node = 0; node < nodes; node++)
         (void)decode_row(&table->row[node], rows + (size_t)node * ROW_BYTES, last);
     table->last = last;
     return true;

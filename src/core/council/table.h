@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/limits.h"
 
 /** The two processes of a node. The values are used as array indices. */
 enum council_side { COUNCIL_HOME = 0, COUNCIL_SECOND = 1 };
@@ -43,9 +44,10 @@ struct council_row {
 };
 
 struct council_table {
-    uint32_t nodes;
+    uint32_t initial_nodes;
+    uint32_t nodes;          /* rows in use; the first entry for an added node raises it, so all voters agree */
     uint64_t last;           /* number of the last log entry, including those without effect */
-    struct council_row *row; /* owned; `nodes` elements */
+    struct council_row *row; /* owned; GRID_NODES_MAX elements */
 };
 
 MUST_CHECK bool council_table_open(struct council_table *table, uint32_t nodes);
@@ -57,16 +59,17 @@ bool council_table_apply(struct council_table *table, const struct council_entry
 /** Returns true if the entry would take effect if it were applied next. */
 bool council_table_accepts(const struct council_table *table, const struct council_entry *entry);
 
-/* Serialization of log entries, and of the whole table for log compaction. Both are little endian, have a fixed length, and start with a
+/* Serialization of log entries, and of the whole table for log compaction. Both are little endian, and start with a
  * format version. */
 #define COUNCIL_ENTRY_BYTES 40u
 void council_entry_encode(uint8_t bytes[COUNCIL_ENTRY_BYTES], const struct council_entry *entry);
 /** Returns false if the bytes are not a valid entry. */
 MUST_CHECK bool council_entry_decode(struct council_entry *entry, const uint8_t *bytes, size_t count);
 
+#define COUNCIL_TABLE_BYTES_MAX (24u + 48u * GRID_NODES_MAX)
 size_t council_table_bytes(const struct council_table *table);
 void council_table_encode(const struct council_table *table, uint8_t *bytes);
-/** Returns false, leaving the table unchanged, if the bytes are not a valid table with the same number of nodes. */
+/** Returns false, leaving the table unchanged, if the bytes are not a valid table with the same initial node count. */
 MUST_CHECK bool council_table_decode(struct council_table *table, const uint8_t *bytes, size_t count);
 
 #endif

@@ -146,8 +146,9 @@ static enum mcomp_status load(const struct daemon_options *options, struct confi
         return code;
     if (options->has_node) {
         *node = options->node;
-        if (*node >= config->nodes)
-            code = err_set(err, MCOMP_INVALID_ARGUMENT, "--node %u: %s defines nodes 0 to %u", *node, config->path, config->nodes - 1);
+        if (*node >= config_listed_nodes(config))
+            code = err_set(err, MCOMP_INVALID_ARGUMENT, "--node %u: %s defines nodes 0 to %u; to add one, append an added_node section", *node,
+                           config->path, config_listed_nodes(config) - 1);
     } else {
         code = config_self(config, node, err);
     }

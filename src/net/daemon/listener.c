@@ -332,6 +332,19 @@ enum mcomp_status listener_start(struct listener *listener, const struct listene
     return MCOMP_OK;
 }
 
+void listener_stop(struct listener *listener)
+{
+    for (unsigned i = 0; listener->loop && i < listener->count; i++)
+        ev_io_stop(listener->loop, &listener->socket[i].watcher);
+    tls_accept_close(listener->tls_accept);
+    listener->tls_accept = NULL;
+    if (listener->loop)
+        ev_timer_stop(listener->loop, &listener->calm);
+    if (listener->spare_fd >= 0)
+        close(listener->spare_fd);
+    listener->spare_fd = -1;
+}
+
 void listener_close(struct listener *listener)
 {
     for (unsigned i = 0; i < listener->count; i++) {
@@ -343,11 +356,5 @@ void listener_close(struct listener *listener)
             close(listener->socket[i].fd);
     }
     listener->count = 0;
-    tls_accept_close(listener->tls_accept);
-    listener->tls_accept = NULL;
-    if (listener->loop)
-        ev_timer_stop(listener->loop, &listener->calm);
-    if (listener->spare_fd >= 0)
-        close(listener->spare_fd);
-    listener->spare_fd = -1;
+    listener_stop(listener);
 }

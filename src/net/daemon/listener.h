@@ -78,6 +78,9 @@ MUST_CHECK enum mcomp_status listener_start(struct listener *listener, const str
 /** Whether other machines can connect, as far as its addresses tell. */
 bool listener_is_public(const struct listener *listener);
 
+/** Stops accepting until the next listener_start(). New connections wait in the kernel's backlog. */
+void listener_stop(struct listener *listener);
+
 /** Stop accepting and close. Safe on one that was only bound, and twice. */
 void listener_close(struct listener *listener);
 

@@ -20,12 +20,14 @@ static struct {
     const struct config *config; /* most recent valid configuration */
     const struct config *started; /* borrowed; the configuration at startup */
     struct config read;          /* owned; all zero until the first reload */
+    uint32_t hash;               /* of the last file read that differs from `started` only in what applies without a restart */
     struct stat file;            /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 void rights_init(const struct config *config)
 {
     rules.config = rules.started = config;
+    rules.hash = config->hash;
     (void)stat(config->path, &rules.file);
 }
 
@@ -46,7 +48,7 @@ static bool copy_ranges(struct config_ranges *to, const struct config_ranges *fr
 
 static bool covers_grid(const struct config_ranges *ranges, uint64_t grid_bytes)
 {
-    return ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to == grid_bytes;
+    return ranges->count == 1 && ranges->item[0].from == 0 && ranges->item[0].to >= grid_bytes;
 }
 
 static const char *config_file_name(void)
@@ -75,7 +77,7 @@ static const struct config_user *find_user(const struct identity *identity, stru
 /** Grants the rights from a user's section. The caller holds the lock. Returns false if out of memory. */
 static bool grant_user_rights(struct rights *rights, const struct config_user *user)
 {
-    uint64_t grid_bytes = config_grid_bytes(rules.config);
+    uint64_t grid_bytes = config_total_bytes(rules.started);
     bool reads_all = covers_grid(&user->read, grid_bytes), writes_all = covers_grid(&user->write, grid_bytes);
     rights->privileges = (user->monitor || reads_all ? MAY_MONITOR : 0u) | (user->snapshots ? MAY_SNAPSHOT : 0u) |
                   (user->snapshots && reads_all ? MAY_FETCH : 0u) | (user->snapshots && writes_all ? MAY_RESTORE : 0u);
@@ -85,7 +87,7 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
 /** Grants the rights of an admin or a node. Nodes may restore each other's memory, but may not read or write individual ranges. */
 static bool grant_role_rights(struct rights *rights)
 {
-    struct config_range all = {0, config_grid_bytes(rules.config)};
+    struct config_range all = {0, UINT64_MAX}; /* including nodes that join later */
     const struct config_ranges whole = {&all, 1};
     rights->privileges = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
     if (rights->identity.role == IDENTITY_ADMIN)
@@ -149,14 +151,18 @@ bool rights_admit_monitor(void *unused UNUSED, const struct identity *identity, 
 
 /* ---- reloading ---- */
 
-/** Logs a warning if the file has gained a `security` section since the process started without TLS. */
-static void warn_if_security_added(void)
+/** Rereads the file of a process without TLS, for its hash. Logs a warning if it has gained a `security` section. */
+static void reload_without_security(void)
 {
     struct config config;
     if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
         return;
     if (config.security.on)
         log_line(LOG_WARN, "rights", "reload", "", "%s has a section security now: restart this process to switch TLS on", config.path);
+    pthread_mutex_lock(&rules.lock);
+    if (!config.security.on && config.hash_start == rules.started->hash_start)
+        rules.hash = config.hash;
+    pthread_mutex_unlock(&rules.lock);
     config_free(&config);
 }
 
@@ -166,6 +172,8 @@ static enum mcomp_status check_fixed_settings(const struct config *config, struc
     const struct config *started = rules.started;
     if (strcmp(config->grid, started->grid) != 0 || config->segment_size != started->segment_size || config->nodes != started->nodes)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it describes another grid than the one that is served", config->path);
+    if (config_listed_nodes(config) < config_node_count(started))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: it has no added_node %" PRIu32 ", which has joined", config->path, config_listed_nodes(config));
     if (!config->security.on)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s: the section security is gone: restart the server to serve everybody without TLS", config->path);
     return MCOMP_OK;
@@ -196,7 +204,7 @@ bool rights_reload(void)
     struct config config;
     struct err err;
     if (!rules.started || !rules.started->security.on) {
-        warn_if_security_added();
+        reload_without_security();
         return false;
     }
     (void)update_file_status();
@@ -208,6 +216,7 @@ bool rights_reload(void)
         config_free(&rules.read);
         rules.read = config;
         rules.config = &rules.read;
+        rules.hash = config.hash;
         atomic_fetch_add(&rights_version, 1);
     }
     pthread_mutex_unlock(&rules.lock);
@@ -225,7 +234,7 @@ uint32_t rights_config_hash(const struct config *config)
 {
     pthread_mutex_lock(&rules.lock);
     bool same = rules.config && rules.config->hash_start == config->hash_start; /* identical except for rights, which take effect on reload */
-    uint32_t hash = same ? rules.config->hash : config->hash;
+    uint32_t hash = same ? rules.hash : config->hash;
     pthread_mutex_unlock(&rules.lock);
     return hash;
 }
@@ -308,7 +317,7 @@ bool rights_writers_may_write(uint64_t from, uint64_t to, uint64_t other_from, u
 static void format_required_ranges(const struct config_ranges *ranges, uint64_t from, uint64_t to, char out[RANGES_BYTES])
 {
     uint64_t end = config_grid_bytes(rules.config), directory = end - directory_bytes_for(rules.config->segment_size);
-    if (from >= directory) {
+    if (from >= directory && to <= end) {
         from = directory;
         to = end;
     }

@@ -187,6 +187,21 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     }
 }
 
+/** Initializes the connections to the first `count` nodes, if they are not yet. */
+static void init_conns(struct dialler *dialler, uint32_t count)
+{
+    for (; dialler->count < count; dialler->count++) {
+        struct dialler_conn *dial = &dialler->dial[dialler->count];
+        dial->dialler = dialler;
+        dial->node = dialler->count;
+        dial->channel.fd = dial->stream.channel.fd = -1;
+        dial->backoff_ns = BACKOFF_MIN_NS;
+        ev_init(&dial->connecting, connecting_cb);
+        ev_init(&dial->failure_timer, failure_timer_cb);
+        dial->connecting.data = dial->failure_timer.data = dial;
+    }
+}
+
 void dialler_send(struct dialler *dialler, uint32_t node, struct outgoing *out)
 {
     struct dialler_conn *dial = &dialler->dial[node];
@@ -205,6 +220,7 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
     struct dialler_conn *dial = &dialler->dial[node];
     if (dial->state != DIAL_CLOSED)
         return;
+    init_conns(dialler, node + 1);
     dial->next_address = 0;
     dial->got_not_serving = false;
     if (dial->reuse_addresses) {
@@ -266,7 +282,7 @@ bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64
 
 bool dialler_is_drained(const struct dialler *dialler)
 {
-    for (uint32_t i = 0; i < dialler->config->nodes; i++)
+    for (uint32_t i = 0; i < dialler->count; i++)
         if (dialler->dial[i].state == DIAL_OPEN && dialler->dial[i].stream.unsent)
             return false;
     return true;
@@ -274,7 +290,7 @@ bool dialler_is_drained(const struct dialler *dialler)
 
 void dialler_trim(struct dialler *dialler)
 {
-    for (uint32_t i = 0; i < dialler->config->nodes; i++)
+    for (uint32_t i = 0; i < dialler->count; i++)
         stream_trim(&dialler->dial[i].stream);
 }
 
@@ -284,19 +300,10 @@ enum mcomp_status dialler_open(struct dialler *dialler, const struct config *con
                                const struct dialler_callbacks *callbacks, struct err *err)
 {
     *dialler = (struct dialler){.config = config, .loop = loop, .callbacks = *callbacks, .frame_limit = frame_limit};
-    dialler->dial = calloc(config->nodes, sizeof *dialler->dial);
+    dialler->dial = calloc(GRID_NODES_MAX, sizeof *dialler->dial);
     if (!dialler->dial)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);
-    for (uint32_t i = 0; i < config->nodes; i++) {
-        struct dialler_conn *dial = &dialler->dial[i];
-        dial->dialler = dialler;
-        dial->node = i;
-        dial->channel.fd = dial->stream.channel.fd = -1;
-        dial->backoff_ns = BACKOFF_MIN_NS;
-        ev_init(&dial->connecting, connecting_cb);
-        ev_init(&dial->failure_timer, failure_timer_cb);
-        dial->connecting.data = dial->failure_timer.data = dial;
-    }
+    init_conns(dialler, config->nodes);
     enum mcomp_status code = lookup_start(&dialler->lookup, config, of, loop, resolved_cb, dialler, err);
     if (code != MCOMP_OK) {
         free(dialler->dial);
@@ -309,7 +316,7 @@ void dialler_close(struct dialler *dialler)
 {
     if (!dialler->dial)
         return;
-    for (uint32_t i = 0; i < dialler->config->nodes; i++) {
+    for (uint32_t i = 0; i < dialler->count; i++) {
         disconnect(&dialler->dial[i]);
         dialler_discard_queued(dialler, i);
     }

@@ -62,7 +62,8 @@ struct dialler {
     size_t frame_limit;          /* maximum size of an incoming message */
     double address_timeout_s;    /* may be set after dialler_open(): time to connect and handshake at one address; 0 selects the defaults */
     struct lookup *lookup;       /* owned */
-    struct dialler_conn *dial;   /* owned, config->nodes elements */
+    struct dialler_conn *dial;   /* owned, GRID_NODES_MAX elements; those of added nodes are zero, which means closed, until first used */
+    uint32_t count;              /* initialized elements of `dial` */
 };
 
 /** Initializes the dialler, without connecting yet. Errors: RESOURCE_EXHAUSTED, those of pthread_create(3). */

@@ -16,14 +16,14 @@ struct lookup {
     pthread_cond_t work;
     bool stop;
     enum state state[GRID_NODES_MAX];
-    struct resolved *resolved; /* owned, config->nodes elements */
+    struct resolved *resolved; /* owned, GRID_NODES_MAX elements */
 };
 
-/** A node in this state; nodes: none is. */
+/** A node in this state; GRID_NODES_MAX: none is. */
 static uint32_t find_locked(const struct lookup *lookup, enum state state)
 {
     uint32_t node = 0;
-    while (node < lookup->config->nodes && lookup->state[node] != state)
+    while (node < GRID_NODES_MAX && lookup->state[node] != state)
         node++;
     return node;
 }
@@ -80,7 +80,7 @@ static void *lookup_main(void *arg)
     pthread_mutex_lock(&lookup->lock);
     while (!lookup->stop) {
         uint32_t node = find_locked(lookup, STATE_ASKED);
-        if (node == lookup->config->nodes) {
+        if (node == GRID_NODES_MAX) {
             pthread_cond_wait(&lookup->work, &lookup->lock);
             continue;
         }
@@ -108,7 +108,7 @@ bool lookup_take(struct lookup *lookup, uint32_t *node, struct resolved *resolve
 {
     pthread_mutex_lock(&lookup->lock);
     *node = find_locked(lookup, STATE_READY);
-    bool found = *node < lookup->config->nodes;
+    bool found = *node < GRID_NODES_MAX;
     if (found) {
         *resolved = lookup->resolved[*node];
         lookup->state[*node] = STATE_NONE;
@@ -130,7 +130,7 @@ enum mcomp_status lookup_start(struct lookup **out, const struct config *config,
                                  void (*wake_cb)(struct ev_loop *, ev_async *, int), void *data, struct err *err)
 {
     struct lookup *lookup = calloc(1, sizeof *lookup);
-    struct resolved *resolved = calloc(config->nodes, sizeof *resolved);
+    struct resolved *resolved = calloc(GRID_NODES_MAX, sizeof *resolved);
     if (!lookup || !resolved) {
         free(lookup);
         free(resolved);

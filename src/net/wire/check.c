@@ -9,7 +9,7 @@
 
 enum mcomp_status wire_refuse_range(const struct config *config, uint32_t node, uint64_t address, uint64_t length, struct err *err)
 {
-    uint64_t grid_bytes = config_grid_bytes(config), size = config->segment_size, base = node * size;
+    uint64_t grid_bytes = config_total_bytes(config), size = config->segment_size, base = node * size;
     if (address > grid_bytes || length > grid_bytes - address)
         return err_set(err, MCOMP_OUT_OF_RANGE,
                        "range 0x%" PRIx64 " + %" PRIu64 " leaves the grid, which ends at 0x%" PRIx64, address, length, grid_bytes);
@@ -39,6 +39,9 @@ enum mcomp_status wire_check_hello(const struct config *config, uint32_t node, c
         return err_set(err, MCOMP_FAILED_PRECONDITION, "nodes: yours is %" PRIu32 ", this node's is %" PRIu32, hello->nodes, config->nodes);
     if (hello->node_plus_one && hello->node_plus_one - 1 != node)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "you mean to reach node %" PRIu32 ", this is node %" PRIu32, hello->node_plus_one - 1, node);
+    if (node >= config->nodes && !hello->supports_growth) /* UNAVAILABLE makes discovery try another address */
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " was added to the grid, and needs a newer mcomp: upgrade the client, or use one of the first %"
+                       PRIu32 " nodes", node, config->nodes);
     return MCOMP_OK;
 }
 

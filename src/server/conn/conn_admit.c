@@ -4,6 +4,7 @@
 #include "copies.pb-c.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
+#include "server/join/responder.h"
 
 #define REFUSAL_PAUSE_NS 2000000u /* Requests closer together than this count as one pipelined batch. */
 
@@ -12,11 +13,12 @@ const char *conn_stopping_text(const struct conn *conn)
     return conn->displaced ? "the node has reached max_connections, and this user has the most: another user needs this connection" : NODE_STOPPING_TEXT;
 }
 
-/** Returns true if the request opens another server's connection to the council. */
-static bool is_for_council(const struct request *request)
+/** Returns true if the request opens another server's connection to the council, or is about adding a node. */
+static bool is_from_peer(const struct request *request)
 {
     Mcomp__Copies__V1__Request *found = mcomp__copies__v1__request__unpack(NULL, (size_t)(request->end - request->body), request->body);
-    bool matches = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN);
+    bool matches = found && (found->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK || found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN ||
+                             found->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE);
     mcomp__copies__v1__request__free_unpacked(found, NULL);
     return matches;
 }
@@ -47,7 +49,8 @@ static bool admit_first_request(struct conn *conn, const struct request *request
         conn_log(conn, MCOMP_UNAUTHENTICATED, "hello", CHANNEL_NO_TLS_TEXT);
         return close_with_error(conn, request, MCOMP_UNAUTHENTICATED, CHANNEL_NO_TLS_TEXT);
     }
-    if (request->is_valid && server->council && op_check(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK && is_for_council(request)) {
+    if (request->is_valid && op_check(&server->node, &conn->caller, &request->message, &err) != MCOMP_OK &&
+        (server->council ? is_from_peer(request) : join_is_request(request->body, (size_t)(request->end - request->body)))) {
         conn->state = CONN_LEAVING;
         return false;
     }
@@ -58,9 +61,9 @@ bool conn_admit(struct conn *conn, const struct request *request)
 {
     if (conn->unproven && !check_unix_key(conn, request))
         return false;
-    if (conn->excess && !is_for_council(request)) /* an ordinary client, so max_connections applies */
+    if (conn->excess && !is_from_peer(request)) /* an ordinary client, so max_connections applies */
         conn->excess = !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
-    if (conn->excess && !is_for_council(request)) {
+    if (conn->excess && !is_from_peer(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
         return close_with_error(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
     }

@@ -19,6 +19,7 @@
 #include "server/conn/throttle.h"
 #include "server/conn/time_slices.h"
 #include "server/council/member.h"
+#include "server/join/responder.h"
 #include "server/journal/writer.h"
 #include "server/request/lock_service.h"
 #include "server/request/watch.h"
@@ -264,13 +265,19 @@ static void close_socket(struct conn *conn)
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 
-/** Hands the connection over to the council. Its first frame must be complete. */
-static void hand_to_council(struct conn *conn)
+/** Hands the connection over to the council, or to the threads that add nodes. Its first frame must be complete. */
+static void hand_over(struct conn *conn)
 {
     struct channel channel = conn->channel;
     ev_io_stop(conn->io->loop, &conn->reader);
     conn->channel = channel_plain(-1);
-    council_member_accept(conn->io->server->council, &channel, conn->pending, conn->pending_used);
+    size_t header = 0;
+    uint64_t body = 0;
+    (void)wire_frame_peek(conn->pending, conn->pending_used, conn->pending_used, &header, &body);
+    if (!conn->io->server->council || join_is_request(conn->pending + header, body))
+        join_responder_accept(&channel, conn->pending + header, body);
+    else
+        council_member_accept(conn->io->server->council, &channel, conn->pending, conn->pending_used);
     close_socket(conn);
 }
 
@@ -359,7 +366,7 @@ void conn_settle(struct conn *conn)
         close_socket(conn);
     if (conn->state >= CONN_DEAD) {
         if (conn->state == CONN_LEAVING)
-            hand_to_council(conn);
+            hand_over(conn);
         if (conn->kept == 0 && !(conn->held & HELD_QUEUED))
             free_closed_conn(conn);
         return;

@@ -57,7 +57,7 @@ void council_member_accept(struct council_member *member, struct channel *channe
 /** Returns the number of connections reserved for the council on top of max_connections, so that clients cannot lock out other servers. */
 static inline uint32_t council_member_connections_max(const struct config *config)
 {
-    return config->copies > 1 ? 2 * config->nodes + 8 : 0;
+    return config->copies > 1 ? 2 * config_listed_nodes(config) + 8 : 0;
 }
 
 void council_member_close(struct council_member *member);

@@ -30,10 +30,12 @@ static enum mcomp_status check_sender(const struct config *config, const struct 
     if (!sender)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the first message of a connection must identify the sender");
     if (strcmp(sender->grid, config->grid) != 0 || sender->nodes != config->nodes || sender->segment_size != config->segment_size ||
-        sender->node >= config->nodes)
+        sender->node >= GRID_NODES_MAX)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "this is grid \"%s\", with %" PRIu32 " nodes of %" PRIu64 " bytes: give all processes the same mcomp.cfg", config->grid,
                        config->nodes, config->segment_size);
+    if (sender->node >= config_node_count(config))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " has not joined this grid: give all processes the same mcomp.cfg", sender->node);
     if (identity && (identity->role != IDENTITY_NODE || identity->node != sender->node))
         return err_set(err, MCOMP_PERMISSION_DENIED, "only the processes of node %" PRIu32 " may ask for it: give this one the node's own certificate",
                        sender->node);

@@ -96,18 +96,18 @@ static void leader_cb(void *arg, uint32_t node)
 static enum mcomp_status read_table(struct council_voter *voter, struct err *err)
 {
     char path[PATH_BYTES];
-    size_t bytes = council_table_bytes(&voter->table);
     snprintf(path, sizeof path, "%s/%s", voter->config->state, voter->file);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return errno == ENOENT || errno == ENOTDIR ? MCOMP_OK : err_path(err, errno, path, "cannot open %s", path);
-    uint8_t *content = malloc(bytes + CHECKSUM_BYTES + 1);
-    ssize_t length = content ? read(fd, content, bytes + CHECKSUM_BYTES + 1) : 0;
+    uint8_t *content = malloc(COUNCIL_TABLE_BYTES_MAX + CHECKSUM_BYTES + 1);
+    ssize_t length = content ? read(fd, content, COUNCIL_TABLE_BYTES_MAX + CHECKSUM_BYTES + 1) : 0;
+    size_t bytes = length > (ssize_t)CHECKSUM_BYTES ? (size_t)length - CHECKSUM_BYTES : 0;
     enum mcomp_status code = length < 0 ? err_sys(err, errno, "cannot read %s", path) : MCOMP_OK;
     close(fd);
     if (!content)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for %s", path);
-    else if (code == MCOMP_OK && ((size_t)length != bytes + CHECKSUM_BYTES || le32_get(content + bytes) != crc32c(0, content, bytes) ||
+    else if (code == MCOMP_OK && (bytes == 0 || le32_get(content + bytes) != crc32c(0, content, bytes) ||
                                   !council_table_decode(&voter->table, content, bytes)))
         code = err_set(err, MCOMP_DATA_LOSS,
                        "%s is damaged, or of a grid with another number of nodes: it says which process of each node has the newest bytes. If the home "
@@ -163,11 +163,13 @@ uint32_t council_voter_update_leader(struct council_voter *voter)
         voter->council_leader = NULL;
     }
     if (!voter->council_leader && leader == voter->node) { /* if out of memory, the next call retries */
-        voter->council_leader = council_leader_create(voter->config->nodes, VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random_id());
+        voter->council_leader = council_leader_create(config_node_count(voter->config), VOTER_TICK_NS, PROCESS_TIMEOUT_NS, council_voter_random_id());
         voter->leader_change_seen = leader_changes;
         for (uint32_t i = 0; voter->council_leader && i < ELAPSED_TICKS && voter->consensus; i++)
             council_leader_tick(voter->council_leader);
     }
+    if (voter->council_leader)
+        council_leader_add_nodes(voter->council_leader, config_node_count(voter->config));
     return leader;
 }
 

@@ -143,7 +143,7 @@ static void report_loss(const struct salvage *salvage)
     if (scan->lost_bytes && scan->lost_ns)
         fprintf(salvage->report, ", until %s or later", clock_format_utc(scan->lost_ns, time));
     fprintf(salvage->report, "\n");
-    if (salvage->config->nodes > 1)
+    if (config_listed_nodes(salvage->config) > 1)
         fprintf(salvage->report, "         Other nodes keep their part of lost transactions, unless all nodes go back.\n"
                                  "next:    start the server, then run 'mcomp recover', unless the nodes recover by themselves\n");
     else

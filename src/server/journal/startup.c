@@ -328,9 +328,9 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
         return report_foreign_journal(config, options->node, "the last memory", err);
     if (!recorded_id && state->file_status == STATE_FILE_VALID)
         return report_outdated_journal(config, options->node, err);
-    if (end == JOURNAL_RECOVERY_UNDECIDED && config->nodes > 1 && journal_get_info(self->file)->may_lag)
+    if (end == JOURNAL_RECOVERY_UNDECIDED && config_node_count(config) > 1 && journal_get_info(self->file)->may_lag)
         return defer_replay(self, config, options->node, state, recovery, err);
-    if (config->copies > 1 && config->nodes > 1 && journal_get_info(self->file)->may_lag && !journal_get_info(self->file)->replicated)
+    if (config->copies > 1 && config_node_count(config) > 1 && journal_get_info(self->file)->may_lag && !journal_get_info(self->file)->replicated)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " lost its memory, and its journal may lack the last changes: start the grid once "
                        "with copies = 1 and its former journal setting, so that the nodes can agree on a moment", options->node);
     enum mcomp_status code = found->exists ? segment_remove(options->grid, process_number(options), err) : MCOMP_OK;

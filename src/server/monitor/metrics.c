@@ -266,7 +266,7 @@ static void put_journal(FILE *out, const struct config *config, struct journal_w
         {"mcomp_journal_sync_seconds_total", "counter", "Time that this took.", seconds(status.sync_ns)},
         {"mcomp_journal_slow_syncs_total", "counter", "Syncs that took longer than 0.1 s.", status.slow_syncs},
         {"mcomp_journal_unmarked_seconds", "gauge", "Time since the last mark that all journals have in common.",
-         config->nodes > 1 ? seconds(status.unmarked_ns) : 0},
+         config_node_count(config) > 1 ? seconds(status.unmarked_ns) : 0},
     };
     put_figures(out, figures, sizeof figures / sizeof *figures);
 }
@@ -539,7 +539,7 @@ void metrics_set_server(struct metrics *metrics, struct server *server)
 
 enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *main_loop, struct err *err)
 {
-    if (!metrics)
+    if (!metrics || metrics->has_thread)
         return MCOMP_OK;
     const struct listener_calls calls = {.serve = take_connection, .admit = rights_admit_monitor, .answer = answer_stranger, .refuse = refuse_connection,
                                          .arg = metrics};

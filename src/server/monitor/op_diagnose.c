@@ -30,6 +30,7 @@ struct peer_result {
 
 /** Sends Hello to all other nodes at once, on a private event loop. */
 struct probe {
+    uint32_t nodes;
     struct dialler dialler;
     struct arena *arena;
     struct peer_result *peers; /* indexed by node */
@@ -99,26 +100,26 @@ static void run_probe(struct probe *probe, uint32_t self, double timeout_s)
     struct dialler *dialler = &probe->dialler;
     ev_timer timeout;
     dialler->address_timeout_s = 0.9 * timeout_s / dialler->config->copies; /* split the timeout, so that there is time to try the node's other process */
-    for (uint32_t node = 0; node < dialler->config->nodes; node++)
+    for (uint32_t node = 0; node < probe->nodes; node++)
         if (node != self)
             dialler_connect(dialler, node);
     ev_timer_init(&timeout, timeout_cb, timeout_s, 0.);
     ev_timer_start(dialler->loop, &timeout);
     ev_run(dialler->loop, 0);
     ev_timer_stop(dialler->loop, &timeout);
-    for (uint32_t node = 0; node < dialler->config->nodes; node++)
+    for (uint32_t node = 0; node < probe->nodes; node++)
         if (node != self)
             finish_peer(probe, node, dialler_state(dialler, node) == DIAL_LOOKING_UP ? "its name was not resolved in time" : "it does not answer");
 }
 
 /** Fills `peers`, which has an element for each node. Returns false if resources are short. */
-static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t request_timeout_ms, struct arena *arena)
+static bool probe_peers(const struct node *self, struct peer_result *peers, uint32_t nodes, uint32_t request_timeout_ms, struct arena *arena)
 {
-    struct probe probe = {.arena = arena, .peers = peers, .pending = self->config->nodes - 1};
+    struct probe probe = {.arena = arena, .peers = peers, .nodes = nodes, .pending = nodes - 1};
     const struct dialler_callbacks calls = {.build_greeting = hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &probe};
     uint32_t timeout_ms = request_timeout_ms ? request_timeout_ms / 2 + 1 : PROBE_DEFAULT_MS;
     struct err ignored;
-    for (uint32_t node = 0; node < self->config->nodes; node++) {
+    for (uint32_t node = 0; node < nodes; node++) {
         peers[node] = (struct peer_result){.state = MCOMP__V1__PEER_STATE__INIT};
         peers[node].state.node = node;
     }
@@ -185,15 +186,16 @@ static void read_huge_page_policy(char text[HUGE_PAGES_BYTES])
 enum execute_result run_diagnose(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const struct node *node = executor->node;
-    struct peer_result *probed = arena_alloc(executor->arena, node->config->nodes * sizeof *probed);
+    uint32_t nodes = config_node_count(node->config);
+    struct peer_result *probed = arena_alloc(executor->arena, nodes * sizeof *probed);
     Mcomp__V1__PeerState *peers[GRID_NODES_MAX];
     Mcomp__V1__DiagnoseResult result = MCOMP__V1__DIAGNOSE_RESULT__INIT;
     struct statvfs shm;
     struct rlimit files;
     char huge_pages[HUGE_PAGES_BYTES];
-    if (!probed || !probe_peers(node, probed, request->timeout_ms, executor->arena))
+    if (!probed || !probe_peers(node, probed, nodes, request->timeout_ms, executor->arena))
         return reply_fail_memory(node, request, reply);
-    for (uint32_t peer = 0; peer < node->config->nodes; peer++)
+    for (uint32_t peer = 0; peer < nodes; peer++)
         if (peer != node->number)
             peers[result.n_peers++] = &probed[peer].state;
     result.peers = peers;

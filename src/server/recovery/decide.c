@@ -101,7 +101,8 @@ struct decision decide_for_lost_nodes(const struct decide_node *nodes, uint32_t 
 
 bool decide_node_is_unchanged(const struct decide_node *node, uint32_t round)
 {
-    return node->answered && !node->restoring && is_served(node) && round != 0 && node->unchanged_since == round;
+    bool is_equal = node->unchanged_since == round || node->unchanged_since == DECIDE_UNCHANGED_ALWAYS;
+    return node->answered && !node->restoring && is_served(node) && round != 0 && is_equal;
 }
 
 bool decide_all_unchanged(const struct decide_node *nodes, uint32_t count, uint32_t *holder)

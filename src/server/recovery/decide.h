@@ -22,6 +22,7 @@ struct decide_mark {
     uint64_t later_ns; /* time span of the changes that follow in the node's journal */
 };
 #define DECIDE_MARKS 16u
+#define DECIDE_UNCHANGED_ALWAYS UINT32_MAX /* value of unchanged_since for an added node that was never written */
 
 /** One node's recovery state, as reported by that node. */
 struct decide_node {

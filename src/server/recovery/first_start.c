@@ -23,6 +23,7 @@ struct snapshot_evidence {
     uint64_t oldest_ns; /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
     uint32_t round;     /* that snapshot's round; 0 if its server is too old to report it */
     uint32_t node;      /* the node that has it */
+    uint32_t node_count; /* the highest that any node reported */
     bool is_complete;   /* all nodes responded */
 };
 
@@ -45,11 +46,12 @@ static void finish_node(struct snapshot_query *survey, uint32_t node, bool respo
         ev_break(survey->loop, EVBREAK_ALL);
 }
 
-static struct outgoing *build_query(void)
+static struct outgoing *build_query(uint32_t self)
 {
     Mcomp__V1__Request request = MCOMP__V1__REQUEST__INIT;
     Mcomp__V1__Recover recover = MCOMP__V1__RECOVER__INIT;
     recover.look = true;
+    recover.history_node = self;
     request.id = QUERY_ID;
     request.op_case = MCOMP__V1__REQUEST__OP_RECOVER;
     request.recover = &recover;
@@ -78,19 +80,20 @@ static void handle_response(struct snapshot_query *survey, uint32_t node, const 
         evidence->round = response->recover->history_round;
         evidence->node = node;
     }
-    finish_node(survey, node, true); /* an older server that cannot report snapshots also counts as a response */
+    /* An older server that cannot report snapshots counts as a response. One that is still starting does not. */
+    finish_node(survey, node, response->status != MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
 }
 
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
     struct snapshot_query *survey = arg;
     struct err err;
+    Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
+    if (response && response->result_case == MCOMP__V1__RESPONSE__RESULT_HELLO && response->hello->node_count > survey->history->node_count)
+        survey->history->node_count = response->hello->node_count;
     if (dialler_is_greeting(&survey->dialler, node)) { /* accept any Hello response: a process can reply without serving the node */
         dialler_accept(&survey->dialler, node);
-        return;
-    }
-    Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
-    if (response && response->id == QUERY_ID) {
+    } else if (response && response->id == QUERY_ID) {
         handle_response(survey, node, response);
     } else {
         err_set(&err, MCOMP_INTERNAL, "unexpected response");
@@ -106,11 +109,11 @@ static void timeout_cb(struct ev_loop *loop, ev_timer *watcher UNUSED, int event
 
 static void send_queries(struct snapshot_query *survey, uint32_t self, double seconds)
 {
-    uint32_t nodes = survey->dialler.config->nodes;
+    uint32_t nodes = config_node_count(survey->dialler.config);
     survey->waiting = nodes - 1;
     survey->is_done[self] = true;
     for (uint32_t i = 0; i < nodes; i++) {
-        struct outgoing *query = i == self ? NULL : build_query();
+        struct outgoing *query = i == self ? NULL : build_query(self);
         if (query)
             dialler_send(&survey->dialler, i, query);
     }
@@ -125,11 +128,11 @@ static void query_other_nodes(const struct config *config, uint32_t self, double
     struct snapshot_query survey = {.history = evidence};
     const struct dialler_callbacks calls = {.build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = &survey};
     struct err ignored;
-    *evidence = (struct snapshot_evidence){.is_complete = config->nodes == 1};
-    if (config->nodes == 1)
+    *evidence = (struct snapshot_evidence){.is_complete = config_node_count(config) == 1};
+    if (evidence->is_complete)
         return;
     survey.loop = ev_loop_new(EVFLAG_AUTO);
-    survey.is_done = calloc(config->nodes, sizeof *survey.is_done);
+    survey.is_done = calloc(GRID_NODES_MAX, sizeof *survey.is_done);
     if (survey.loop && survey.is_done &&
         dialler_open(&survey.dialler, config, LOOKUP_HOME_PROCESSES, survey.loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK) {
         send_queries(&survey, self, seconds);
@@ -157,7 +160,7 @@ static bool has_segment(const struct lost_memory *lost, bool second)
     return segment_find(lost->config->grid, lost->node | (second ? SEGMENT_SECOND : 0), &found, &ignored) != MCOMP_OK || found.exists;
 }
 
-void first_start_check(struct lost_memory *lost, bool second)
+enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struct err *err)
 {
     const struct config *config = lost->config;
     struct persistent_state *state = &lost->state;
@@ -166,16 +169,21 @@ void first_start_check(struct lost_memory *lost, bool second)
     struct local_snapshot snapshot;
     struct snapshot_evidence evidence = {.node = lost->node};
     if (node_state_had_data(state) || state->was_reset || config->on_loss == CONFIG_ON_LOSS_EMPTY || has_segment(lost, second))
-        return;
+        return MCOMP_OK;
     local_snapshots_find(config, &none, &rollback, &snapshot);
+    local_snapshots_find_added(config, lost->node, &snapshot);
     evidence.oldest_ns = snapshot.history_ns;
     if (!evidence.oldest_ns)
         query_other_nodes(config, lost->node, START_S, &evidence);
+    if (evidence.node_count > config_node_count(config) && config_listed_nodes(config) == config->nodes)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32 ": copy the file from "
+                       "another node", evidence.node_count, config->path, config->nodes);
     state->file_is_lost = evidence.oldest_ns != 0;
     if (state->file_is_lost)
         log_found_snapshot(&evidence, LOG_WARN, "that data counts as lost");
     else if (!evidence.is_complete)
         node_state_set_empty_start(state);
+    return MCOMP_OK;
 }
 
 /** Returns true if the oldest snapshot predates this segment. A snapshot needs all nodes, so this compares rounds with those that the segment took part in.

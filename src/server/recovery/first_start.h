@@ -7,11 +7,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/err.h"
+
 struct lost_memory;
 
 /** Call before opening the segment. If there is neither a segment nor a state file, searches this machine and all other nodes for snapshots. Blocks for up
- *  to 2 s, but only briefly if every machine responds or refuses the connection. */
-void first_start_check(struct lost_memory *lost, bool second);
+ *  to 2 s, but only briefly if every machine responds or refuses the connection.
+ *  Errors: FAILED_PRECONDITION if it finds that the grid has grown, and mcomp.cfg has no added nodes. */
+MUST_CHECK enum mcomp_status first_start_check(struct lost_memory *lost, bool second, struct err *err);
 
 /** Repeats the check while the node is serving, if some nodes did not respond before. Implements recovery_options.recheck_empty_start. */
 uint64_t first_start_recheck(struct lost_memory *lost);

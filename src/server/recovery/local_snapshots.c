@@ -32,7 +32,7 @@ static void try_snapshot(const struct config *config, const struct snapshot_entr
     struct snapshot_reader *reader;
     struct err err;
     snprintf(snapshot->path, sizeof snapshot->path, "%s/%s", config->snapshot.directory, entry->name);
-    if (snapshot_reader_open_fitting(&reader, snapshot->path, config_grid_bytes(config), &err) != MCOMP_OK) {
+    if (snapshot_reader_open_fitting(&reader, snapshot->path, config_total_bytes(config), &err) != MCOMP_OK) {
         snprintf(snapshot->problem, sizeof snapshot->problem, "%s", err.text);
         return;
     }
@@ -48,6 +48,29 @@ static void try_snapshot(const struct config *config, const struct snapshot_entr
     snapshot->cut_ns = entry->cut_utc_ns;
 }
 
+/** Finds the oldest snapshot that has data of `node`, in the grid's current shape. */
+static void find_history(const struct config *config, uint32_t node, const struct snapshot_entry *entries, size_t count, struct local_snapshot *snapshot)
+{
+    snapshot->history_ns = snapshot->history_round = 0;
+    for (size_t i = 0; i < count; i++) { /* sorted by round, newest first */
+        if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].initial_nodes != config->nodes || entries[i].nodes <= node)
+            continue;
+        snapshot->history_ns = entries[i].cut_utc_ns;
+        snapshot->history_round = entries[i].round;
+    }
+}
+
+void local_snapshots_find_added(const struct config *config, uint32_t node, struct local_snapshot *snapshot)
+{
+    struct snapshot_entry *entries;
+    size_t count;
+    struct err ignored; /* local_snapshots_find() reports it */
+    if (node < config->nodes || snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
+        return;
+    find_history(config, node, entries, count, snapshot);
+    free(entries);
+}
+
 void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *rollback, struct local_snapshot *snapshot)
 {
     struct snapshot_entry *entries;
@@ -58,12 +81,7 @@ void local_snapshots_find(const struct config *config, const struct bad_snapshot
         snprintf(snapshot->problem, sizeof snapshot->problem, "%s", err.text);
         return;
     }
-    for (size_t i = 0; i < count; i++) { /* sorted by round, newest first */
-        if (!entries[i].sound || entries[i].segment_size != config->segment_size || entries[i].nodes != config->nodes)
-            continue;
-        snapshot->history_ns = entries[i].cut_utc_ns;
-        snapshot->history_round = entries[i].round;
-    }
+    find_history(config, 0, entries, count, snapshot);
     size_t damaged = 0;
     while (damaged < count && !entries[damaged].sound)
         damaged++;

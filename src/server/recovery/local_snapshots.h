@@ -36,4 +36,7 @@ struct local_snapshot {
  *  Thread-safe. */
 void local_snapshots_find(const struct config *config, const struct bad_snapshots *bad, const struct rollback *rollback, struct local_snapshot *snapshot);
 
+/** If `node` is an added node, replaces the history in *snapshot with that of the snapshots that include it. */
+void local_snapshots_find_added(const struct config *config, uint32_t node, struct local_snapshot *snapshot);
+
 #endif

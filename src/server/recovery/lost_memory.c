@@ -94,8 +94,10 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
     if (code != MCOMP_OK)
         return code;
     buffers->source = (struct recovery_source){0};
-    if (request->look)
+    if (request->look) {
         recovery_find_snapshot(lost->recovery, &buffers->source);
+        local_snapshots_find_added(lost->config, request->history_node, &buffers->source.snapshot);
+    }
     recovery_get_status(lost->recovery, &buffers->status);
     fill_journal_fields(&lost->journal, result, buffers);
     const struct local_snapshot *snapshot = &buffers->source.snapshot;

@@ -6,8 +6,10 @@
 
 #include "base/text.h"
 #include "server/monitor/oplog.h"
+#include "server/recovery/decide.h"
 #include "server/recovery/lost_memory.h"
 #include "storage/segment/changes/journaled.h"
+#include "storage/segment/node_count.h"
 
 #define MARK_BYTES 40u /* maximum size of an encoded JournalMark */
 #define TEXTS_BYTES \
@@ -16,6 +18,14 @@
 uint64_t recover_reply_size(const struct wire_request *request UNUSED)
 {
     return REPLY_SMALL_BYTES + TEXTS_BYTES;
+}
+
+/** Returns RecoverResult.unchanged_since. An added node that has never held data equals every snapshot, including those from before it joined. */
+static uint32_t find_unchanged_round(const struct node *node)
+{
+    if (node->number >= node->config->nodes && !node_state_empty_start_ns(&node->lost->state) && segment_is_pristine(node->segment))
+        return DECIDE_UNCHANGED_ALWAYS;
+    return segment_unchanged_since(node->segment);
 }
 
 enum execute_result run_recover(const struct executor *executor, const struct wire_request *request, struct reply *reply)
@@ -37,7 +47,7 @@ enum execute_result run_recover(const struct executor *executor, const struct wi
         result.journal_round = segment_max_round(node->segment);
     }
     result.restoring = restore_gate_has_active_restore(node->gate);
-    result.unchanged_since = request->full->recover->look ? segment_unchanged_since(node->segment) : 0;
+    result.unchanged_since = request->full->recover->look ? find_unchanged_round(node) : 0;
     oplog_problem(node->oplog, oplog);
     text_show(oplog_shown, sizeof oplog_shown, oplog, strlen(oplog)); /* may contain an arbitrary path */
     result.oplog_problem = oplog_shown;

@@ -16,7 +16,7 @@ enum execute_result run_restore_begin(const struct executor *executor, const str
 {
     const struct node *node = executor->node;
     const Mcomp__V1__RestoreBegin *begin = request->full->restore_begin;
-    struct segment_restore params = {.id = begin->restore_id, .file = begin->file, .round = begin->round};
+    struct segment_restore params = {.id = begin->restore_id, .file = begin->file, .round = begin->round, .node_count = begin->node_count};
     bool lost = request->full->op_case == MCOMP__V1__REQUEST__OP_RESTORE_LOST;
     Mcomp__V1__RestoreBeginResult result = MCOMP__V1__RESTORE_BEGIN_RESULT__INIT;
     struct err err;

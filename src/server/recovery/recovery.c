@@ -176,7 +176,7 @@ static bool run_plan(struct recovery *recovery, struct restore_plan *plan, const
     struct restore_result result = {0};
     struct err err;
     char keys[64];
-    plan->nodes = mcomp_total_nodes(plan->grid);
+    plan->nodes = survey_count_nodes(plan->grid);
     plan->rights = partial_restore_rights(recovery->options.config);
     plan->timeout_ms = STEP_TIMEOUT_MS;
     plan->stop_fd = recovery->stop_fd;
@@ -267,7 +267,7 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
         recovery_find_snapshot(recovery, &source);
     if (from_snapshot && !source.snapshot.round)
         return; /* the file was deleted or found damaged; retry at the next poll */
-    recovery->total = mcomp_size(grid);
+    recovery->total = survey_count_nodes(grid) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" :
                                              "all nodes lost their memory, have no snapshot, and get", from_snapshot ? &source.snapshot : NULL);
     if (from_snapshot && source.on_other_process) {
@@ -483,7 +483,7 @@ static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, b
 {
     struct survey survey;
     uint32_t count = 0;
-    *unreachable_node = mcomp_nodes(grid);
+    *unreachable_node = survey_count_nodes(grid);
     if (!survey_open(&survey, grid))
         return 0;
     survey_query_each(&survey, &recovery->stopping);
@@ -534,12 +534,12 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
     plan.only = all ? NULL : only;
     plan.follows_migrations = order->choice == MCOMP_RECOVER_SNAPSHOT; /* with UNCHANGED, no cutover has involved a surviving node */
     plan.may_change = unchanged ? others_are_unchanged : NULL;
-    recovery->total = all ? mcomp_size(grid) : lost * mcomp_segment_size(grid);
+    recovery->total = (all ? survey_count_nodes(grid) : lost) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);
     if (only && (all || lost > 0)) {
         log_line(LOG_WARN, "recover", "begin", "", "%s%s", recovery->description, unchanged ? "; what was written to them after it is gone" : "");
         (void)run_plan(recovery, &plan, source ? &source->snapshot : NULL, RESTORE_FULL, 0);
-    } else if (only && unreachable_node < mcomp_nodes(grid)) {
+    } else if (only && unreachable_node < survey_count_nodes(grid)) {
         fail_unreachable(recovery, grid, unreachable_node);
     }
     free(only);
@@ -552,7 +552,7 @@ static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
     bool *only = calloc(GRID_NODES_MAX, sizeof *only);
     uint32_t unreachable_node;
     if (only && find_lost_nodes(recovery, grid, false, only, &unreachable_node) > 0)
-        partial_restore_invalidate_regions(grid, only, mcomp_total_nodes(grid), STEP_TIMEOUT_MS);
+        partial_restore_invalidate_regions(grid, only, survey_count_nodes(grid), STEP_TIMEOUT_MS);
     free(only);
     if (recovery->options.replay_journal(recovery->options.arg, &err) != MCOMP_OK)
         set_failure(recovery, err.text);
@@ -629,7 +629,7 @@ static void *recovery_main(void *arg)
     while (wait_for_work(recovery, pause_ns, &order)) {
         struct mcomp_error error;
         struct mcomp *grid;
-        pause_ns = PAUSE_NS + PAUSE_PER_NODE_NS * options->config->nodes;
+        pause_ns = PAUSE_NS + PAUSE_PER_NODE_NS * config_node_count(options->config);
         if (!order.choice && !is_closed(recovery)) {
             record_snapshot_seen(recovery);
             recovery->recheck_ns = is_serving(recovery) ? options->recheck_empty_start(options->arg) : 0;

@@ -12,8 +12,10 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "server/join/test_bugs.h"
 #include "storage/segment/futex.h"
 #include "storage/segment/gate.h"
+#include "storage/segment/node_count.h"
 
 #define IDLE_TIMEOUT_NS UINT64_C(60000000000) /* idle time after which another restore may take over, even if the connection is open */
 #define WORD_PAGES 64u
@@ -174,6 +176,9 @@ static enum mcomp_status check_begin_locked(const struct restore_gate *gate, con
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
     if (!is_claimed_locked(gate, params->id))
         return err_set(err, MCOMP_UNAVAILABLE, "the client disconnected");
+    if (params->node_count < segment_node_count(gate->segment) && !JOIN_BUG("old_restore"))
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and this restore would leave some out: run it again, with a "
+                       "version of mcomp that knows added nodes", segment_node_count(gate->segment));
     if (lost && state == SEGMENT_RESTORE_NONE)
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the node is serving its data: it has lost nothing");
     if (last.id == params->id && state != SEGMENT_RESTORE_PART)
@@ -466,6 +471,22 @@ bool restore_gate_freeze_begin(struct restore_gate *gate)
 }
 
 void restore_gate_freeze_end(struct restore_gate *gate)
+{
+    pthread_mutex_unlock(&gate->lock);
+}
+
+/* ---- adding a node ---- */
+
+bool restore_gate_lock_idle(struct restore_gate *gate)
+{
+    pthread_mutex_lock(&gate->lock);
+    if (!segment_is_frozen(gate->segment) && !has_active_restore_locked(gate))
+        return true;
+    pthread_mutex_unlock(&gate->lock);
+    return false;
+}
+
+void restore_gate_unlock(struct restore_gate *gate)
 {
     pthread_mutex_unlock(&gate->lock);
 }

@@ -66,7 +66,7 @@ void restore_gate_unclaim(struct restore_gate *gate, struct restore_gate_claim *
 
 /** Closes the gate, waits for data requests to drain, and starts a restore. May be repeated until the restore is complete. If `lost` is set, requires that
  *  the node is not serving. Errors: UNAVAILABLE if a snapshot or another live restore is in progress; FAILED_PRECONDITION if this restore is already
- *  complete, or `lost` is set and the node is serving; RESOURCE_EXHAUSTED. */
+ *  complete, leaves out an added node, or `lost` is set and the node is serving; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status restore_gate_begin(struct restore_gate *gate, const struct segment_restore *params, bool lost, struct err *err);
 
 /** Stores `length` bytes at `offset`, followed by `zero_bytes` zeros. The range must be page-aligned and inside the segment. If `try` is set and the call
@@ -95,5 +95,11 @@ bool restore_gate_has_active_restore(struct restore_gate *gate);
 /** Returns false if the gate is closed. Otherwise blocks restores until restore_gate_freeze_end(), so that the segment can be frozen in between. */
 bool restore_gate_freeze_begin(struct restore_gate *gate);
 void restore_gate_freeze_end(struct restore_gate *gate);
+
+/* ---- for raising the node count ---- */
+
+/** Returns false during a freeze or an active restore. Otherwise keeps both from starting until restore_gate_unlock(). */
+bool restore_gate_lock_idle(struct restore_gate *gate);
+void restore_gate_unlock(struct restore_gate *gate);
 
 #endif

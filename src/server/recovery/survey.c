@@ -40,18 +40,19 @@ static bool is_local_endpoint(const struct config_endpoint *endpoint, const stru
 /** Writes the part of the configuration that a client needs. */
 static void put_config(FILE *out, const struct config *config, uint32_t self, bool second, const struct config_endpoint *listen_at)
 {
+    uint32_t count = config_node_count(config);
     bool taken = false; /* the configuration gives our local address to another process */
-    for (uint32_t i = 0; i < config->nodes; i++)
+    for (uint32_t i = 0; i < count; i++)
         taken = taken || ((i != self || second) && is_local_endpoint(&config->node[i].address, listen_at)) ||
                 ((i != self || !second) && is_local_endpoint(&config->node[i].second_address, listen_at));
     fprintf(out, "grid = \"%s\"\nsegment_size = %" PRIu64 "\nnodes = %" PRIu32 "\nserver { max_message = %" PRIu64 " }\n", config->grid, config->segment_size,
             config->nodes, config->server.max_message);
     if (config->security.on)
         fputs("security { }\n", out); /* the credential files come from the environment */
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         const struct config_node *node = &config->node[i];
         bool is_self = i == self && !taken, home = is_self && !second;
-        fprintf(out, "node %" PRIu32 " {", i);
+        fprintf(out, "%s %" PRIu32 " {", i < config->nodes ? "node" : "added_node", i);
         put_endpoint(out, "address", home ? local_host(listen_at) : node->address.host, home ? listen_at->port : node->address.port);
         if (node->second_address.port)
             put_endpoint(out, "second_address", is_self && second ? local_host(listen_at) : node->second_address.host,
@@ -109,11 +110,19 @@ enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config 
     return connect_to(grid, !second, config, self, second, second ? &node->second_address : &node->address, error);
 }
 
+uint32_t survey_count_nodes(const struct mcomp *grid)
+{
+    uint32_t count = mcomp_nodes(grid);
+    while (mcomp_node_address(grid, count))
+        count++;
+    return count;
+}
+
 /* ---- queries ---- */
 
 bool survey_open(struct survey *survey, struct mcomp *grid)
 {
-    *survey = (struct survey){.grid = grid, .count = mcomp_nodes(grid)};
+    *survey = (struct survey){.grid = grid, .count = survey_count_nodes(grid)};
     survey->nodes = calloc(survey->count, sizeof *survey->nodes);
     survey->snapshot_ids = calloc(survey->count, sizeof *survey->snapshot_ids);
     survey->missing = calloc(survey->count, sizeof *survey->missing);

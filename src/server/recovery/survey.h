@@ -21,6 +21,9 @@ MUST_CHECK enum mcomp_status survey_connect(struct mcomp **grid, const struct co
  *  NOT_FOUND if the node has no other process. */
 MUST_CHECK enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error);
 
+/** Returns the node count that this process knew when it opened the handle. The handle lists exactly those nodes. */
+uint32_t survey_count_nodes(const struct mcomp *grid);
+
 struct survey {
     struct mcomp *grid;        /* borrowed */
     struct decide_node *nodes; /* owned */

@@ -14,6 +14,8 @@
 #include "mcomp.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/member.h"
+#include "server/join/membership.h"
+#include "server/join/responder.h"
 #include "server/journal/follower.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/reply.h"
@@ -257,7 +259,7 @@ static void fill_copies(const struct backup *backup, Mcomp__V1__StatusResult *st
 /** Builds a status reply. It has no activity counters, so any user may see it. */
 static struct outgoing *build_status(const struct backup *backup, uint64_t id)
 {
-    char text[REPLY_TEXT_BYTES];
+    char text[REPLY_TEXT_BYTES], join_text[JOIN_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
     status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other = status.transaction = &none;
@@ -273,6 +275,7 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.secure = tls_context_get_default() != NULL;
     fill_copies(backup, &status, text);
     server_fill_journal(backup->config, &backup->journal.node, &status);
+    membership_fill_status(&status, join_text);
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }
 
@@ -390,6 +393,13 @@ static void frame_cb(void *arg, const uint8_t *body, size_t bytes)
         hand_to_council(conn, body, bytes);
         return;
     }
+    if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE) {
+        struct channel channel;
+        mcomp__copies__v1__request__free_unpacked(request, NULL);
+        stream_release(&conn->stream, &channel);
+        join_responder_accept(&channel, body, bytes);
+        return;
+    }
     bool records = request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_RECORDS, later = false;
     if (records)
         spin_end(&conn->backup->spin, clock_mono_ns());
@@ -496,6 +506,8 @@ static enum mcomp_status open_memory(struct backup *backup, bool is_equal, struc
     const struct segment_info info = segment_info(backup->segment);
     snprintf(keys, sizeof keys, "id=%016" PRIx64 " bytes=%" PRIu64 " attach_count=%" PRIu64, info.id, config->segment_size, info.attach_count);
     log_line(LOG_INFO, "segment", info.created ? "create" : "attach", keys, "memory for the node's other copy");
+    if (membership_attach(NULL, err) != MCOMP_OK) /* a takeover tries again */
+        log_err(LOG_WARN, "join", "store", "", err);
     return MCOMP_OK;
 }
 

@@ -13,6 +13,7 @@
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/council/member.h"
+#include "server/join/lobby.h"
 #include "server/journal/loader.h"
 #include "server/journal/replicated.h"
 #include "server/process.h"
@@ -486,7 +487,9 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     if (code != MCOMP_OK)
         return code;
     daemon_block_signals();
-    code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
+    code = lobby_wait(&failover.listeners, failover.loop, err);
+    if (code == MCOMP_OK)
+        code = lost_memory_open(&failover.lost, options->config, options->node, options->side == COUNCIL_SECOND, options->listen_at, err);
     if (code != MCOMP_OK) {
         listeners_close(&failover.listeners);
         return code;

@@ -9,6 +9,7 @@
 #include "net/tls/context.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
+#include "server/join/membership.h"
 #include "server/replication/primary.h"
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/changes.h"
@@ -20,7 +21,7 @@
 static bool may_read_directly(const struct node *node, const struct rights *rights)
 {
     struct err err;
-    return !tls_context_get_default() || (rights && rights_check(rights, false, 0, config_grid_bytes(node->config), &err) == MCOMP_OK);
+    return !tls_context_get_default() || (rights && rights_check(rights, false, 0, config_total_bytes(node->config), &err) == MCOMP_OK);
 }
 
 /** Records whether the client uses the grid's last page for its own data. An existing region directory takes precedence. */
@@ -75,7 +76,7 @@ uint64_t status_reply_size(const struct wire_request *request)
 {
     const Mcomp__V1__StatusQuery *query = request->full->status;
     uint64_t addresses = (query->added_nodes ? 4u : query->snapshot_addresses ? 2u : 0u) * GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
-    return small_reply_size(request) + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
+    return small_reply_size(request) + JOIN_TEXT_BYTES + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
@@ -91,7 +92,6 @@ static void init_status(const struct node *node, Mcomp__V1__StatusResult *result
     result->grid = (char *)node->config->grid;
     result->node = node->number;
     result->nodes = node->config->nodes;
-    result->node_count = config_node_count(node->config);
     result->segment_size = node->size;
     result->server = (char *)SERVER_NAME;
 }
@@ -137,13 +137,15 @@ enum execute_result run_status(const struct executor *executor, const struct wir
     const struct node *node = executor->node;
     Mcomp__V1__OperationCount counts[STATUS_COUNTS];
     Mcomp__V1__StatusResult result;
-    char *addresses[GRID_NODES_MAX], *second_addresses[GRID_NODES_MAX];
+    char *addresses[GRID_NODES_MAX], *second_addresses[GRID_NODES_MAX], join_text[JOIN_TEXT_BYTES];
     init_status(node, &result, counts);
     server_fill_status(reply->caller->conn->io->server, &result);
     if (!reply->caller->may_monitor)
         redact_status(node, &result, counts);
     else if (result.secure)
         connected_users_fill_status(executor->arena, &result);
+    result.node_count = config_node_count(node->config);
+    membership_fill_status(&result, join_text);
     for (uint32_t i = 0; request->full->status->snapshot_addresses && i < node->config->nodes; i++) {
         addresses[result.n_snapshot_addresses++] = node->config->node[i].snapshot_address.text;
         second_addresses[result.n_second_snapshot_addresses++] = node->config->node[i].second_snapshot_address.text;

@@ -34,7 +34,7 @@ uint8_t *reply_put_error(const struct node *node, uint8_t *out, const struct wir
     response.message = (char *)text;
     if (status == MCOMP_WRONG_NODE) {
         wrong_node.node = foreign_node_of(node, request);
-        MC_ASSERT(wrong_node.node < node->config->nodes);
+        MC_ASSERT(wrong_node.node < config_node_count(node->config));
         wrong_node.address = node->config->node[wrong_node.node].address.text;
         wrong_node.second_address = node->config->node[wrong_node.node].second_address.text;
         response.result_case = MCOMP__V1__RESPONSE__RESULT_WRONG_NODE;

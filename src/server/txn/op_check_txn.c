@@ -108,8 +108,10 @@ enum mcomp_status check_participants(const struct node *node, const struct wire_
     enum mcomp_status code = check_id(txn, err);
     if (code == MCOMP_OK && txn->participant_count > GRID_NODES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " participants; a transaction has 1 to %" PRIu32 ", each a node of the grid",
-                       txn->participant_count, node->config->nodes);
-    return code == MCOMP_OK ? participant_check(txn->participants, txn->participant_count, node->number, node->config->nodes, &txn->id, &self, err) : code;
+                       txn->participant_count, config_node_count(node->config));
+    if (code != MCOMP_OK)
+        return code;
+    return participant_check(txn->participants, txn->participant_count, node->number, config_node_count(node->config), &txn->id, &self, err);
 }
 
 enum mcomp_status check_prepare(const struct node *node, const struct wire_request *request, struct err *err)

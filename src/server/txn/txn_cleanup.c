@@ -102,7 +102,7 @@ static void add_in_doubt(struct txn_cleanup *cleanup, const struct lane_id *id, 
     struct err err;
     uint32_t count, self;
     const struct lane_participant *participants = segment_lane_participants(node->segment, id->session, id->lane, &count);
-    if (participant_check(participants, count, node->number, node->config->nodes, id, &self, &err) != MCOMP_OK) {
+    if (participant_check(participants, count, node->number, config_node_count(node->config), id, &self, &err) != MCOMP_OK) {
         log_txn(id, "the record of its participants is damaged: it cannot be resolved");
         return;
     }
@@ -231,7 +231,7 @@ static void pass_lane_to_collector(struct txn_cleanup *cleanup, struct session_c
     if (view->state == LANE_COMMITTED) {
         const struct lane_id id = {collection->session, lane, view->generation, view->sequence};
         const struct lane_participant *participants = segment_lane_participants(node->segment, collection->session, lane, &count);
-        if (count > 1 && participant_check(participants, count, node->number, node->config->nodes, &id, &self, &err) != MCOMP_OK) {
+        if (count > 1 && participant_check(participants, count, node->number, config_node_count(node->config), &id, &self, &err) != MCOMP_OK) {
             log_txn(&id, "the record of its participants is damaged: they are not notified");
             count = 0;
         }

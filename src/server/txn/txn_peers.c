@@ -85,6 +85,7 @@ struct outgoing *txn_peers_build_hello(const struct config *config, uint32_t nod
     hello.grid = (char *)config->grid;
     hello.segment_size = config->segment_size;
     hello.nodes = config->nodes;
+    hello.supports_growth = true;
     hello.node_plus_one = node + 1;
     hello.client = hello.program = (char *)"mcompd";
     hello.library = (char *)SERVER_NAME;
@@ -115,7 +116,7 @@ static struct outgoing *build_request(const struct peer_call *call, const struct
 
 void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_call *call, const struct lane_id *remote_id, uint64_t now_ns)
 {
-    MC_ASSERT(node < peers->config->nodes && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
+    MC_ASSERT(node < config_node_count(peers->config) && node != peers->self && (call->message == TXN_RESOLVE || call->message == TXN_COMMIT));
     struct peer *peer = &peers->peer[node];
     struct peer_call numbered = *call;
     if (dialler_is_backing_off(&peers->dialler, node, now_ns) || (!peer->call && !(peer->call = calloc(PEER_CALLS_MAX, sizeof *peer->call))))
@@ -136,7 +137,7 @@ void txn_peers_send(struct txn_peers *peers, uint32_t node, const struct peer_ca
 
 void txn_peers_tick(struct txn_peers *peers, uint64_t now_ns)
 {
-    for (uint32_t i = 0; i < peers->config->nodes; i++) {
+    for (uint32_t i = 0; i < config_node_count(peers->config); i++) {
         struct peer *peer = &peers->peer[i];
         struct err err;
         uint64_t timeout_ns = peers->config->node[i].second_address.port ? FAILOVER_TIMEOUT_NS : RESPONSE_TIMEOUT_NS;
@@ -153,7 +154,8 @@ enum mcomp_status txn_peers_open(struct txn_peers *peers, const struct config *c
                                  struct feed *feed, struct err *err)
 {
     const struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = peers};
-    *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed, .peer = calloc(config->nodes, sizeof *peers->peer)};
+    *peers = (struct txn_peers){.config = config, .self = self, .answer = answer, .arg = arg, .feed = feed};
+    peers->peer = calloc(GRID_NODES_MAX, sizeof *peers->peer);
     if (!peers->peer)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);
     arena_init(&peers->arena);
@@ -165,7 +167,7 @@ void txn_peers_close(struct txn_peers *peers)
     if (!peers->peer)
         return;
     dialler_close(&peers->dialler);
-    for (uint32_t i = 0; i < peers->config->nodes; i++)
+    for (uint32_t i = 0; i < GRID_NODES_MAX; i++)
         free(peers->peer[i].call);
     arena_close(&peers->arena);
     free(peers->peer);

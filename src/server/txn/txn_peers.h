@@ -43,7 +43,7 @@ struct txn_peers {
     void *arg;                   /* Argument for `answer`. */
     struct feed *feed;           /* borrowed, or NULL; must confirm our records before a call is sent */
     struct dialler dialler;
-    struct peer *peer;           /* owned, config->nodes elements */
+    struct peer *peer;           /* owned, GRID_NODES_MAX elements */
     struct arena arena;
 };
 

@@ -318,7 +318,7 @@ enum mcomp_status files_start(struct files **out, struct snapd *snapd, struct er
     ev_init(&files->due, timer_cb);
     files->due.data = files;
     files->past_cache = past_cache_create(snapd, &files->inbox);
-    copy_scheduler_init(&files->copies, snapd->node, config->nodes, config->snapshot.copies);
+    copy_scheduler_init(&files->copies, snapd->node, snapd->node < config->nodes ? config->nodes : snapd->node + 1, config->snapshot.copies);
     struct dialler_callbacks calls = {.build_greeting = build_hello, .frame = frame_cb, .lost = lost_cb, .arg = files};
     enum mcomp_status code = dialler_open(&files->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);
     if (code == MCOMP_OK && !files->past_cache)

@@ -15,6 +15,7 @@ void listing_fill_header(Mcomp__Snapshot__V1__Header *header, const struct snaps
     header->cut_utc_ns = entry->cut_utc_ns;
     header->segment_size = entry->segment_size;
     header->nodes = entry->nodes;
+    header->initial_nodes = entry->initial_nodes == entry->nodes ? 0 : entry->initial_nodes;
     header->duration_ns = entry->duration_ns;
     header->longest_pause_ns = entry->longest_pause_ns;
     header->pages_stored = entry->pages_stored;

@@ -100,6 +100,8 @@ static void scan_directory(struct files *files, uint64_t now_ns)
     struct err err;
     if (snapshot_list(files->config->snapshot.directory, files->config->grid, &entries, &count, &err) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "list", "", &err);
+    if (config_node_count(files->config) > files->copies.nodes)
+        copy_scheduler_set_nodes(&files->copies, config_node_count(files->config), files->config->snapshot.copies);
     copy_scheduler_set_files(&files->copies, entries, count, now_ns);
     free(entries);
 }

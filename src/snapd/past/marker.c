@@ -24,8 +24,7 @@
 
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers)
 {
-    const struct config *config = snapd->config;
-    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = config->nodes > 1 && config->copies == 1 ? config->nodes : 0,
+    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = snapd->config->copies == 1 ? snapd->config->nodes : 0,
                               .budget_restored_ns = INT64_MIN};
 }
 
@@ -49,6 +48,7 @@ static void send_all(struct marker *marker, struct peer_call call)
     call.op = PEER_MARK;
     call.mark = marker->mark;
     call.lease_ms = LEASE_MS;
+    call.node_count = marker->nodes;
     for (uint32_t i = 0; i < marker->nodes; i++)
         if (call.step != RELEASE || peers_are_connected(marker->peers, i))
             (void)peers_send(marker->peers, i, &call); /* a failed send shows up as a missing response */
@@ -94,11 +94,17 @@ static void start_mark(struct marker *marker, uint64_t now_ns)
 {
     static const struct peer_call ping = {.op = PEER_PING};
     uint64_t number = clock_utc_ns(); /* the mark's id only has to differ from those of other leaders */
-    uint32_t missing = marker->nodes;
-    if (!has_journal(marker->snapd)) {
+    struct err err;
+    bool is_journaled = has_journal(marker->snapd);
+    if (is_journaled && snapd_follow_node_count(marker->snapd, &marker->nodes, &err) != MCOMP_OK) {
+        abort_mark(marker, marker->snapd->node, err.text, now_ns);
+        return;
+    }
+    if (!is_journaled || marker->nodes == 1) {
         schedule_next(marker, 0, now_ns);
         return;
     }
+    uint32_t missing = marker->nodes;
     for (uint32_t i = 0; i < marker->nodes; i++) {
         if (peers_are_connected(marker->peers, i))
             continue;

@@ -75,6 +75,7 @@ static void post(void *arg)
     if (runner_is_running(runner)) {
         bool collected = runner->round.phase == ROUND_COLLECTING || runner->round.phase == ROUND_COMMITTING;
         board->round = runner->round.number;
+        board->nodes = runner->round.nodes;
         board->started_ns = runner->round.started_ns;
         board->bytes_written = runner->file_bytes;
         for (uint32_t i = 0; i < runner->round.nodes; i++)
@@ -265,7 +266,7 @@ static void start_round(struct director *director, uint64_t now_ns)
         return;
     char keys[64];
     snprintf(keys, sizeof keys, "round=%" PRIu32, director->runner.round.number);
-    log_line(LOG_DEBUG, "round", "begin", keys, "freezing %" PRIu32 " nodes", director->config->nodes);
+    log_line(LOG_DEBUG, "round", "begin", keys, "freezing %" PRIu32 " nodes", director->runner.round.nodes);
 }
 
 /* ---- leading ---- */
@@ -506,7 +507,7 @@ enum mcomp_status director_start(struct director **out, struct snapd *snapd, str
     ev_init(&director->due, due_cb);
     ev_set_priority(&director->due, EV_MINPRI);
     director->due.data = director;
-    leader_init(&director->leader, snapd->node, config->nodes, config->snapshot.takeover_ns, now_ns);
+    leader_init(&director->leader, snapd->node, GRID_NODES_MAX, config->snapshot.takeover_ns, now_ns);
     director->led = leads(director);
     schedule_init(&director->schedule, config->snapshot.interval_ns, now_ns);
     runner_init(&director->runner, snapd, &director->peers, look_at_directory(config));

@@ -146,8 +146,10 @@ static void run_freeze(struct member *member, struct task *task)
     enum mcomp_status code = attach(member, &err);
     if (code == MCOMP_OK)
         code = memory_check(PULLS_MAX * EXCHANGE_PULL_BYTES, "a snapshot", &err);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK) {
+        capture_set_node_count(member->capture, task->node_count);
         code = capture_freeze(member->capture, task->round, task->lease_ms, patience_ms, &outcome, &max_round, &err);
+    }
     if (code != MCOMP_OK) {
         if (code == MCOMP_UNAVAILABLE)
             snapd_doubt(member->snapd);
@@ -161,6 +163,10 @@ static void run_freeze(struct member *member, struct task *task)
     result.outcome = outcome == CAPTURE_FROZEN ? MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_FROZEN
                      : outcome == CAPTURE_OLD  ? MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_OLD
                                                : MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_BUSY;
+    if (outcome == CAPTURE_GROWN) {
+        result.outcome = MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_GROWN;
+        result.node_count = capture_node_count(member->capture);
+    }
     result.max_round = max_round;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_FREEZE;
@@ -230,8 +236,10 @@ static void run_mark(struct member *member, struct task *task)
     if (command.kind == SEGMENT_COMMAND_MARK)
         atomic_store(&member->snapd->leader_offset_ns, task->time_ns - task->shift_ns - clock_utc_ns());
     enum mcomp_status code = command.kind ? attach(member, &err) : err_set(&err, MCOMP_INVALID_ARGUMENT, "a mark has no such step");
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK) {
+        capture_set_node_count(member->capture, task->node_count);
         code = capture_mark(member->capture, &command, MARK_MS, &done, &answer, &err);
+    }
     if (code != MCOMP_OK) {
         answer_err(member, task, &err);
         return;

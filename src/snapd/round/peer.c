@@ -97,6 +97,7 @@ static struct outgoing *make_request(const struct config *config, const struct p
         freeze.lease_ms = call->lease_ms;
         freeze.segment_size = config->segment_size;
         freeze.nodes = config->nodes;
+        freeze.node_count = call->node_count;
         request.op_case = MCOMP__SNAPSHOT__V1__REQUEST__OP_FREEZE;
         request.freeze = &freeze;
         break;
@@ -126,6 +127,7 @@ static struct outgoing *make_request(const struct config *config, const struct p
         mark.number = call->mark;
         mark.step = (Mcomp__Snapshot__V1__Mark__Step)call->step;
         mark.lease_ms = call->lease_ms;
+        mark.node_count = call->node_count;
         mark.time_ns = call->time_ns;
         mark.shift_ns = call->shift_ns;
         mark.measured = call->measured;
@@ -236,7 +238,7 @@ enum mcomp_status peers_open(struct peers *peers, struct snapd *snapd, struct ev
     const struct config *config = snapd->config;
     const struct dialler_callbacks calls = {.build_greeting = greet, .frame = frame_cb, .lost = lost_cb, .arg = peers};
     *peers = (struct peers){.snapd = snapd, .config = config, .callbacks = *callbacks};
-    peers->peer = calloc(config->nodes, sizeof *peers->peer);
+    peers->peer = calloc(GRID_NODES_MAX, sizeof *peers->peer);
     if (!peers->peer)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for connections to %u nodes", config->nodes);
     enum mcomp_status code = dialler_open(&peers->dialler, config, LOOKUP_SNAPSHOT_PROCESSES, loop, EXCHANGE_FRAME_BYTES_MAX, &calls, err);

@@ -24,6 +24,7 @@ struct peer_call {
     enum peer_op op;
     uint32_t round;    /* but for PING */
     uint32_t lease_ms; /* FREEZE, MARK */
+    uint32_t node_count; /* FREEZE, MARK */
     uint32_t step;     /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
     bool measured;     /* MARK */
@@ -54,7 +55,7 @@ struct peers {
     const struct config *config; /* borrowed */
     struct peers_calls callbacks;
     struct dialler dialler;
-    struct peer *peer;           /* owned, config->nodes elements */
+    struct peer *peer;           /* owned, GRID_NODES_MAX elements */
 };
 
 /** Where the node's snapshot process is, or may be, for messages. Returns text. */

@@ -42,7 +42,7 @@ static void discard(struct runner *runner, const struct round_effects *effects)
         err_wrap(&why, why.code, "node %" PRIu32, effects->node);
     snapshot_writer_discard(runner->writer);
     runner->writer = NULL;
-    for (uint32_t i = 0; i < runner->config->nodes; i++)
+    for (uint32_t i = 0; i < runner->round.nodes; i++)
         if (!peers_are_connected(runner->peers, i))
             peers_forget(runner->peers, i); /* a late connection must not freeze a node for a round that is over */
     report(runner, &why, effects->again);
@@ -52,7 +52,7 @@ static void discard(struct runner *runner, const struct round_effects *effects)
 static void fail(struct runner *runner, uint32_t node, const struct err *err, uint64_t now_ns)
 {
     struct round_effects effects;
-    if (!runner_is_running(runner))
+    if (!runner_is_running(runner) || (node != UINT32_MAX && node >= runner->round.nodes)) /* the node has joined since the cut */
         return;
     round_on_failed(&runner->round, node, err, now_ns, &effects);
     carry_out(runner, &effects, now_ns);
@@ -64,6 +64,7 @@ static void fill_header(struct runner *runner)
     Mcomp__Snapshot__V1__Header *header = &runner->header;
     mcomp__snapshot__v1__header__init(header);
     header->grid = (char *)runner->config->grid;
+    header->initial_nodes = round->nodes > runner->config->nodes ? runner->config->nodes : 0;
     header->round = round->number;
     header->cut_utc_ns = runner->cut_utc_ns;
     header->longest_pause_ns = round->longest_pause_ns;
@@ -127,7 +128,7 @@ static void done(struct runner *runner)
 /** What is asked of a node is asked once: connections lose nothing, and when one ends the round does too. */
 static void send_phase(struct runner *runner, uint32_t node, enum peer_op op)
 {
-    struct peer_call call = {.op = op, .round = runner->round.number, .lease_ms = (uint32_t)(ROUND_LEASE_NS / 1000000u)};
+    struct peer_call call = {.op = op, .round = runner->round.number, .lease_ms = (uint32_t)(ROUND_LEASE_NS / 1000000u), .node_count = runner->round.nodes};
     if (!peers_await(runner->peers, node, op, call.round))
         (void)peers_send(runner->peers, node, &call); /* what cannot be sent now is sent again, or its time runs out */
 }
@@ -165,7 +166,7 @@ static bool has_to_hurry(const struct runner *runner)
 {
     const struct config *config = runner->config;
     struct yield_progress progress = {.size = config->segment_size, .limit = config->snapshot.preserve_limit};
-    for (uint32_t i = 0; i < config->nodes; i++) {
+    for (uint32_t i = 0; i < runner->round.nodes; i++) {
         progress.position = runner->collect.node[i].got;
         progress.preserved = runner->preserved[i] * SNAPSHOT_PAGE_BYTES;
         if (progress.position < progress.size && yield_is_urgent(&progress))
@@ -201,6 +202,14 @@ static void carry_out(struct runner *runner, const struct round_effects *effects
 
 /* ---- answers ---- */
 
+/** Returns true if this node knows a count of at least `count` by now, so that another round can succeed. */
+static bool knows_node_count(const struct runner *runner, uint32_t count)
+{
+    uint32_t known;
+    struct err ignored; /* the next round reports it */
+    return snapd_follow_node_count(runner->snapd, &known, &ignored) != MCOMP_OK || known >= count;
+}
+
 static void answered_freeze(struct runner *runner, uint32_t node, const Mcomp__Snapshot__V1__FreezeResult *result, bool current, uint64_t now_ns)
 {
     struct round *round = &runner->round;
@@ -208,6 +217,13 @@ static void answered_freeze(struct runner *runner, uint32_t node, const Mcomp__S
     round_see(round, result->max_round);
     if (!current)
         return;
+    if (result->outcome == MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_GROWN && !knows_node_count(runner, result->node_count)) {
+        struct err err;
+        err_set(&err, MCOMP_UNAVAILABLE, "the grid has grown to %" PRIu32 " nodes, and the leader's server has not counted them yet: see 'mcomp status'",
+                result->node_count);
+        fail(runner, node, &err, now_ns);
+        return;
+    }
     if (result->outcome == MCOMP__SNAPSHOT__V1__FREEZE_RESULT__OUTCOME__OUTCOME_FROZEN) {
         uint64_t utc_ns = clock_utc_ns();
         round_on_frozen(round, node, now_ns, &effects);
@@ -375,9 +391,9 @@ void runner_init(struct runner *runner, struct snapd *snapd, struct peers *peers
 }
 
 /** Before any node is frozen. */
-static enum mcomp_status check_memory(struct runner *runner, struct err *err)
+static enum mcomp_status check_memory(struct runner *runner, uint32_t nodes, struct err *err)
 {
-    collect_init(&runner->collect, runner->config->nodes, runner->config->segment_size);
+    collect_init(&runner->collect, nodes, runner->config->segment_size);
     return memory_check(collect_bytes_max(&runner->collect) + SINK_BUFFERS * SINK_BUFFER_BYTES, "a snapshot", err);
 }
 
@@ -387,21 +403,22 @@ void runner_start(struct runner *runner, const char *user, uint64_t now_ns)
     const struct config *config = runner->config;
     struct err err;
     enum mcomp_status code;
+    uint32_t nodes = 0;
     round_see(&runner->round, member_max_round(runner->snapd->member));
     uint32_t number = round_number_after(runner->round.seen, runner->snapd->node);
     memset(runner->preserved, 0, sizeof runner->preserved);
     runner->cut_utc_ns = runner->file_bytes = 0;
     if (number == 0) {
         code = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "no round numbers are left: restore the last snapshot into a new grid");
-    } else if ((code = check_memory(runner, &err)) == MCOMP_OK) {
+    } else if ((code = snapd_follow_node_count(runner->snapd, &nodes, &err)) == MCOMP_OK && (code = check_memory(runner, nodes, &err)) == MCOMP_OK) {
         snapshot_name(runner->file, config->grid, number, clock_utc_ns());
-        code = snapshot_writer_open(&runner->writer, config->snapshot.directory, runner->file, config->segment_size, config->nodes, &err);
+        code = snapshot_writer_open(&runner->writer, config->snapshot.directory, runner->file, config->segment_size, nodes, &err);
     }
     if (code != MCOMP_OK) {
         report(runner, &err, false);
         return;
     }
     struct round_effects effects;
-    round_start(&runner->round, number, config->nodes, now_ns, &effects);
+    round_start(&runner->round, number, nodes, now_ns, &effects);
     carry_out(runner, &effects, now_ns);
 }

@@ -17,6 +17,9 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
     found->exists = !layout_is_unfinished(&header, (uint64_t)st.st_size);
     found->max_round = found->exists ? atomic_load(&header.max_round) : 0;
     found->first_cut = found->exists ? atomic_load(&header.first_cut) : 0;
+    found->initial_nodes = found->exists ? header.fixed.nodes : 0;
+    found->node_count = found->exists ? atomic_load(&header.node_count) : 0;
+    found->joined_ns = found->exists ? atomic_load(&header.joined_ns) : 0;
     found->marked = atomic_load(&header.needs) & LAYOUT_NEEDS_COPY;
     found->replaying = atomic_load(&header.needs) & LAYOUT_NEEDS_REPLAY;
     found->journal = atomic_load(&header.copy.log_id);

@@ -212,7 +212,8 @@ static enum mcomp_status check_identity(const struct layout_fixed *fixed, const 
                       options->node);
     if (fixed->nodes != options->nodes)
         return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name,
-                      "was made for a grid of %" PRIu32 " nodes, the configuration says nodes = %" PRIu32, fixed->nodes, options->nodes);
+                      "was made for a grid of %" PRIu32 " nodes, the configuration says nodes = %" PRIu32 "%s", fixed->nodes, options->nodes,
+                      options->nodes > fixed->nodes ? " (to add nodes and keep the data, change nodes back and write added_node sections)" : "");
     if (fixed->size != options->size)
         return refuse(err, MCOMP_FAILED_PRECONDITION, options, object_name,
                       "has %" PRIu64 " bytes, the configuration says segment_size = %" PRIu64, fixed->size, options->size);

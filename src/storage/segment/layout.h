@@ -103,7 +103,7 @@ struct layout_mailbox {
     _Atomic uint64_t time_ns;
     _Atomic uint64_t shift_ns;
     _Atomic uint32_t measured;
-    uint32_t unused_c;
+    _Atomic uint32_t node_count; /* of the round or mark; 0 from older snapshot processes */
     _Atomic uint32_t answers; /* futex: the snapshot process sleeps on it */
     _Atomic uint32_t answered; /* sequence of the command that the next three answer; 0: they are being changed */
     _Atomic uint32_t result;   /* enum segment_answer_result */
@@ -143,9 +143,10 @@ enum layout_needs {
     LAYOUT_NEEDS_COPY = 1,  /* another process may have newer bytes: only who knows which of them is served may open it (segment_options.copies) */
     LAYOUT_NEEDS_OWNERS = 2, /* some sessions own words, whose lists take units */
     LAYOUT_NEEDS_JOURNAL = 4, /* a journal has all changes: only who goes on with it may make more (segment_options.journal) */
-    LAYOUT_NEEDS_REPLAY = 8 /* the segment is being made from a journal, and is not whole yet */
+    LAYOUT_NEEDS_REPLAY = 8, /* the segment is being made from a journal, and is not whole yet */
+    LAYOUT_NEEDS_GROWTH = 64 /* the grid has added nodes: see node_count.h */
 };
-#define LAYOUT_NEEDS_KNOWN (UINT64_C(1) | LAYOUT_NEEDS_JOURNAL | LAYOUT_NEEDS_REPLAY)
+#define LAYOUT_NEEDS_KNOWN (UINT64_C(1) | LAYOUT_NEEDS_JOURNAL | LAYOUT_NEEDS_REPLAY | LAYOUT_NEEDS_GROWTH)
 #define LAYOUT_END_IS_USED (UINT64_C(1) << 63) /* in owner_number; numbers of locks have 48 bits */
 
 struct layout_header {
@@ -187,7 +188,9 @@ struct layout_header {
     /* This and the next are of no concern to older servers: they leave them alone. */
     _Atomic uint64_t saved_as;     /* the last snapshot that had all bytes: the cut from which on writes are changes to it << 32 | its round; 0: not known */
     _Atomic uint64_t saved_attach; /* attach_count of the last server that kept saved_as right: if another has come since, it is wrong */
-    uint8_t unused_e[32];
+    _Atomic uint64_t joined_ns;    /* see segment_found */
+    _Atomic uint32_t node_count;   /* including added nodes; 0 if there are none */
+    uint8_t unused_e[20];
     struct layout_copy copy;
     uint8_t unused_f[LAYOUT_HEADER_BYTES - 1600];
 };

@@ -33,11 +33,11 @@ static bool sizes_are_sane(const struct sessions *sessions, const struct lane_bo
            body->redo_bytes % 8 == 0 && body->answer_bytes <= most;
 }
 
-static bool participants_are_sane(const struct segment *segment, const struct lane_body *body)
+static bool participants_are_sane(const struct lane_body *body)
 {
     for (uint32_t i = 0; i < body->participant_count; i++) {
         const struct lane_participant *participant = &body->participants[i];
-        if (participant->node >= segment->header->fixed.nodes || participant->id.lane >= LANES || participant->id.sequence == 0 ||
+        if (participant->node >= GRID_NODES_MAX || participant->id.lane >= LANES || participant->id.sequence == 0 ||
             participant->id.sequence > LANE_SEQUENCE_MAX)
             return false;
     }
@@ -93,7 +93,7 @@ static const char *check_lane(struct segment *segment, uint64_t number, uint64_t
     if (!lane_body_claim(sessions, &body))
         return "its place is impossible, or taken by another";
     lane_set_parts(sessions, lane, &body);
-    if (!participants_are_sane(segment, &body))
+    if (!participants_are_sane(&body))
         return "its participants are impossible";
     if (!locks_are_sane(segment, &body))
         return "its locks are impossible";

@@ -427,7 +427,7 @@ static enum mcomp_status open_object(struct segment *segment, const struct segme
 enum mcomp_status segment_open(struct segment **out, const struct segment_options *options, struct err *err)
 {
     MC_ASSERT(options->size > 0 && options->size % PAGE_BYTES == 0);
-    MC_ASSERT(options->nodes >= 1 && options->nodes <= GRID_NODES_MAX && options->node < options->nodes);
+    MC_ASSERT(options->nodes >= 1 && options->nodes <= GRID_NODES_MAX && options->node < GRID_NODES_MAX);
     MC_ASSERT(options->writers >= 1 && options->writers <= WRITERS_MAX);
     MC_ASSERT(options->preserve_limit % PAGE_BYTES == 0);
     MC_ASSERT(options->redo_bytes >= ATOMIC_WORD_BYTES && options->redo_bytes <= 2 * (uint64_t)MESSAGE_BYTES_MAX);

@@ -24,7 +24,7 @@ struct segment_options {
     uint32_t node;        /* this node's number */
     bool second;          /* this is its second process, which has memory of its own */
     bool copies;          /* another process may have newer bytes, and the caller knows whose are served. Else a segment for which that is so is refused */
-    uint32_t nodes;       /* N; recorded, and checked when attaching */
+    uint32_t nodes;       /* N, without added nodes; recorded, and checked when attaching */
     uint64_t size;        /* k, bytes; a multiple of PAGE_BYTES */
     uint32_t writers;     /* threads that write: each has a redo record of its own, numbered 0 … writers-1 */
     uint64_t redo_bytes;  /* largest sum of lengths of one write operation */
@@ -105,6 +105,7 @@ struct segment_restore {
     uint64_t id;    /* its client's number for it */
     uint64_t file;  /* what tells its file from others */
     uint32_t round; /* of the snapshot */
+    uint32_t node_count; /* the nodes that it was planned for, or 0 for the initial ones; not stored */
 };
 
 /* One thread at a time for the next four, and for segment_restore_write the same that are kept from being served: no other operation runs. */
@@ -135,6 +136,9 @@ struct segment_found {
     uint64_t generation; /* of two whole copies, the one with the higher number is the newer: see segment_bump_generation() */
     uint32_t max_round; /* the highest round that ever froze it */
     uint32_t first_cut; /* round of its first snapshot; 0 if there was none, or it is unknown */
+    uint32_t initial_nodes; /* segment_options.nodes */
+    uint32_t node_count;    /* including added nodes; 0 if there are none */
+    uint64_t joined_ns;     /* when this added node joined or, on an initial node, the first node was added; ns since 1970, or 0 if unknown */
 };
 
 /** node: perhaps with SEGMENT_SECOND. Errors: PERMISSION_DENIED and the like; that there is none is no error. */
@@ -296,6 +300,7 @@ struct segment_command {
     uint32_t kind; /* enum segment_command_kind; nothing else is ever returned */
     uint32_t round;
     uint32_t lease_ms; /* FREEZE, HOLD */
+    uint32_t node_count; /* FREEZE, HOLD: the nodes that take part, or 0 for the initial ones */
     uint64_t mark;     /* HOLD, MARK, RELEASE: which one */
     uint64_t time_ns;  /* MARK: when all nodes were held, as a steady time (base/steady_clock.h) */
     uint64_t shift_ns; /* MARK: the shift of that clock */
@@ -310,7 +315,8 @@ enum segment_answer_result {
     SEGMENT_ANSWER_CUT = 4,
     SEGMENT_ANSWER_REFUSED = 5,
     SEGMENT_ANSWER_OK = 6,
-    SEGMENT_ANSWER_RESTORING = 7 /* to FREEZE: the bytes are being replaced, and show nothing worth a snapshot */
+    SEGMENT_ANSWER_RESTORING = 7, /* to FREEZE: the bytes are being replaced, and show nothing worth a snapshot */
+    SEGMENT_ANSWER_GROWN = 8      /* to FREEZE and HOLD: the command leaves out an added node */
 };
 
 struct segment_answer {

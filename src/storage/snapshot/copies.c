@@ -9,6 +9,12 @@ void copy_scheduler_init(struct copy_scheduler *copies, uint32_t self, uint32_t 
     memset(copies, 0, sizeof *copies);
     copies->file = copies->storage[0];
     copies->self = self;
+    copy_scheduler_set_nodes(copies, nodes, files);
+}
+
+void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uint32_t files)
+{
+    MC_ASSERT(nodes >= copies->nodes && nodes <= GRID_NODES_MAX);
     copies->nodes = nodes;
     copies->target = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
 }

@@ -51,6 +51,9 @@ struct copy_scheduler {
 /** Initializes the state. `files` is the total number of nodes that should hold each snapshot, at least 1. */
 void copy_scheduler_init(struct copy_scheduler *copies, uint32_t self, uint32_t nodes, uint32_t files);
 
+/** Raises the number of nodes after nodes were added. `files` is as in copy_scheduler_init(). */
+void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uint32_t files);
+
 /** Sets the list of files, newest first. Results for known files are kept for up to COPIES_CACHE_NS. Must not be called during a copy. */
 void copy_scheduler_set_files(struct copy_scheduler *copies, const struct snapshot_entry *entries, size_t count, uint64_t now_ns);
 

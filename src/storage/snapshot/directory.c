@@ -228,6 +228,7 @@ static enum mcomp_status look_into(const char *directory, const char *grid, stru
         entry->cut_utc_ns = header->cut_utc_ns;
         entry->segment_size = header->segment_size;
         entry->nodes = header->nodes;
+    entry->initial_nodes = snapshot_initial_nodes(header);
         entry->duration_ns = header->duration_ns;
         entry->longest_pause_ns = header->longest_pause_ns;
         entry->pages_stored = header->pages_stored;

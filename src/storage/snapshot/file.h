@@ -168,7 +168,7 @@ struct snapshot_entry {
     char problem[ERR_TEXT_BYTES]; /* unless sound: what is wrong */
     uint64_t cut_utc_ns;   /* from the header; unless sound: from the name */
     uint64_t segment_size, duration_ns, longest_pause_ns, pages_stored; /* zero unless sound, as is nodes */
-    uint32_t nodes;
+    uint32_t nodes, initial_nodes;
     struct loss_list losses;
     char user[SNAPSHOT_USER_BYTES]; /* who asked for it; empty: the schedule or an administrator */
 };

@@ -28,6 +28,7 @@
 #include "storage/segment/test_defects.h"
 
 struct capture {
+    uint32_t node_count; /* see capture_set_node_count() */
     char name[OBJECT_NAME_BYTES], pool_name[OBJECT_NAME_BYTES];
     int fd;      /* owned; the segment's object */
     uint64_t pool_inode; /* of the object of its preserved pages */
@@ -91,8 +92,10 @@ static enum mcomp_status map_sections(struct capture *capture, const struct layo
 
 static enum mcomp_status take_lock(struct capture *capture, const struct layout_header *header, struct err *err)
 {
-    if (object_lock(capture->fd, OBJECT_LOCK_CAPTURE, NULL))
+    if (object_lock(capture->fd, OBJECT_LOCK_CAPTURE, NULL)) {
+        (void)object_lock(capture->fd, OBJECT_LOCK_GROWTH, NULL);
         return MCOMP_OK;
+    }
     if (errno != EAGAIN && errno != EACCES)
         return err_sys(err, errno, "lock shared memory %s", capture->name);
     uint32_t pid = atomic_load(&header->capture_pid);
@@ -206,6 +209,7 @@ static uint32_t post(struct capture *capture, const struct segment_command *comm
     atomic_store_explicit(&mailbox->kind, command->kind, memory_order_release);
     atomic_store_explicit(&mailbox->round, command->round, memory_order_release);
     atomic_store_explicit(&mailbox->lease_ms, command->lease_ms, memory_order_release);
+    atomic_store_explicit(&mailbox->node_count, capture->node_count, memory_order_release);
     atomic_store_explicit(&mailbox->mark, command->mark, memory_order_release);
     atomic_store_explicit(&mailbox->time_ns, command->time_ns, memory_order_release);
     atomic_store_explicit(&mailbox->shift_ns, command->shift_ns, memory_order_release);
@@ -277,6 +281,9 @@ enum mcomp_status capture_freeze(struct capture *capture, uint32_t round, uint32
     case SEGMENT_ANSWER_BUSY:
         *outcome = CAPTURE_BUSY;
         return MCOMP_OK;
+    case SEGMENT_ANSWER_GROWN:
+        *outcome = CAPTURE_GROWN;
+        return MCOMP_OK;
     case SEGMENT_ANSWER_RESTORING:
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "this node's memory was lost, or is being restored from a snapshot, so there is nothing to save yet: see 'mcomp status'");
@@ -318,6 +325,16 @@ enum mcomp_status capture_mark(struct capture *capture, const struct segment_com
     if (!*done)
         *answer = (struct segment_answer){0};
     return code;
+}
+
+void capture_set_node_count(struct capture *capture, uint32_t count)
+{
+    capture->node_count = count;
+}
+
+uint32_t capture_node_count(const struct capture *capture)
+{
+    return atomic_load(&capture->header->node_count);
 }
 
 uint32_t capture_max_round(const struct capture *capture)

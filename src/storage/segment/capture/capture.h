@@ -36,7 +36,12 @@ bool capture_is_current(const struct capture *capture);
  * One at a time: one thread. Each waits up to timeout_ms for the server's answer.
  * Errors: UNAVAILABLE no server runs, or it did not answer in time; what was asked may still happen. */
 
-enum capture_freeze { CAPTURE_FROZEN = 1, CAPTURE_OLD = 2, CAPTURE_BUSY = 3 };
+/** Sets how many nodes take part in the following freezes and marks, or 0 for the initial ones. The server refuses fewer than capture_node_count(), which
+ *  returns 0 for a grid without added nodes. */
+void capture_set_node_count(struct capture *capture, uint32_t count);
+uint32_t capture_node_count(const struct capture *capture);
+
+enum capture_freeze { CAPTURE_FROZEN = 1, CAPTURE_OLD = 2, CAPTURE_BUSY = 3, CAPTURE_GROWN = 4 };
 
 /** Returns OK with *outcome; *max_round: highest round that ever froze the node. FROZEN comes when no write is under way.
  *  Errors: also FAILED_PRECONDITION, while the node's bytes are being restored from a snapshot. */

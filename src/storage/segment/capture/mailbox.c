@@ -158,6 +158,7 @@ static bool take_command(struct segment *segment, struct segment_command *comman
     command->kind = atomic_load_explicit(&mailbox->kind, memory_order_acquire);
     command->round = atomic_load_explicit(&mailbox->round, memory_order_acquire);
     command->lease_ms = atomic_load_explicit(&mailbox->lease_ms, memory_order_acquire);
+    command->node_count = atomic_load_explicit(&mailbox->node_count, memory_order_acquire);
     command->mark = atomic_load_explicit(&mailbox->mark, memory_order_acquire);
     command->time_ns = atomic_load_explicit(&mailbox->time_ns, memory_order_acquire);
     command->shift_ns = atomic_load_explicit(&mailbox->shift_ns, memory_order_acquire);

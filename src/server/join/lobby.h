@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The state of a process before its membership is settled. It has no segment yet, but listens: peers must be able to reach it, and clients to ask why it does
+ *  not serve. */
+#ifndef SERVER_JOIN_LOBBY_H
+#define SERVER_JOIN_LOBBY_H
+
+#include <ev.h>
+
+#include "server/conn/listeners.h"
+
+/** Starts the joiner, and runs the main loop until the membership is settled. Returns at once if it already is. Signals must be blocked. Afterwards the caller
+ *  starts the listener with its own callbacks. Errors: ABORTED if a signal asks the process to stop; those of joiner_start() and listener_start(). */
+MUST_CHECK enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, struct err *err);
+
+#endif
