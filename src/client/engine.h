@@ -319,7 +319,7 @@ struct conn {
     bool blocked;  /* the socket takes no more for now */
     bool broken;   /* sending failed; fault says why; the next run takes what was still received, and tears it down */
     bool answered; /* something other than Hello was answered on this connection */
-    bool in_receive; /* conn_receive() is running */
+    bool in_receive; /* conn_receive_responses() is running */
     bool farewell; /* the node stops, and has begun nothing that it has not answered */
     bool alone;    /* the node knows of one decision in a request, and was told of more */
     uint32_t epoch; /* counts disconnections */

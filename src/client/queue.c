@@ -112,7 +112,7 @@ void mcomp_queue_close(struct mcomp_queue *queue)
     for (uint32_t i = 0; i < queue->used_count && queue->internal > 0; i++) {
         struct conn *conn = queue->conns[queue->used_nodes[i]];
         if (conn->state == CONN_READY && conn->under_way > 0)
-            conn_receive(conn); /* acknowledgements that have come already make sessions ones that the nodes need not keep for us */
+            conn_receive_responses(conn); /* acknowledgements that have come already make sessions ones that the nodes need not keep for us */
     }
     lock_session_close(queue);
     transact_close(queue);

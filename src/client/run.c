@@ -72,14 +72,14 @@ static void on_event(struct conn *conn, bool readable, bool writable, bool faile
         conn_mark_dirty(conn);
     }
     if (readable || failed)
-        conn_receive(conn);
+        conn_receive_responses(conn);
 }
 
 static void on_timer(struct conn *conn)
 {
     struct err why;
     if (conn->broken) {
-        conn_receive(conn);
+        conn_receive_responses(conn);
         return;
     }
     if (conn->main && (conn->state == CONN_DOWN || conn->state == CONN_READY)) {
@@ -264,7 +264,7 @@ size_t mcomp_queue_run(struct mcomp_queue *queue, int wait_ms)
     turn(queue);
     struct conn *conn = wait_ms == 0 ? only_answers(queue) : NULL;
     if (conn) { /* asking epoll first would cost as much as finding nothing */
-        conn_receive(conn);
+        conn_receive_responses(conn);
         flush_dirty(queue);
     } else {
         wait_and_turn(queue, wait_ms, before);

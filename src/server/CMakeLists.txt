@@ -11,9 +11,10 @@ set(recovery_client decide.c local_snapshots.c other_process.c partial_restore.c
 list(TRANSFORM recovery_client PREPEND recovery/)
 mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 
-mcomp_part(server . conn council join journal monitor recovery replication request structures structures/long_value txn EXCEPT main.c ${recovery_client}
+mcomp_part(server . conn council join journal migration monitor recovery replication request structures structures/long_value txn
+  EXCEPT main.c ${recovery_client}
   LINK mcomp_daemon mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_txn mcomp_locks mcomp_snapshot mcomp_recovery mcomp_council
-    mcomp_consensus mcomp_static PkgConfig::MICROHTTPD)
+    mcomp_consensus mcomp_client PkgConfig::MICROHTTPD)
 add_executable(mcompd main.c)
 target_link_libraries(mcompd PRIVATE mcomp_server mcomp_flags)
 install(TARGETS mcompd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

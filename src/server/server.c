@@ -19,6 +19,8 @@
 #include "server/council/member.h"
 #include "server/join/membership.h"
 #include "server/journal/replicated.h"
+#include "server/migration/shared.h"
+#include "server/migration/thread.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
@@ -345,8 +347,12 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for counts of dictionaries");
     if (code == MCOMP_OK && !(server->node.cache_reads = calloc(server->node.size / DICT_BLOCK_BYTES + 1, sizeof *server->node.cache_reads)))
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reads of caches"); /* the kernel provides memory only for blocks of caches */
+    if (code == MCOMP_OK && !(server->node.migration = migration_shared_open(&server->node)))
+        code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for migrations");
     if (code == MCOMP_OK)
         code = start_threads(server, err);
+    if (code == MCOMP_OK)
+        code = migration_thread_start(&server->migration, &server->node, server->workers, server->side == COUNCIL_SECOND, server->listen_at, err);
     if (code != MCOMP_OK)
         return code;
     const struct recovery_server own = {
@@ -357,6 +363,7 @@ enum mcomp_status server_start(struct server *server, struct err *err)
 
 void server_stop(struct server *server)
 {
+    migration_thread_begin_stop(server->migration);
     feed_begin_stop(server->node.feed); /* no thread may wait for it for ever */
     primary_begin_stop(server->node.primary);
     journal_writer_begin_stop(server->journal.writer);
@@ -374,6 +381,7 @@ void server_stop(struct server *server)
         journal_writer_finish_jobs(server->journal.writer);
     primary_stop(server->node.primary); /* it wakes their loops */
     txn_cleanup_stop(server->cleanup); /* its thread releases jobs */
+    migration_thread_stop(server->migration);
     workers_stop(server->workers);
     if (!journal_writer_stop(server->journal.writer)) { /* not before: all threads that change the segment have ended */
         log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");
@@ -388,6 +396,7 @@ void server_stop(struct server *server)
     txn_cleanup_free(server->cleanup); /* not before: workers and I/O threads wake its loop */
     oplog_close(server->node.oplog);
     txn_sessions_close(server->node.sessions);
+    migration_shared_close(server->node.migration);
     structure_table_close(server->node.structures);
     free(server->node.cache_reads);
     membership_detach();
@@ -621,6 +630,8 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     if (server->node.primary)
         fill_copies(server, result);
     server_fill_journal(config, &server->journal, result);
+    static _Thread_local struct migration_status migration; /* until the thread has encoded the result */
+    result->migration = migration_get_status(server->node.migration, config, &migration);
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
     const struct lockmgr_counts locks = lock_service_get_counts(server->node.locks);

@@ -31,6 +31,7 @@ struct server {
     struct workers *workers; /* owned */
     struct snapshot_agent *agent;     /* owned */
     struct txn_cleanup *cleanup; /* owned */
+    struct migration_thread *migration; /* owned; NULL if migration is off */
     struct waiting waiting;
     struct node_journal journal;
     struct changes_ring *ring; /* borrowed; for the partner */

@@ -9,7 +9,7 @@
 #include "base/text.h"
 #include "client/trace.h"
 
-struct conn *conn_open(struct mcomp_queue *queue, uint32_t node, uint32_t place)
+struct conn *conn_open_to_node(struct mcomp_queue *queue, uint32_t node, uint32_t place)
 {
     struct conn *conn = calloc(1, sizeof *conn);
     if (!conn)

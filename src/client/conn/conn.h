@@ -7,13 +7,13 @@
 #include "client/trace.h"
 
 /** Allocates a connection to `node`, stored at index `slot` of queue->conns. Returns NULL if out of memory. */
-struct conn *conn_open(struct mcomp_queue *queue, uint32_t node, uint32_t slot);
+struct conn *conn_open_to_node(struct mcomp_queue *queue, uint32_t node, uint32_t slot);
 
 /** Returns the queue's connection to a node, allocating it on first use. Returns NULL if out of memory. */
 static inline struct conn *conn_get(struct mcomp_queue *queue, uint32_t node)
 {
     struct conn *conn = queue->conns[node];
-    return conn ? conn : conn_open(queue, node, node);
+    return conn ? conn : conn_open_to_node(queue, node, node);
 }
 void conn_close(struct conn *conn);
 

@@ -57,7 +57,7 @@ static bool needs_probe(const struct conn *conn)
 static void start_probe(struct conn *conn)
 {
     if (!conn->probe.other)
-        conn->probe.other = conn_open(conn->queue, conn->node, GRID_NODES_MAX + conn->node);
+        conn->probe.other = conn_open_to_node(conn->queue, conn->node, GRID_NODES_MAX + conn->node);
     struct conn *probe = conn->probe.other;
     if (!probe || probe->state != CONN_DOWN || probe->timer_ns != NEVER)
         return; /* out of memory, or the probe is already running */
@@ -96,7 +96,7 @@ static void abandon_connection(struct conn *conn)
 {
     struct err reason;
     if (conn->state == CONN_READY && !socket_is_idle(&conn->socket))
-        conn_receive(conn); /* process the responses that have already arrived */
+        conn_receive_responses(conn); /* process the responses that have already arrived */
     if (conn->state == CONN_READY) {
         err_set(&reason, MCOMP_UNAVAILABLE, "it stopped responding, and the node's other process has taken over");
         conn_lost(conn, &reason, false);

@@ -478,7 +478,7 @@ static void set_lumps(struct conn *conn)
         conn->receiving.lumps = lumps;
 }
 
-void conn_receive(struct conn *conn)
+void conn_receive_responses(struct conn *conn)
 {
     enum received how = RECEIVED_SOME;
     struct mcomp_queue *queue = conn->queue;
@@ -520,6 +520,6 @@ bool conn_wait_and_receive(struct conn *conn, uint64_t most_ns)
     if (conn->socket.tls && !channel_tls_allow_blocking(&conn->socket))
         return false;
     conn->receiving.waits = true;
-    conn_receive(conn);
+    conn_receive_responses(conn);
     return true;
 }

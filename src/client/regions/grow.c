@@ -2,7 +2,10 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "client/regions/epochs.h"
+#include "client/regions/grow_structure.h"
+#include "client/regions/region_io.h"
 
 #define SCAN_BYTES_MAX (UINT64_C(64) << 20)
 
@@ -108,17 +111,34 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
     return status == MCOMP_OK && !*again ? finish_grow(call, &entry.info) : status;
 }
 
+/** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or if the node does not migrate. */
+static enum mcomp_status migrate_structure(const struct region_call *call, const struct region_entry *entry, uint64_t bytes, uint64_t deadline_ns, bool *again)
+{
+    if (!entry || !holds_structure(call, &entry->info) || clock_mono_ns() >= deadline_ns)
+        return MCOMP_RESOURCE_EXHAUSTED;
+    enum mcomp_status status = region_request_length(call, &entry->info, bytes);
+    *again = status == MCOMP_OK;
+    return status;
+}
+
 enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error ? error : &local_error};
+    uint64_t deadline_ns = region_io_deadline_ns(grid, timeout_ms);
     enum mcomp_status status = MCOMP_OK;
+    bool has_migrated = false;
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
         status = region_load_directory(&call, &directory);
         if (status == MCOMP_OK) {
-            status = try_grow(&call, &directory, name, bytes, &again);
+            const struct region_entry *entry = region_find(&directory, name);
+            status = has_migrated && entry && entry->info.bytes >= bytes ? MCOMP_OK : try_grow(&call, &directory, name, bytes, &again);
+            if (status == MCOMP_RESOURCE_EXHAUSTED) {
+                status = migrate_structure(&call, entry, bytes, deadline_ns, &again);
+                has_migrated = true;
+            }
             region_directory_free(&directory);
         }
     }

@@ -337,6 +337,7 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     open.jobs = args->create && args->kind == LOCATION_JOBS ? &jobs : NULL;
     open.log = args->create && args->kind == LOCATION_LOG ? &log : NULL;
     open.count = args->count;
+    open.expected_bytes = args->create ? args->expected_bytes : 0;
     struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_open_result, &opened);
     query.request.region_epoch = args->region_epoch;
     struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};

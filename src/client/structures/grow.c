@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Grows a dictionary or job queue. When a node reports that a part is full, the client enlarges that part's region in place and looks the structure up
- *  again. */
+/** Grows a dictionary or job queue. When a node reports that a part is full, the client enlarges that part's region and looks the structure up
+ *  again. A node that migrates reports this only if the part is already longer, or if it has found no space; the attempt then yields the reason. */
 #include <string.h>
 
 #include "base/units.h"

@@ -10,9 +10,11 @@
 #include "base/crc32.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/epochs.h"
+#include "client/regions/grow_structure.h"
 #include "client/regions/handle.h"
 #include "client/regions/region_io.h"
 #include "client/structures/ranged.h"
+#include "core/structures/dict_layout.h"
 
 #define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region, and of a default length */
 #define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* bounds of a default length */
@@ -65,6 +67,7 @@ struct part_lookup {
     struct mcomp_region_info region;
     bool is_ranged;        /* the entry has a hash range */
     struct wire_part part;
+    uint64_t expected_bytes; /* if this client has created the region small: the length for which its slot table is sized */
     uint64_t region_epoch; /* the node's region epoch at the time when the region was verified */
 };
 
@@ -93,9 +96,16 @@ static enum mcomp_status check_server_support(struct mcomp *grid, uint32_t node,
     return status == MCOMP_INVALID_ARGUMENT ? MCOMP_OK : status == MCOMP_UNIMPLEMENTED ? report_old_server(error, node) : status;
 }
 
+/** Returns true if a new structure on this node starts small, because the node gives it more space when it needs it. The size of a cache or log is its
+ *  capacity, so they never do. */
+static bool starts_small(const struct mcomp_dict *dict, uint32_t node)
+{
+    return !dict->bytes && !dict->cache && dict->location.kind != LOCATION_LOG && region_node_migrates(dict->grid, node);
+}
+
 /** Creates the region of a part, or opens it if another client created it first. The node is derived from the name and part number, to
  *  spread the load; if it is full, the next is tried, and the added nodes last. `first` is part 0, or NULL when creating part 0. */
-static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, uint32_t number,
+static enum mcomp_status create_region(const struct mcomp_dict *dict, const char *name, const struct part_lookup *first, struct part_lookup *part,
                                        struct mcomp_region **region, uint64_t deadline_ns, struct mcomp_error *error)
 {
     struct region_call call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error};
@@ -104,7 +114,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
     enum mcomp_status status = region_load_or_create_directory(&call, &directory);
     if (status != MCOMP_OK)
         return status;
-    uint32_t nodes = mcomp_nodes(dict->grid), preferred = (hash_name(dict->region) % nodes + number) % nodes;
+    uint32_t nodes = mcomp_nodes(dict->grid), preferred = (hash_name(dict->region) % nodes + part->number) % nodes;
     status = MCOMP_RESOURCE_EXHAUSTED;
     for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i)); i++) {
         struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
@@ -113,6 +123,11 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)
             break;
+        part->expected_bytes = starts_small(dict, options.node) ? bytes : 0;
+        if (part->expected_bytes) {
+            bytes = dict_small_length(bytes, dict->location.kind == LOCATION_JOBS);
+            options.alignment = ALIGNMENT;
+        }
         status = region_create_part(dict->grid, name, bytes, &options, first_region, region, region_io_remaining_ms(deadline_ns), error);
         if (status != MCOMP_RESOURCE_EXHAUSTED || options.alignment == ALIGNMENT)
             continue;
@@ -136,7 +151,7 @@ static enum mcomp_status find_region(const struct mcomp_dict *dict, const struct
         return set_error(error, &err);
     enum mcomp_status status = mcomp_region_open(dict->grid, name, &region, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && (first || !dict->must_exist))
-        status = create_region(dict, name, first, found->number, &region, deadline_ns, error);
+        status = create_region(dict, name, first, found, &region, deadline_ns, error);
     if (status != MCOMP_OK)
         return status;
     found->region = *mcomp_region_info(region);
@@ -197,6 +212,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     args->cache = dict->cache;
     args->parts = found->number ? 1 : dict->nodes;
     args->attempts = dict->attempts;
+    args->expected_bytes = found->expected_bytes;
     uint64_t id = found->part.id;
     enum mcomp_status status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     if (status == MCOMP_NOT_FOUND && found->number == 0 && dict->location.kind == LOCATION_DICT) {

@@ -45,8 +45,10 @@ struct stored_header {
     uint32_t slots;
     uint32_t initial, used; /* As in struct dict. A log stores its current block in `initial`. */
     uint64_t first;
-    uint64_t unused;
+    uint64_t seal;
 };
+_Static_assert(offsetof(struct stored_header, slots) == DICT_SLOTS_AT && offsetof(struct stored_header, first) == DICT_FIRST_AT &&
+                   offsetof(struct stored_header, seal) == DICT_SEAL_AT, "format");
 _Static_assert(sizeof(struct stored_header) == DICT_HEADER_BYTES && offsetof(struct stored_header, used) == DICT_USED_AT &&
                    offsetof(struct stored_header, needs) == DICT_NEEDS_AT && offsetof(struct stored_header, id) == DICT_ID_AT &&
                    offsetof(struct stored_header, initial) == EVENTS_RING_AT && offsetof(struct stored_header, slots) == DICT_RANGE_FIELDS_BYTES,
@@ -64,20 +66,26 @@ static uint64_t first_block_offset(uint64_t offset, uint64_t end)
     return end + (DICT_BLOCK_BYTES - (offset + end) % DICT_BLOCK_BYTES) % DICT_BLOCK_BYTES;
 }
 
+uint32_t dict_default_slots(uint64_t bytes)
+{
+    uint32_t slots = SLOTS_MIN;
+    while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < DICT_SLOTS_MAX)
+        slots *= 2;
+    return slots;
+}
+
 static bool init_header(uint8_t head[DICT_HEADER_BYTES], uint64_t bytes, uint64_t offset, struct stored_header *header)
 {
-    uint64_t slots = SLOTS_MIN;
-    while (slots < bytes / DICT_BLOCK_BYTES * SLOTS_FOR_BLOCK && slots < UINT32_C(1) << 31)
-        slots *= 2;
-    const struct dict dict = {.slots = (uint32_t)slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
+    uint32_t slots = dict_default_slots(bytes);
+    const struct dict dict = {.slots = slots, .attempts = memcmp(header->magic, QUEUE_MAGIC, sizeof header->magic) == 0};
     uint64_t first = first_block_offset(offset, dict_table_end(&dict));
     /* A queue starts with one block, because taking a job checks every used block. */
     uint32_t blocks = count_fitting_blocks(bytes, first), minimum = dict.attempts ? 1 : INITIAL_BLOCKS;
-    uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > minimum ? (uint32_t)(slots / DICT_MOVED_SLOTS_MAX) : minimum;
+    uint32_t initial = slots / DICT_MOVED_SLOTS_MAX > minimum ? slots / DICT_MOVED_SLOTS_MAX : minimum;
     bool is_cache = !dict.attempts && header->options & OPTION_CACHE;
     header->format = FORMAT;
     header->parts = header->parts ? header->parts : 1;
-    header->slots = (uint32_t)slots;
+    header->slots = slots;
     header->initial = header->used = is_cache || initial > blocks ? blocks : initial;
     header->first = first;
     memcpy(head, header, sizeof *header);
@@ -142,7 +150,7 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
         found.unused_part = 0;
         found.parts = range.first < range.last;
     }
-    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS) || found.unused_part ||
+    if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS | DICT_NEEDS_DOUBLINGS) || found.unused_part ||
         found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
     *dict = (struct dict){.id = hash_range_toggle_id(range, found.id), .seed = found.id, .range = range, .has_foreign_keys = has_foreign_keys,
@@ -150,15 +158,22 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
                           .blocks = count_fitting_blocks(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
                           .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
                           .attempts = is_queue ? found.options : 0};
+    dict->doublings = (found.needs & DICT_NEEDS_DOUBLINGS) >> DICT_DOUBLINGS_SHIFT;
     if (is_queue && dict->blocks > dict->slots)
         dict->blocks = dict->slots;
-    bool is_power = found.slots && (found.slots & (found.slots - 1)) == 0;
+    bool is_power = found.slots >> dict->doublings && (found.slots & (found.slots - 1)) == 0;
     if (!is_power || found.parts == 0 || found.first < dict_table_end(dict) || found.initial == 0 || found.initial > found.slots ||
         found.initial > found.used || (is_queue && found.options == 0))
         return err_set(err, MCOMP_DATA_LOSS, DAMAGED_TEXT);
     if (found.used > dict->blocks)
         return err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
     return MCOMP_OK;
+}
+
+bool dict_has_magic(const uint8_t header[DICT_HEADER_BYTES])
+{
+    const size_t bytes = sizeof MAGIC - 1;
+    return memcmp(header, MAGIC, bytes) == 0 || memcmp(header, QUEUE_MAGIC, bytes) == 0 || memcmp(header, LOG_MAGIC, bytes) == 0;
 }
 
 void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block)
@@ -191,7 +206,9 @@ uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece)
 {
     uint32_t turn = (uint32_t)(piece->id >> 32) + piece->number * GOLDEN_RATIO_32;
-    return (uint64_t)turn * dict->slots >> 32 << 32 | (uint32_t)(piece->id + piece->number);
+    uint32_t slot = (uint32_t)((uint64_t)turn * dict->slots >> 32);
+    uint32_t half = slot >> dict->doublings | slot << (-dict->doublings & 31); /* the inverse of dict_slot() */
+    return (uint64_t)half << 32 | (uint32_t)(piece->id + piece->number);
 }
 
 /* ---- entries ---- */

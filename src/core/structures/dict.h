@@ -17,6 +17,7 @@
 
 #include "base/err.h"
 #include "base/hash_range.h"
+#include "base/le.h"
 
 #define DICT_KEY_BYTES_MAX 1024u
 #define DICT_VALUE_BYTES_MAX 4000u
@@ -34,6 +35,7 @@ struct dict {
     uint64_t seed;     /* Seed of the hash function. Chosen at random, and the same in all parts of a dictionary. */
     uint64_t first;    /* Offset of block 0 in the region. */
     uint32_t slots;    /* Number of slots, a power of 2. */
+    uint32_t doublings; /* How often migrations have doubled the slots (dict_layout.h). */
     uint32_t initial;  /* Number of blocks over which a new dictionary spreads its slots. */
     uint32_t used;     /* Number of blocks in use. Higher blocks never had entries. */
     uint32_t blocks;   /* Number of blocks that fit into the region. */
@@ -91,6 +93,9 @@ MUST_CHECK bool dict_init_log_header(uint8_t header[DICT_HEADER_BYTES], uint64_t
  *  holds something else or a newer format; DATA_LOSS. */
 MUST_CHECK enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
 
+/** Returns true if the header starts like that of a dictionary, queue or log, of whatever format. */
+bool dict_has_magic(const uint8_t header[DICT_HEADER_BYTES]);
+
 /** Offset and size of the header's count of used blocks. */
 #define DICT_USED_AT 44u
 #define DICT_USED_BYTES 4u
@@ -104,6 +109,32 @@ void dict_set_used(uint8_t header[DICT_HEADER_BYTES], uint32_t block);
 #define DICT_NEEDS_WINDOWS 2u /* The region may hold sliding windows of strict rate limiters. Set before the first is stored. */
 #define DICT_NEEDS_RANGE 4u /* The header has a hash range in place of the number of parts. */
 
+/* These bits hold dict.doublings, so that older programs refuse a table that they would misread. */
+#define DICT_DOUBLINGS_SHIFT 24u
+#define DICT_NEEDS_DOUBLINGS (UINT32_C(31) << DICT_DOUBLINGS_SHIFT)
+
+#define DICT_SLOTS_AT 36u /* Offset of the 4-byte number of slots in the header. */
+#define DICT_FIRST_AT 48u /* Offset of the 8-byte dict.first. */
+#define DICT_SLOTS_MAX (UINT32_C(1) << 31)
+
+/** Returns the number of slots that a new dictionary or queue of `bytes` bytes gets. */
+uint32_t dict_default_slots(uint64_t bytes);
+
+/** Offset and size of the header's seal: a migration's random token, or 0. Nothing may be stored into a sealed region. */
+#define DICT_SEAL_AT 56u
+#define DICT_SEAL_BYTES 8u
+static inline bool dict_is_sealed(const uint8_t header[DICT_HEADER_BYTES])
+{
+    return le64_get(header + DICT_SEAL_AT) != 0;
+}
+
+/** Returns true if a full block means that the region should grow: less than a quarter of the blocks are unused. Used bytes are no measure, because they
+ *  include expired entries. */
+static inline bool dict_is_short_of_space(const struct dict *dict)
+{
+    return !dict->cache && !dict->is_log && dict->blocks - dict->used < (dict->blocks + UINT64_C(3)) / 4;
+}
+
 /** Size of the prefix of the header that contains all fields that the next two functions change. Steps change only its feature mask. */
 #define DICT_RANGE_FIELDS_BYTES 36u
 /** Gives a dictionary's header a hash range, which changes its part id. Set `has_foreign_keys` if the blocks may hold keys outside the new range. */
@@ -115,9 +146,36 @@ uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */
 uint64_t dict_piece_hash(const struct dict *dict, const struct dict_piece *piece);
 
+/** Returns the slot of a hash. The low bits of its upper half select one of the original slots, and each doubling appends one of the top bits. */
 static inline uint32_t dict_slot(const struct dict *dict, uint64_t hash)
 {
-    return (uint32_t)(hash >> 32) & (dict->slots - 1);
+    uint32_t half = (uint32_t)(hash >> 32);
+    return (half << dict->doublings | half >> (-dict->doublings & 31)) & (dict->slots - 1);
+}
+
+/** Returns a key's position in a scan: its original slot, followed by the upper half of its hash. Positions ascend with slots, and doubling the slots
+ *  changes none, so a scan can continue after a migration. */
+static inline uint64_t dict_scan_position(const struct dict *dict, uint64_t hash)
+{
+    return (uint64_t)(dict_slot(dict, hash) >> dict->doublings) << 32 | hash >> 32;
+}
+
+/** Returns the lowest position in a slot, which may be dict->slots. */
+static inline uint64_t dict_position_of_slot(const struct dict *dict, uint32_t slot)
+{
+    return (uint64_t)slot << (32 - dict->doublings);
+}
+
+/** Returns the slot that contains a position. A result of dict->slots or more is after the last one. */
+static inline uint64_t dict_slot_of_position(const struct dict *dict, uint64_t position)
+{
+    return position >> (32 - dict->doublings);
+}
+
+/** Converts a position to the protocol's cursor, or back. The cursor of a slot that was never doubled is its number. */
+static inline uint64_t dict_swap_cursor(uint64_t position_or_cursor)
+{
+    return position_or_cursor << 32 | position_or_cursor >> 32;
 }
 
 /** Returns the offset of a slot's word in the region. */
@@ -342,6 +400,7 @@ struct dict_compaction {
     uint8_t from[DICT_BLOCK_BYTES], to[DICT_BLOCK_BYTES];
     uint32_t word[DICT_MOVED_SLOTS_MAX];
     uint32_t from_bytes, to_bytes; /* Bytes to store from the start of each block, or 0 to leave it unchanged. */
+    bool was_full;                 /* The block was full of live entries: discarding the others did not free enough. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
     struct dict_read_bitmap reads; /* New read bitmap of the full block, valid if `from` is stored. */

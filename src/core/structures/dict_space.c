@@ -263,6 +263,7 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     uint32_t planned = add_planned(&from, full, dict->cache), kept = from.count;
     needed += dict->cache ? planned : 0;
     bool is_full = from.units + needed > UNITS_FULL;
+    compaction->was_full = is_full;
     if (is_full && full->to_block) {
         if (!list_entries(&to, dict, full, full->to_block, compaction->listed[1], now_ms))
             return DICT_DAMAGED;

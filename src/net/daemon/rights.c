@@ -84,16 +84,15 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
     return copy_ranges(&rights->read, &user->read) && copy_ranges(&rights->write, &user->write);
 }
 
-/** Grants the rights of an admin or a node. Nodes may restore each other's memory, but may not read or write individual ranges. */
+/** Grants the rights of an admin or a node. Nodes read and write all bytes, because they migrate structures. */
 static bool grant_role_rights(struct rights *rights)
 {
     struct config_range all = {0, UINT64_MAX}; /* including nodes that join later */
     const struct config_ranges whole = {&all, 1};
     rights->privileges = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
-    if (rights->identity.role == IDENTITY_ADMIN)
-        return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
-    rights->privileges |= MAY_BE_NODE;
-    return true;
+    if (rights->identity.role == IDENTITY_NODE)
+        rights->privileges |= MAY_BE_NODE;
+    return copy_ranges(&rights->read, &whole) && copy_ranges(&rights->write, &whole);
 }
 
 enum mcomp_status rights_create(struct rights **out, const struct identity *identity, struct err *err)
@@ -389,4 +388,37 @@ enum mcomp_status rights_check_privilege(const struct rights *rights, enum privi
     else
         add_remedy(rights, err, "%s", setting_for_privilege(privilege));
     return MCOMP_PERMISSION_DENIED;
+}
+
+/* ---- comparing ranges ---- */
+
+/** Returns the first run of addresses from `from` on that is inside the ranges, or with `!inside` outside them. It starts at UINT64_MAX if there is none. */
+static struct config_range find_run(const struct config_ranges *ranges, uint64_t from, bool inside)
+{
+    for (const struct config_range *range = ranges->item; range < ranges->item + ranges->count; range++) {
+        if (range->to <= from)
+            continue;
+        if (inside)
+            return (struct config_range){range->from > from ? range->from : from, range->to};
+        if (range->from > from)
+            return (struct config_range){from, range->from};
+        from = range->to;
+    }
+    return (struct config_range){inside ? UINT64_MAX : from, UINT64_MAX};
+}
+
+bool rights_find_difference(struct config_range source, struct config_range target, struct config_range *difference)
+{
+    *difference = (struct config_range){UINT64_MAX, UINT64_MAX};
+    pthread_mutex_lock(&rules.lock);
+    for (size_t i = 0; rules.config && i < 2 * rules.config->users; i++) {
+        const struct config_user *user = &rules.config->user[i / 2];
+        const struct config_ranges *ranges = i % 2 ? &user->write : &user->read;
+        bool has_source = ranges->count > 0 && find_run(ranges, source.from, false).from >= source.to;
+        const struct config_range run = ranges->count > 0 ? find_run(ranges, target.from, !has_source) : *difference;
+        if (run.from < difference->from)
+            *difference = run;
+    }
+    pthread_mutex_unlock(&rules.lock);
+    return difference->from < target.to;
 }

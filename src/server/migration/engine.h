@@ -10,15 +10,23 @@
 #include "server/request/node.h"
 
 struct migration_shared;
+struct workers;
 
 /** What the migration thread works with. */
 struct migration_context {
     const struct node *node;
     struct migration_shared *shared;   /* state that other threads see (shared.h) */
+    struct workers *workers;           /* for steps, which need a worker's executor */
+    bool is_second;                    /* this is the node's second process */
+    const struct config_endpoint *listen_at;
+    uint32_t node_count;               /* as known to call.grid */
     struct region_call call;           /* a client of the grid; call.error has the reason for the last failure */
     struct region_directory directory; /* as of the last migration_load_directory() */
     uint64_t *zero_writes;             /* for each stripe of the segment, its write count when it was last found to be zero */
     uint64_t peers_checked_ns;         /* when all servers were last found to support migration, or 0 */
+    bool needs_clean_up;               /* the region "migration/I" may exist */
+    bool has_raw_data;                 /* set when a node was no target because of data outside regions */
+    bool has_other_rights;             /* set when free memory was no target because of users' rights */
 };
 
 /** A part of a structure on this node. */
@@ -51,6 +59,19 @@ struct migration_plan {
 /** Rereads context->directory. */
 MUST_CHECK enum mcomp_status migration_load_directory(struct migration_context *context);
 
+/** Drops this node's region "migration/I" if it exists, and rereads context->directory. Call it before planning a migration.
+ *  Errors: NOT_FOUND if the grid has no directory. */
+MUST_CHECK enum mcomp_status migration_clean_up(struct migration_context *context);
+
+/** Like region_find_used(), for a range within one node. Faster if that is this node. */
+MUST_CHECK enum mcomp_status migration_find_used(struct migration_context *context, uint64_t from, uint64_t to, uint64_t *at);
+
+/** Returns true if every user has the same rights to this range as to the part. */
+bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes);
+
+/** Returns a number that changes when this node is restored. */
+uint64_t migration_restore_id(const struct node *node);
+
 /** Reads the header of the part in a region. Errors: NOT_FOUND if the region is not a structure on this node. */
 MUST_CHECK enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry, struct migration_part *part);
 
@@ -64,6 +85,7 @@ MUST_CHECK enum mcomp_status migration_find_target(struct migration_context *con
 MUST_CHECK enum mcomp_status migration_extend(struct migration_context *context, const struct migration_part *part, uint64_t min_bytes, uint64_t max_bytes);
 
 /** Runs a migration to its end. Afterwards no request on this node still uses the source's earlier header, and context->directory is out of date.
+ *  The old region, or after a failure the target, stays until migration_clean_up().
  *  Errors: ABORTED if the part or the directory changed in a way that needs a new plan; FAILED_PRECONDITION if a server is too old; those of the client. */
 MUST_CHECK enum mcomp_status migration_run(struct migration_context *context, const struct migration_part *part, const struct migration_plan *plan);
 

@@ -104,6 +104,12 @@ enum mcomp_status survey_connect(struct mcomp **grid, const struct config *confi
     return connect_to(grid, -1, config, self, second, listen_at, error);
 }
 
+enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self, bool second,
+                                      const struct config_endpoint *listen_at, struct mcomp_error *error)
+{
+    return connect_to(grid, side, config, self, second, listen_at, error);
+}
+
 enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error)
 {
     const struct config_node *node = &config->node[self];

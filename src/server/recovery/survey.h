@@ -17,6 +17,10 @@
 MUST_CHECK enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                             const struct config_endpoint *listen_at, struct mcomp_error *error);
 
+/** Like survey_connect(), but connects to each node's home process (side 0) or second process (side 1), whatever its role. */
+MUST_CHECK enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self, bool second,
+                                                 const struct config_endpoint *listen_at, struct mcomp_error *error);
+
 /** Like survey_connect(), but connects to the node's other process, whatever its role. Use the handle only for recovery calls to node `self`. Errors include
  *  NOT_FOUND if the node has no other process. */
 MUST_CHECK enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second, struct mcomp_error *error);

@@ -17,6 +17,7 @@
 #include "server/join/membership.h"
 #include "server/join/responder.h"
 #include "server/journal/follower.h"
+#include "server/migration/shared.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/reply.h"
 #include "server/server.h"
@@ -273,6 +274,8 @@ static struct outgoing *build_status(const struct backup *backup, uint64_t id)
     status.connections = backup->count;
     status.connections_accepted = backup->accepted;
     status.secure = tls_context_get_default() != NULL;
+    struct migration_status migration;
+    status.migration = migration_get_status(NULL, backup->config, &migration);
     fill_copies(backup, &status, text);
     server_fill_journal(backup->config, &backup->journal.node, &status);
     membership_fill_status(&status, join_text);

@@ -157,7 +157,7 @@ static bool may_deny_request(const struct node *node, const struct wire_request 
     case WIRE_OP_PREPARE:
     case WIRE_OP_EXECUTE_STEPS:
     case WIRE_OP_PREPARE_STEPS:
-        for (uint32_t i = 0; i < request->txn->item_count && !may_deny; i++) {
+        for (uint32_t i = 0; request->txn && i < request->txn->item_count && !may_deny; i++) { /* A lone step has no `txn`. */
             const struct txn_item *item = &request->txn->items[i];
             may_deny = legacy_guard_may_deny(node, item->address, item->length, txn_item_changes(item));
         }

@@ -11,6 +11,7 @@
 struct buffers;
 struct dict_read_bitmap;
 struct journal_writer;
+struct migration_shared;
 struct structure_table;
 struct waiting;
 
@@ -39,6 +40,7 @@ struct node {
     struct buffers *buffers;
     struct waiting *waiting;
     struct structure_table *structures; /* NULL if structures are not tracked. */
+    struct migration_shared *migration; /* NULL if structures never migrate. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */
     uint64_t unix_socket, unix_key; /* See listeners.h. 0 without a Unix socket. */
 };

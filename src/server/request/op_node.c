@@ -10,6 +10,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/join/membership.h"
+#include "server/migration/shared.h"
 #include "server/replication/primary.h"
 #include "server/request/legacy_guard.h"
 #include "storage/segment/changes/changes.h"
@@ -59,6 +60,7 @@ enum execute_result run_hello(const struct executor *executor, const struct wire
     result.server = (char *)SERVER_NAME;
     if (may_read_directly(node, reply->caller->rights) && !(node->oplog && node->config->oplog.reads)) /* direct reads would bypass a log of all reads */
         result.local_reads = segment_reading(node->segment);
+    result.migration = migration_mode_to_wire(node->config->migration);
     result.unix_socket = node->unix_socket;
     result.unix_key = node->unix_key;
     result.client_port = node->unix_socket ? reply->caller->client.port : 0;
@@ -76,7 +78,8 @@ uint64_t status_reply_size(const struct wire_request *request)
 {
     const Mcomp__V1__StatusQuery *query = request->full->status;
     uint64_t addresses = (query->added_nodes ? 4u : query->snapshot_addresses ? 2u : 0u) * GRID_NODES_MAX * STATUS_ADDRESS_BYTES;
-    return small_reply_size(request) + JOIN_TEXT_BYTES + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
+    uint64_t texts = JOIN_TEXT_BYTES + sizeof(struct migration_status);
+    return small_reply_size(request) + texts + (tls_context_get_default() ? STATUS_USERS_MAX * STATUS_USER_BYTES : 0) + addresses;
 }
 
 /** Initializes a StatusResult with the constant fields and zeroed counters. */
@@ -109,6 +112,8 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->secure = all.secure;
     result->certificate_end_s = all.certificate_end_s;
     result->partial = true;
+    static _Thread_local struct migration_status mode_only; /* until the thread has encoded the result */
+    result->migration = migration_get_status(NULL, node->config, &mode_only);
 }
 
 /** Lists the added nodes among the first result->node_count. Returns false if out of memory. */

@@ -51,7 +51,7 @@ static inline enum execute_result reply_end(struct reply *reply, uint8_t *end)
 /** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. */
 static inline enum execute_result reply_defer(struct reply *reply, enum segment_outcome outcome)
 {
-    reply->wait.kind = outcome == SEGMENT_FROZEN ? WAIT_THAW : WAIT_LINE;
+    reply->wait.kind = outcome == SEGMENT_FROZEN ? WAIT_THAW : outcome == SEGMENT_MIGRATING ? WAIT_MIGRATION : WAIT_LINE;
     return outcome == SEGMENT_BUSY ? EXECUTED_WORKER : EXECUTED_WAIT;
 }
 

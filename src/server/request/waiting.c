@@ -212,6 +212,8 @@ static void add_waiter(struct waiting *waiting, struct retained_request *retaine
     uint64_t until_ns = retained->deadline_ns;
     if (wait_kind_polls_pages(wait->kind) && wait->until_ns && (!until_ns || wait->until_ns < until_ns))
         until_ns = wait->until_ns;
+    if (wait->kind == WAIT_MIGRATION && (!until_ns || wait->due_ns < until_ns))
+        until_ns = wait->due_ns;
     if (until_ns && wait->kind != WAIT_LOCK)
         timers_set(&list->timers, &waiter->timer, until_ns);
     if (is_first || (until_ns && until_ns < list->wake_ns))
@@ -277,6 +279,8 @@ static void trim_share(struct waiting *waiting, struct waiting_share *share)
         newer = retained->waiter.newer;
         if (retained->waiter.wait.kind == WAIT_LINE) {
             reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for undecided transactions; try again later");
+        } else if (retained->waiter.wait.kind == WAIT_MIGRATION) {
+            reject_waiter(waiting, retained, MCOMP_RESOURCE_EXHAUSTED, "too many requests are waiting for a migration; try again later");
         } else if (wait_kind_polls_pages(retained->waiter.wait.kind)) {
             retained->waiter.wait.until_ns = 1; /* as if it had timed out */
             wake_waiter(waiting, retained);
@@ -293,8 +297,9 @@ static bool has_stale_region(const struct wait_list *list, const struct waiter_e
 }
 
 /** Returns true if the condition that the request waits for is met. */
-static bool is_ready(const struct wait_list *list, struct waiter_entry *entry)
+static bool is_ready(const struct waiting *waiting, struct waiter_entry *entry)
 {
+    const struct wait_list *list = waiting->list;
     const struct wait_condition *wait = &entry->retained->waiter.wait;
     uint64_t line, writes;
     uint8_t found[sizeof wait->expected];
@@ -302,6 +307,8 @@ static bool is_ready(const struct wait_list *list, struct waiter_entry *entry)
         return !segment_is_frozen(list->segment);
     if (wait->kind == WAIT_LINE)
         return !segment_find_lock(list->segment, wait->location << LAYOUT_LINE_SHIFT, 1, wait->writes, &line);
+    if (wait->kind == WAIT_MIGRATION)
+        return wait->page_writes != waiting_migration_notifications(waiting);
     if (has_stale_region(list, entry))
         return true;
     writes = segment_page_writes(list->segment, wait->location); /* read the write counter before the bytes, so that no change is missed */
@@ -322,7 +329,7 @@ static void scan_waiters(struct waiting *waiting, enum wait_kind kind)
         struct waiter_entry *entry = &list->entry[--i];
         bool is_unchanged = kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes &&
                             !has_stale_region(list, entry); /* the common case, which avoids touching the request */
-        if (entry->kind == kind && !is_unchanged && is_ready(list, entry))
+        if (entry->kind == kind && !is_unchanged && is_ready(waiting, entry))
             wake_waiter(waiting, entry->retained);
         if (scanned % SCAN_BATCH == 0) {
             pthread_mutex_unlock(&list->lock);
@@ -348,6 +355,15 @@ void waiting_notify_thaw(struct waiting *waiting)
     pthread_mutex_unlock(&list->lock);
 }
 
+void waiting_notify_migration(struct waiting *waiting)
+{
+    struct wait_list *list = waiting->list;
+    pthread_mutex_lock(&list->lock);
+    atomic_fetch_add(&waiting->migration_notifications, 1);
+    scan_waiters(waiting, WAIT_MIGRATION);
+    pthread_mutex_unlock(&list->lock);
+}
+
 void waiting_notify_unlock_all(struct waiting *waiting)
 {
     struct wait_list *list = waiting->list;
@@ -364,7 +380,7 @@ static void scan_line(struct waiting *waiting, uint64_t line)
     struct wait_list *list = waiting->list;
     for (struct retained_request *retained = *bucket_of(list, line), *next; retained; retained = next) {
         next = retained->waiter.bucket_next;
-        if (retained->waiter.wait.location == line && is_ready(list, &list->entry[retained->waiter.index]))
+        if (retained->waiter.wait.location == line && is_ready(waiting, &list->entry[retained->waiter.index]))
             wake_waiter(waiting, retained);
     }
 }
@@ -421,7 +437,7 @@ void waiting_add(struct waiting *waiting, struct retained_request *retained)
     atomic_thread_fence(memory_order_seq_cst); /* the thread that makes the change checks for waiters, so one of us sees the other */
     if (is_job && !list->rejecting)
         scan_fifos(waiting);
-    else if (!is_job && is_ready(list, &list->entry[retained->waiter.index]))
+    else if (!is_job && is_ready(waiting, &list->entry[retained->waiter.index]))
         wake_waiter(waiting, retained);
     else if (list->rejecting && retained->waiter.wait.kind != WAIT_THAW)
         reject_waiter(waiting, retained, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
@@ -619,7 +635,7 @@ void waiting_refuse_all(struct waiting *waiting)
     pthread_mutex_lock(&list->lock);
     list->rejecting = true;
     for (uint32_t i = list->count; i > 0; i--)
-        if (list->entry[i - 1].kind == WAIT_LINE || wait_kind_polls_pages(list->entry[i - 1].kind))
+        if (list->entry[i - 1].kind == WAIT_LINE || list->entry[i - 1].kind == WAIT_MIGRATION || wait_kind_polls_pages(list->entry[i - 1].kind))
             reject_waiter(waiting, list->entry[i - 1].retained, MCOMP_UNAVAILABLE, NODE_STOPPING_TEXT);
     pthread_mutex_unlock(&list->lock);
 }

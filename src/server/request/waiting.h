@@ -26,12 +26,15 @@ struct segment;
 
 #define NODE_STOPPING_TEXT "the node is stopping"
 
+#define WAIT_MIGRATION_NS UINT64_C(1000000000) /* A request that waits for space repeats its demand after this long. */
+
 enum wait_kind {
     WAIT_THAW, /* A snapshot has frozen the segment. This wait is short, so it is the only one that counts as in flight. */
     WAIT_LINE, /* A prepared transaction has locked a line (64 bytes) that the request needs. */
     WAIT_PAGE, /* The request waits for the contents of a page to change. */
     WAIT_LOCK, /* A lock is held. The lock service orders these requests and answers them. */
     WAIT_JOB,  /* A job queue has no available job. Waiters for the same queue are served in order. */
+    WAIT_MIGRATION, /* A structure is sealed, or waits for more space. */
     WAIT_KINDS
 };
 
@@ -41,10 +44,10 @@ struct wait_condition {
     uint8_t bytes;        /* PAGE: if nonzero, wake only when this many bytes at `location`, all in one page, equal `expected`. */
     uint8_t expected[8];
     uint64_t location;    /* LINE: line number. PAGE: segment offset. JOB: offset of a byte that changes when an earlier job arrives. */
-    uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. */
+    uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. MIGRATION: see waiting_migration_notifications(). */
     uint64_t until_ns;    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
     uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
-    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. */
+    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION: when to try again in any case. */
 };
 
 struct job_fifo;
@@ -83,6 +86,7 @@ struct waiting {
     _Atomic uint32_t count[WAIT_KINDS];
     _Atomic uint32_t watching;   /* Number of PAGE and JOB waiters. */
     _Atomic uint32_t fifo_count; /* Number of FIFOs of JOB waiters. */
+    _Atomic uint64_t migration_notifications;
     struct wait_list *list; /* owned */
 };
 
@@ -130,6 +134,13 @@ void waiting_notify_thaw(struct waiting *waiting);
 void waiting_notify_unlock(void *waiting, const struct layout_lock *locks, uint32_t count);
 /** Rechecks all requests that wait for a line. */
 void waiting_notify_unlock_all(struct waiting *waiting);
+/** Wakes the requests that wait for a migration. */
+void waiting_notify_migration(struct waiting *waiting);
+/** Counts the calls of waiting_notify_migration(). Read it before the attempt that may have to wait, so that no wakeup is lost. Accepts NULL. */
+static inline uint64_t waiting_migration_notifications(const struct waiting *waiting)
+{
+    return waiting ? atomic_load_explicit(&waiting->migration_notifications, memory_order_acquire) : 0;
+}
 /** Requests a check of the watched pages. The thread checks at most 10,000 times a second, and at least every 100 ms, since not all writers
  *  call this. */
 void waiting_request_scan(struct waiting *waiting);

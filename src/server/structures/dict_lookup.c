@@ -6,6 +6,9 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "core/structures/dict_layout.h"
+#include "server/migration/shared.h"
+#include "server/migration/test_defects.h"
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_table.h"
@@ -28,6 +31,9 @@ static const struct {
 enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header, struct dict *dict, struct err *err)
 {
     enum mcomp_status code = dict_parse_header(header, structure->length, dict, err);
+    /* An idle client may come back after the structure has migrated, and its memory has a new owner. */
+    if (code == MCOMP_FAILED_PRECONDITION && !dict_has_magic(header) && (structure->id || dict_is_tombstone(header)))
+        return err_set(err, MCOMP_NOT_FOUND, "the structure is no longer there: look its name up, and open it again");
     if (code != MCOMP_OK)
         return code;
     if (structure->id && dict->id != structure->id)
@@ -128,6 +134,8 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
     const uint8_t *region = bytes + lookup->structure->offset, *from = dict_lookup_locked_block(lookup, bytes);
     if (!from || dict->used != state->dict.used)
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
+    if (!MIGRATION_BROKEN(COMPACTION_PASSES_SEAL) && structure_is_sealed(lookup->structure, bytes))
+        return STEP_SEALED;
     const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_offset(dict, state->to),
                                    region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->garbage.id, state->garbage.count,
                                    cache_reads_of(lookup->executor->node, dict, (uint64_t)(from - bytes)), long_id_is_claimed};
@@ -164,6 +172,30 @@ static enum segment_outcome find_garbage(struct compaction_state *state)
     return outcome;
 }
 
+static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, enum space_need need)
+{
+    const struct space_demand demand = {.id = dict->id, .offset = structure->offset, .length = structure->length, .need = need};
+    return dict->cache ? SPACE_REFUSED : migration_demand_space_cached(executor->node->migration, &demand);
+}
+
+enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict)
+{
+    enum space_verdict verdict = demand_space(executor, structure, dict, SPACE_FULL);
+    if (verdict == SPACE_REFUSED)
+        structure_table_count_refusal(executor->node->structures, dict->id, structure->offset);
+    return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : SEGMENT_DONE;
+}
+
+/** Tells the migration thread what freeing space has shown. Returns MIGRATING if the step must wait for it. */
+static enum segment_outcome report_shortage(struct dict_lookup *lookup, bool is_full_of_live_entries)
+{
+    if (lookup->is_out_of_space)
+        return dict_lookup_report_full(lookup->executor, lookup->structure, &lookup->dict);
+    if ((is_full_of_live_entries && dict_is_short_of_space(&lookup->dict)) || MIGRATION_BROKEN(EXPIRED_ENTRIES_COUNT))
+        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict, MIGRATION_BROKEN(EXPIRED_ENTRIES_COUNT) ? SPACE_FULL : SPACE_SHORT);
+    return SEGMENT_DONE;
+}
+
 enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
 {
     return dict_lookup_free_space_for(lookup, NULL, 0);
@@ -172,6 +204,11 @@ enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
 enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count)
 {
     const struct executor *executor = lookup->executor;
+    const struct space_demand shortage = {.id = lookup->dict.id, .offset = lookup->structure->offset, .length = lookup->structure->length};
+    if (lookup->dict.used == lookup->dict.blocks && migration_has_grown(executor->node->migration, &shortage)) {
+        lookup->is_out_of_space = true; /* The refusal makes the client look up the new length, instead of packing the old blocks ever tighter. */
+        return SEGMENT_DONE;
+    }
     struct compaction_state *state = malloc(sizeof *state);
     if (!state) {
         (void)err_set(lookup->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
@@ -195,6 +232,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     struct segment_items items = {.step = &step};
     struct lane_view view;
     state->compaction.referenced_count = 0;
+    state->compaction.was_full = false;
     enum segment_outcome outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
@@ -207,8 +245,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     if (state->status == DICT_REFUSED && state->skipped_block)
         outcome = SEGMENT_BUSY;
     lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
-    if (lookup->is_out_of_space && outcome != SEGMENT_BUSY)
-        structure_table_count_refusal(executor->node->structures, lookup->dict.id, offset);
+    bool was_full = state->compaction.was_full;
     free(state);
-    return outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK ? SEGMENT_DONE : outcome;
+    return outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK) ? report_shortage(lookup, was_full) : outcome;
 }

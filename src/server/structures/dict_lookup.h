@@ -6,6 +6,7 @@
 #include "core/structures/reader.h"
 #include "server/structures/cache_reads.h"
 #include "server/structures/step.h"
+#include "server/structures/structure_seal.h"
 
 /** State of a structure_source that copies bytes out of a region of the segment. */
 struct copy_source {
@@ -93,6 +94,9 @@ static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const
 
 /** Fills in the ranges that a step must lock: the key's hash table slot and its block. Returns their number. */
 uint32_t dict_lookup_spans(const struct dict_lookup *lookup, struct step_span *span, bool write);
+
+/** Reports that a step does not fit into the structure. Returns MIGRATING if the step must wait for more space, and DONE if it must be refused. */
+MUST_CHECK enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict);
 
 /** Frees space in the key's block. This is a separate transaction that locks the slot table and changes no value. */
 MUST_CHECK enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup);

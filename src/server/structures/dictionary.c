@@ -6,6 +6,7 @@
 #include <sys/random.h>
 
 #include "base/le.h"
+#include "core/structures/dict_layout.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/step.h"
 #include "server/structures/structure_clock.h"
@@ -29,10 +30,8 @@ enum segment_outcome dictionary_read_header(const struct executor *executor, con
     return SEGMENT_DONE;
 }
 
-/** Creates a structure of the kind at->kind. `options` applies to a dictionary, and `attempts` to a queue. */
-static enum segment_outcome create_structure(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
-                                             uint32_t attempts,
-                                 struct err *err)
+enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
+                                       uint32_t attempts, uint64_t expected_bytes, struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     const struct node *node = executor->node;
@@ -48,6 +47,8 @@ static enum segment_outcome create_structure(const struct executor *executor, co
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "a region of %" PRIu64 " bytes is too small: use 1 MiB or more", structure->length);
         return SEGMENT_UNDONE;
     }
+    if (structure->offset % DICT_BLOCK_BYTES == 0)
+        dict_expect_length(header, structure->length, expected_bytes);
     static const struct dict_clock_saved clock = {.system.boot_id = DICT_CLOCK_UNUSED};
     const struct txn_item list[] = {
         {.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
@@ -55,22 +56,6 @@ static enum segment_outcome create_structure(const struct executor *executor, co
         {.address = address + DICT_CLOCK_SAVED_AT, .length = sizeof clock, .data = (const uint8_t *)&clock, .kind = TXN_ITEM_WRITE}};
     struct segment_items items = {.items = list, .count = structure->kind == DICTIONARY_LOG ? 2 : 3, .base = node->base};
     return segment_execute(node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
-}
-
-enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
-                                       struct err *err)
-{
-    return create_structure(executor, structure, options, 0, err);
-}
-
-enum segment_outcome dictionary_create_queue(const struct executor *executor, const struct structure_ref *structure, uint32_t attempts, struct err *err)
-{
-    return create_structure(executor, structure, NULL, attempts, err);
-}
-
-enum segment_outcome dictionary_create_log(const struct executor *executor, const struct structure_ref *structure, struct err *err)
-{
-    return create_structure(executor, structure, NULL, 0, err);
 }
 
 struct feature_context {
@@ -86,6 +71,8 @@ static enum step_result run_require_features(struct segment_step *step, const ui
     struct dict dict;
     if (dict_lookup_parse_header(context->structure, header, &dict, context->err) != MCOMP_OK)
         return STEP_NOTHING;
+    if (structure_is_sealed(context->structure, bytes))
+        return STEP_SEALED;
     context->needs |= le32_get(header + DICT_NEEDS_AT);
     step->store[step->store_count++] = (struct step_store){context->structure->offset + DICT_NEEDS_AT, sizeof context->needs, &context->needs};
     return STEP_DONE;
@@ -153,6 +140,8 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     const uint8_t *block = dict_lookup_locked_block(&context->lookup, bytes);
     if (!block)
         return STEP_NOTHING;
+    if (structure_is_sealed(context->lookup.structure, bytes))
+        return STEP_SEALED;
     enum dict_status status = dict_eval_step(block, &context->step->dict, context->lookup.now_us, change, &answer);
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)

@@ -34,15 +34,10 @@ struct structure_time {
 MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *executor, const struct structure_ref *structure, struct dict *dict,
                                                        struct err *err);
 
-/** Creates a dictionary if the region's header is all zeros, and otherwise does nothing. Its id is at->id, or random if that is 0. */
+/** Creates a structure of the kind structure->kind if the region's header is all zeros, and otherwise does nothing. Its id is structure->id, or random if that
+ *  is 0. `options` applies to a dictionary, `attempts` to a queue (else it is 0), and `expected_bytes` (see dict_expect_length) to both. */
 MUST_CHECK enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure, const struct dict_options *options,
-                                                  struct err *err);
-/** Like dictionary_create(), for a job queue. */
-MUST_CHECK enum segment_outcome dictionary_create_queue(const struct executor *executor, const struct structure_ref *structure, uint32_t attempts,
-                                                        struct err *err);
-
-/** Like dictionary_create(), for an event log. */
-MUST_CHECK enum segment_outcome dictionary_create_log(const struct executor *executor, const struct structure_ref *structure, struct err *err);
+                                                  uint32_t attempts, uint64_t expected_bytes, struct err *err);
 
 /** Sets DICT_NEEDS_… bits in the header, so that older servers refuse the region from now on. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome dictionary_require_features(const struct executor *executor, const struct structure_ref *structure, uint32_t needs,

@@ -74,6 +74,8 @@ static enum step_result run_append(struct segment_step *step, const uint8_t *byt
     uint64_t place = block_offset(&append->lookup, append->lookup.dict.current);
     if (!event_log_header_unchanged(&append->lookup, bytes))
         return STEP_NOTHING;
+    if (structure_is_sealed(append->lookup.structure, bytes))
+        return STEP_SEALED;
     enum dict_status status = events_append(bytes + place, &append->txn->steps->dict.value, append->now_ms, change);
     append->is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED || status == DICT_REFUSED) /* A refusal means that the current block is closed, which only damage can cause. */
@@ -117,6 +119,8 @@ static enum step_result run_advance(struct segment_step *step, const uint8_t *by
     uint64_t full = block_offset(lookup, lookup->dict.current);
     if (!event_log_header_unchanged(lookup, bytes))
         return STEP_NOTHING;
+    if (structure_is_sealed(lookup->structure, bytes))
+        return STEP_SEALED;
     enum dict_status status = events_advance(bytes + full, &advance->closed, &advance->opened);
     if (status != DICT_DONE) {
         (void)report_damage(lookup, lookup->dict.current);

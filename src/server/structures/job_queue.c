@@ -26,6 +26,38 @@ static enum segment_outcome read_queue_header(const struct executor *executor, c
     return segment_read(executor->node->segment, job_queue_header_offset(structure), sizeof *header, (uint8_t *)header, executor->may_sleep);
 }
 
+struct reserve_context {
+    const struct structure_ref *structure;
+    struct err *err;
+    uint64_t number;
+};
+
+static enum step_result run_reserve(struct segment_step *step, const uint8_t *bytes)
+{
+    struct reserve_context *context = step->arg;
+    uint64_t last_offset = job_queue_header_offset(context->structure) + offsetof(struct jobs_header, last);
+    struct dict dict;
+    if (dict_lookup_parse_header(context->structure, bytes + context->structure->offset, &dict, context->err) != MCOMP_OK)
+        return STEP_NOTHING;
+    if (structure_is_sealed(context->structure, bytes))
+        return STEP_SEALED;
+    context->number = le64_get(bytes + last_offset) + 1;
+    step->store[step->store_count++] = (struct step_store){last_offset, sizeof context->number, &context->number};
+    return STEP_DONE;
+}
+
+enum segment_outcome job_queue_reserve_number(const struct executor *executor, const struct structure_ref *structure, uint64_t *number, struct err *err)
+{
+    struct reserve_context context = {.structure = structure, .err = err};
+    struct segment_step step = {.span = {{structure->offset, HEADER_BYTES, true}}, .span_count = 1, .store_bytes = sizeof context.number,
+                                .run = run_reserve, .arg = &context};
+    struct segment_items items = {.step = &step};
+    struct lane_view view;
+    enum segment_outcome outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
+    *number = context.number;
+    return outcome;
+}
+
 /* ---- one step ---- */
 
 /** State of one step on a queue. */
@@ -104,6 +136,8 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
+    if (structure_is_sealed(context->lookup.structure, bytes))
+        return STEP_SEALED;
     enum dict_status status = jobs_eval_step(&view, &context->step->job, &context->change);
     context->needs_tidying = status == DICT_STALE_DUE_TIME;
     context->lookup.is_full = status == DICT_NO_SPACE;
@@ -127,6 +161,8 @@ static enum step_result run_tidy(struct segment_step *step, const uint8_t *bytes
     const uint8_t *block = load_view(context, bytes, &view);
     if (!block)
         return STEP_NOTHING;
+    if (structure_is_sealed(context->lookup.structure, bytes))
+        return STEP_SEALED;
     if (jobs_correct_due_time(&view, &context->change) != DICT_DONE) {
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;

@@ -9,6 +9,10 @@
  *  involved. */
 MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
 
+/** Reserves the number of a job that is put later, in a transaction of its own. Errors: as dictionary_read_header(). */
+MUST_CHECK enum segment_outcome job_queue_reserve_number(const struct executor *executor, const struct structure_ref *structure, uint64_t *number,
+                                                         struct err *err);
+
 /** Returns the segment offset of the queue's header, which is written whenever a job becomes due earlier than before. */
 static inline uint64_t job_queue_header_offset(const struct structure_ref *structure)
 {

@@ -423,6 +423,9 @@ static enum step_result run_transaction(struct segment_step *step, const uint8_t
     struct txn_context *context = step->arg;
     const struct step_txn *txn = context->txn;
     load_state(context, bytes);
+    for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
+        if (structure_is_sealed(region->structure, bytes))
+            return STEP_SEALED;
     if (!eval_compares(context, bytes, &step->refusal))
         return STEP_REFUSED;
     uint8_t *answer = eval_items(context, bytes);

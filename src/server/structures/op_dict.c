@@ -3,7 +3,10 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "core/regions/format.h"
+#include "core/structures/dict_layout.h"
+#include "server/migration/shared.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
 #include "server/structures/event_log.h"
@@ -126,9 +129,41 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
     struct dict_options options = {0};
     if (open->dict)
         options = (struct dict_options){.cache = open->dict->cache, .parts = open->dict->parts, .range = {open->dict->hash_first, open->dict->hash_last}};
-    outcome = open->dict ? dictionary_create(executor, structure, &options, err) :
-              open->jobs ? dictionary_create_queue(executor, structure, attempts, err) : dictionary_create_log(executor, structure, err);
+    outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, open->expected_bytes, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
+}
+
+/** Replaces the NOT_FOUND in *err with ABORTED if the region is a tombstone. The client then looks the name up again, instead of giving up or creating an
+ *  empty structure. */
+static enum segment_outcome report_tombstone(const struct executor *executor, const struct structure_ref *structure, struct err *err)
+{
+    uint8_t header[DICT_HEADER_BYTES];
+    enum segment_outcome outcome = segment_read(executor->node->segment, structure->offset, sizeof header, header, executor->may_sleep);
+    if (outcome == SEGMENT_DONE && dict_is_tombstone(header)) {
+        segment_renew_region_epoch(executor->node->segment);
+        (void)err_set(err, MCOMP_ABORTED, "the structure has migrated: look its name up again");
+    }
+    return outcome == SEGMENT_DONE ? SEGMENT_UNDONE : outcome;
+}
+
+/** Handles OpenPart.min_bytes: waits for the migration thread's verdict. wait.until_ns keeps the time of the first attempt. */
+static enum execute_result request_length(const struct executor *executor, const struct wire_request *request, struct reply *reply, const struct dict *dict)
+{
+    const struct node *node = executor->node;
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    const struct space_demand demand = {dict->id, open->part->address - node->base, open->part->length, SPACE_REQUESTED, open->min_bytes};
+    uint64_t notifications = waiting_migration_notifications(node->waiting), now_ns = clock_mono_ns();
+    uint64_t since_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns;
+    struct err err;
+    if (!reply->caller->may_create)
+        return reply_fail(node, request, reply, MCOMP_PERMISSION_DENIED, "making a dictionary, queue or log longer takes the right to write its region");
+    enum space_verdict verdict = migration_demand_space(node->migration, &demand, since_ns, &err);
+    if (verdict == SPACE_CHANGED)
+        return reply_fail(node, request, reply, MCOMP_NOT_FOUND, "the region is longer by now: look its name up, and open it again");
+    if (verdict == SPACE_REFUSED)
+        return reply_fail(node, request, reply, err.code, err.text);
+    reply->wait = (struct wait_condition){.kind = WAIT_MIGRATION, .page_writes = notifications, .until_ns = since_ns, .due_ns = now_ns + WAIT_MIGRATION_NS};
+    return EXECUTED_WAIT;
 }
 
 enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request, struct reply *reply)
@@ -141,8 +176,12 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
     if (hash_range_is_set(dict.range) && !reply->caller->supports_growth) /* Also if the id differs: after NOT_FOUND, it would advise dropping the region. */
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
+    if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
+        outcome = report_tombstone(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    if (open->min_bytes > structure.length && executor->node->config->migration != CONFIG_MIGRATION_OFF)
+        return request_length(executor, request, reply, &dict);
     if (open->dict && dict.cache != (bool)open->dict->cache)
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION,
                           dict.cache ? "this is a cache: open it as one" : "this is a dictionary, and no cache: open it as one");
@@ -207,6 +246,7 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
 
 struct run_visitor {
     const struct dictionary_run *run;
+    uint64_t position; /* Entries before this position were visited earlier. */
     dict_visit_entry *visit;
     void *arg;
     bool no_memory;
@@ -216,23 +256,25 @@ static void visit_if_in_run(void *arg, uint64_t hash, const struct dict_entry *e
 {
     struct run_visitor *visitor = arg;
     uint32_t slot = dict_slot(&visitor->run->dict, hash);
-    if (slot >= visitor->run->slot && slot < visitor->run->until) /* Entries of other slots are visited with their own run. */
+    /* Entries of other slots are visited with their own run. */
+    if (slot >= visitor->run->slot && slot < visitor->run->until && dict_scan_position(&visitor->run->dict, hash) >= visitor->position)
         visitor->no_memory |= !visitor->visit(visitor->arg, entry);
 }
 
 enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from, bool only_keys,
                                dict_visit_entry *visit, void *arg, struct err *err)
 {
-    struct dictionary_run run = {.until = (uint32_t)*from};
-    struct run_visitor visitor = {.run = &run, .visit = visit, .arg = arg};
+    struct dictionary_run run = {0};
+    struct run_visitor visitor = {.run = &run, .position = dict_swap_cursor(*from), .visit = visit, .arg = arg};
     uint64_t bytes = 0;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &run.dict, err);
-    if (outcome == SEGMENT_DONE && (run.until >= run.dict.slots || (*from > UINT32_MAX && !run.dict.has_pieces))) {
+    if (outcome == SEGMENT_DONE && dict_slot_of_position(&run.dict, visitor.position) >= run.dict.slots) {
         (void)err_set(err, MCOMP_INVALID_ARGUMENT, "from is neither 0 nor the `next` of an earlier result");
         return SEGMENT_UNDONE;
     }
     if (outcome == SEGMENT_DONE && run.dict.has_pieces)
         return long_value_scan(executor, structure, now_ms, from, only_keys, visit, arg, err);
+    run.until = (uint32_t)dict_slot_of_position(&run.dict, visitor.position);
     for (unsigned runs = 0; outcome == SEGMENT_DONE && runs < SCAN_RUNS && bytes < SCAN_BYTES && run.until < run.dict.slots; runs++) {
         run.slot = run.until;
         outcome = dictionary_read_run(executor, structure, &run, err);
@@ -244,7 +286,7 @@ enum segment_outcome dict_scan(const struct executor *executor, const struct str
             outcome = SEGMENT_UNDONE;
         }
     }
-    *from = run.until < run.dict.slots ? run.until : 0;
+    *from = run.until < run.dict.slots ? dict_swap_cursor(dict_position_of_slot(&run.dict, run.until)) : 0;
     if (outcome != SEGMENT_DONE || !visitor.no_memory)
         return outcome;
     (void)err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);

@@ -31,13 +31,13 @@ enum mcomp_status check_log_read(const struct node *node, const struct wire_requ
     return code;
 }
 
-/** Sets up a wait for the next entry. Returns false if the request's wait time has run out. */
-static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, struct wait_condition *wait)
+/** Sets up a wait for the next entry, or for a new region epoch, which follows a migration. Returns false if the request's wait time has run out. */
+static bool set_up_wait(const struct wire_request *request, const struct event_log_query *query, uint64_t region_epoch, struct wait_condition *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
     uint64_t now_ns = clock_mono_ns(), until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
     *wait = (struct wait_condition){.kind = WAIT_PAGE, .location = query->append_offset, .page_writes = query->page_writes, .until_ns = until_ns,
-                                    .region_epoch = request->region_epoch};
+                                    .region_epoch = region_epoch};
     return now_ns < until_ns;
 }
 
@@ -67,10 +67,11 @@ enum execute_result run_log_read(const struct executor *executor, const struct w
     Mcomp__V1__LogReadResult result = MCOMP__V1__LOG_READ_RESULT__INIT;
     struct err err;
     structure.kind = DICTIONARY_LOG;
+    uint64_t region_epoch = segment_region_epoch(executor->node->segment);
     enum segment_outcome outcome = event_log_read(executor, &structure, &query, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, &reply->wait))
+    if (query.entries == 0 && read->wait_ms && set_up_wait(request, &query, region_epoch, &reply->wait))
         return EXECUTED_WAIT;
     reply->position = query.position;
     if (build_entries(executor->arena, &query, &result, &err) != MCOMP_OK)

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/varint.h"
+#include "server/migration/seal.h"
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/event_log.h"
@@ -254,16 +255,34 @@ static void set_wakeup(const struct step_txn *txn, struct wait_condition *wait)
     wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + (wakeup->due_us > wakeup->now_us ? (wakeup->due_us - wakeup->now_us) * 1000 : 0);
 }
 
+/** Removes stale seals from the steps' structures, and sets up the wait for a migration. Returns MIGRATING, or why a seal cannot be removed now. */
+static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(const struct executor *executor, const struct step_txn *txn,
+                                                                             uint64_t notifications, struct wait_condition *wait)
+{
+    uint64_t retry_ns = clock_mono_ns() + WAIT_MIGRATION_NS;
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        enum segment_outcome outcome = seal_remove_if_stale(executor, &txn->steps[i].structure, &retry_ns);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+    }
+    wait->page_writes = notifications;
+    wait->due_ns = retry_ns;
+    return SEGMENT_MIGRATING;
+}
+
 /** Runs the transaction and writes the reply. Its session, if it has one, must be locked. */
 static enum execute_result run_locked(const struct executor *executor, const struct wire_request *request, struct reply *reply, struct step_txn *txn)
 {
     struct err err;
+    uint64_t notifications = waiting_migration_notifications(executor->node->waiting);
     enum segment_outcome outcome = execute_with_long_values(executor, reply, txn, &err);
+    if (outcome == SEGMENT_MIGRATING)
+        outcome = prepare_migration_wait(executor, txn, notifications, &reply->wait);
     if (txn->steps->job.kind == JOB_TAKE && (txn->must_wait || (outcome == SEGMENT_DONE && txn->result.fresh)))
         set_wakeup(txn, &reply->wait);
     if (txn->must_wait)
         return EXECUTED_WAIT;
-    if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN))
+    if (txn->participants && (outcome == SEGMENT_LOCKED || outcome == SEGMENT_FROZEN || outcome == SEGMENT_MIGRATING))
         outcome = multi_step_abort(executor, txn); /* Waiting would hold up the other nodes. */
     if (outcome != SEGMENT_DONE && !(outcome == SEGMENT_UNDONE && find_recorded_outcome(executor, txn)))
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);

@@ -48,6 +48,8 @@ static enum step_result run_save(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     if (dict.is_log) /* A log has no clock; its entries may start at that offset. */
         return STEP_DONE;
+    if (structure_is_sealed(context->structure, bytes))
+        return STEP_SEALED;
     memcpy(&context->clock, region + DICT_CLOCK_AT, sizeof context->clock);
     const struct system_time now = system_time_now();
     context->clock.saved = dict_clock_save(&context->clock, &now);

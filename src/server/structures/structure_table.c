@@ -129,6 +129,13 @@ bool structure_table_get(struct structure_table *table, uint32_t index, struct s
     return record->id != 0;
 }
 
+void structure_table_forget(struct structure_table *table, uint64_t id, uint64_t offset)
+{
+    const struct slot *slot = find_slot(table, id, offset, id);
+    if (slot)
+        structure_table_remove(table, (uint32_t)(slot - table->slots), id);
+}
+
 void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id)
 {
     pthread_mutex_lock(&table->lock);

@@ -38,6 +38,9 @@ void structure_table_count_refusal(struct structure_table *table, uint64_t id, u
 /** Copies the entry at `index`, which is below STRUCTURES_MAX. Returns false if it is unused. */
 bool structure_table_get(struct structure_table *table, uint32_t index, struct structure_record *record);
 
+/** Removes a structure that has left this offset. */
+void structure_table_forget(struct structure_table *table, uint64_t id, uint64_t offset);
+
 /** Removes the entry at `index` if it still has this id. */
 void structure_table_remove(struct structure_table *table, uint32_t index, uint64_t id);
 

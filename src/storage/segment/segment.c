@@ -478,7 +478,7 @@ void segment_close(struct segment *segment)
         alive_unregister(&mapped_header(&segment->object)->reading.server);
         atomic_store(&mapped_header(&segment->object)->owner_pid, 0);
     }
-    pool_close(&segment->preserve);
+    preserve_pool_close(&segment->preserve);
     if (segment->opens_again)
         object_park(&segment->object);
     object_close(&segment->object);

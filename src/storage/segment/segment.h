@@ -184,7 +184,8 @@ enum segment_outcome {
     SEGMENT_FROZEN, /* a snapshot holds writers for a moment; nothing was done */
     SEGMENT_LOCKED, /* a prepared transaction (transaction.h) will write some line of the range, or has read one that would be changed; nothing was
                        done, and nothing can be before the transaction is decided */
-    SEGMENT_UNDONE  /* a step (step.h) wanted nothing to be done yet, or a transaction waits for its compares */
+    SEGMENT_UNDONE, /* a step (step.h) wanted nothing to be done yet, or a transaction waits for its compares */
+    SEGMENT_MIGRATING /* a step must wait for a migration of its structure; nothing was done */
 };
 
 /** Let the processor fetch what an operation at offset will touch first; for a caller that knows its next operations. Changes nothing. */

@@ -90,6 +90,8 @@ enum segment_outcome long_value_store(const struct executor *executor, const str
         outcome = dictionary_require_features(executor, structure, DICT_NEEDS_PIECES, err);
     *stored = (struct long_value){{.id = id, .bytes = value->bytes}, owner};
     *is_full = room < value->bytes;
+    if (*is_full && outcome == SEGMENT_DONE)
+        return dict_lookup_report_full(executor, structure, &dict);
     for (uint32_t i = 0; i < dict_piece_count(value->bytes) && outcome == SEGMENT_DONE && !*is_full; i++) {
         const struct dict_piece piece = {.id = id, .owner = owner, .number = i};
         const struct dict_value part = {DICT_DATA, dict_piece_bytes(value->bytes, i), value->data + (uint64_t)i * DICT_PIECE_BYTES};

@@ -11,7 +11,7 @@
 
 /** An entry with its sort key. */
 struct sorted_entry {
-    uint64_t order; /* The slot, followed by the low half of the hash. */
+    uint64_t order; /* From dict_scan_position(). */
     struct dict_entry entry;
 };
 
@@ -34,7 +34,7 @@ static void collect_entry(void *arg, uint64_t hash, const struct dict_entry *ent
 {
     struct scan_state *scan = arg;
     uint32_t slot = dict_slot(&scan->run.dict, hash);
-    uint64_t order = (uint64_t)slot << 32 | (uint32_t)hash;
+    uint64_t order = dict_scan_position(&scan->run.dict, hash);
     if (slot >= scan->run.slot && slot < scan->run.until && order >= scan->from && scan->count < DICT_BLOCK_ENTRIES_MAX)
         scan->listed[scan->count++] = (struct sorted_entry){order, *entry};
 }
@@ -95,7 +95,7 @@ static bool visit_run(struct scan_state *scan, enum segment_outcome *outcome)
         if (*outcome != SEGMENT_DONE)
             return false;
     }
-    scan->from = (uint64_t)scan->run.until << 32;
+    scan->from = dict_position_of_slot(&scan->run.dict, scan->run.until);
     return true;
 }
 
@@ -117,15 +117,15 @@ enum segment_outcome long_value_scan(const struct executor *executor, const stru
                                      dict_visit_entry *visit, void *arg, struct err *err)
 {
     struct scan_state scan = {.executor = executor, .structure = structure, .now_ms = now_ms, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err,
-                                .from = *from << 32 | *from >> 32};
+                                .from = dict_swap_cursor(*from)};
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &scan.run.dict, err);
-    uint32_t slots = scan.run.dict.slots;
+    uint64_t end = dict_position_of_slot(&scan.run.dict, scan.run.dict.slots);
     bool has_room = true;
-    for (unsigned runs = 0; outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from >> 32 < slots; runs++) {
-        scan.run.slot = (uint32_t)(scan.from >> 32);
+    for (unsigned runs = 0; outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from < end; runs++) {
+        scan.run.slot = (uint32_t)dict_slot_of_position(&scan.run.dict, scan.from);
         outcome = read_run(&scan);
         has_room = outcome == SEGMENT_DONE && visit_run(&scan, &outcome);
     }
-    *from = scan.from >> 32 < slots ? scan.from << 32 | scan.from >> 32 : 0;
+    *from = scan.from < end ? dict_swap_cursor(scan.from) : 0;
     return outcome;
 }

@@ -5,8 +5,7 @@
 
 #include "server/structures/dict_message.h"
 
-/** Like dict_scan(). Visits entries ordered by slot, and then by the low half of their hash, with long values loaded. The cursor *from has the slot in its
- *  low 32 bits and the hash half in its high bits. The caller has validated the slot. */
+/** Like dict_scan(). Visits entries in the order of dict_scan_position(), with long values loaded. The caller has validated the cursor. */
 MUST_CHECK enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
                                                 bool only_keys, dict_visit_entry *visit, void *arg, struct err *err);
 

@@ -117,15 +117,12 @@ static enum segment_outcome choose_owner(const struct executor *executor, struct
     const struct structure_ref *structure = &step->structure;
     uint8_t key[JOBS_KEY_BYTES];
     struct dict dict;
-    uint64_t last;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
     if (outcome != SEGMENT_DONE || !step->job.kind) {
         *owner = outcome == SEGMENT_DONE ? dict_hash(&dict, step->dict.key, step->dict.key_bytes) : 0;
         return outcome;
     }
-    outcome = segment_add(executor->node->segment, executor->writer, job_queue_header_offset(structure) + offsetof(struct jobs_header, last), 1, &last,
-                          executor->may_sleep);
-    step->job.number = last + 1;
+    outcome = job_queue_reserve_number(executor, structure, &step->job.number, err);
     jobs_encode_key(step->job.number, key);
     *owner = dict_hash(&dict, key, sizeof key);
     return outcome;

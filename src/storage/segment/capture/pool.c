@@ -308,7 +308,7 @@ enum mcomp_status pool_open(struct preserve *preserve, const struct segment_opti
     return MCOMP_OK;
 }
 
-void pool_close(struct preserve *preserve)
+void preserve_pool_close(struct preserve *preserve)
 {
     bool kept = preserve->left_over > 0; /* nobody will look at it any more */
     preserve->left_over = 0;

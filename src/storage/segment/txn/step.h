@@ -16,6 +16,7 @@ enum step_result {
     STEP_DONE,    /* perform the stores and save the reply */
     STEP_REFUSED, /* store nothing, and abort with `refusal` ^ STEP_REFUSAL; a value that already has the flag thus becomes a compare index */
     STEP_NOTHING, /* change nothing and save no outcome; the caller must do something else first */
+    STEP_SEALED,  /* like STEP_NOTHING, but the outcome is SEGMENT_MIGRATING */
     STEP_BUSY     /* segment_prepare() only: abort because of a conflict with another transaction */
 };
 

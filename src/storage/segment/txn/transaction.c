@@ -411,6 +411,8 @@ static enum segment_outcome execute_inside(const struct plan *plan, struct redo_
         if (says == STEP_DONE) {
             execute_locked(plan, redo, id, body);
             view_done(id, LANE_COMMITTED, view);
+        } else if (says == STEP_SEALED) {
+            outcome = SEGMENT_MIGRATING;
         } else if (outcome == SEGMENT_DONE) {
             decide_abort(segment, id, LANE_COMPARE, failed, view);
         }
@@ -645,8 +647,8 @@ static enum segment_outcome prepare_step_locked(struct plan *plan, struct layout
     const struct lane_id *id = preparation->id;
     uint32_t refusal = 0;
     enum step_result says = meet_lock(plan) ? STEP_BUSY : work_out(plan, &refusal);
-    if (says == STEP_NOTHING)
-        return SEGMENT_UNDONE;
+    if (says == STEP_NOTHING || says == STEP_SEALED)
+        return says == STEP_NOTHING ? SEGMENT_UNDONE : SEGMENT_MIGRATING;
     if (says == STEP_DONE && !plan_kept(plan, locks, preparation))
         says = STEP_BUSY;
     if (says == STEP_BUSY) {

@@ -69,8 +69,8 @@ static void counts_incrementally(void **state)
     assert_non_null(node.structures);
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    DONE(dictionary_create_queue(&with, &queue, JOBS_ATTEMPTS, &err));
-    DONE(dictionary_create(&with, &cache, &(struct dict_options){.cache = true, .parts = 1}, &err));
+    DONE(dictionary_create(&with, &queue, NULL, JOBS_ATTEMPTS, 0, &err));
+    DONE(dictionary_create(&with, &cache, &(struct dict_options){.cache = true, .parts = 1}, 0, 0, &err));
     put_jobs(&with, &queue);
     DONE(dictionary_read_header(&with, &cache, &dict, &err));
     assert_int_equal(count_all(&node, list, 2), 2);

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/regions/grow_structure.h"
+
+#include "client/call.h"
+
+bool region_node_migrates(const struct mcomp *grid, uint32_t node)
+{
+    return atomic_load_explicit(&grid->migrates[node], memory_order_relaxed);
+}
+
+static bool take_migration_support(const struct query *query, const Mcomp__V1__Response *response)
+{
+    *(bool *)query->arg = response->node_status->migration != NULL;
+    return true;
+}
+
+enum mcomp_status region_query_migration_support(const struct region_call *call, uint32_t node, bool *is_supported)
+{
+    return node_status_query(call->grid, node, take_migration_support, is_supported, call->timeout_ms, call->error);
+}
+
+enum mcomp_status region_request_length(const struct region_call *call, const struct mcomp_region_info *info, uint64_t bytes)
+{
+    Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
+    Mcomp__V1__Part part = MCOMP__V1__PART__INIT;
+    uint32_t node = (uint32_t)(info->address / mcomp_segment_size(call->grid));
+    struct mcomp_error error;
+    if (!region_node_migrates(call->grid, node))
+        return MCOMP_RESOURCE_EXHAUSTED;
+    part.address = info->address;
+    part.length = info->bytes;
+    open.part = &part;
+    open.min_bytes = bytes;
+    enum mcomp_status status = call_node(call->grid, WIRE_OP_OPEN_PART, node, &open, NULL, NULL, call->timeout_ms, &error);
+    if (status == MCOMP_OK || status == MCOMP_NOT_FOUND || status == MCOMP_ABORTED)
+        return status == MCOMP_OK ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_OK;
+    *call->error = error;
+    return call->error->status = status == MCOMP_FAILED_PRECONDITION ? MCOMP_RESOURCE_EXHAUSTED : status;
+}

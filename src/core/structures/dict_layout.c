@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/structures/dict_layout.h"
+
+#include <string.h>
+
+#include "base/le.h"
+
+#define TARGET_MAGIC "mcompnew"
+#define TOMBSTONE_MAGIC "mcompold"
+#define MAGIC_BYTES 8u
+
+#define SLOTS_PER_BLOCK_MIN 16u    /* With fewer, blocks fill unevenly, and a single slot may overflow its block. */
+#define SLOTS_PER_BLOCK_GROWN 128u /* An enlarged table lasts until the region is eight times as long. */
+
+static uint64_t first_block_offset(const struct dict *dict)
+{
+    uint64_t end = dict->is_log ? DICT_HEADER_BYTES : dict_table_end(dict);
+    return (end + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+}
+
+/** Returns the layout with another number of slots. */
+static struct dict with_slots(const struct dict *dict, uint32_t slots, uint64_t bytes)
+{
+    struct dict layout = *dict;
+    layout.slots = slots;
+    layout.first = first_block_offset(&layout);
+    uint64_t blocks = bytes > layout.first ? (bytes - layout.first) / DICT_BLOCK_BYTES : 0;
+    layout.blocks = blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
+    return layout;
+}
+
+uint64_t dict_small_length(uint64_t expected_bytes, bool is_queue)
+{
+    const struct dict dict = {.slots = dict_default_slots(expected_bytes), .attempts = is_queue};
+    return first_block_offset(&dict) + DICT_SMALL_BLOCK_BYTES;
+}
+
+void dict_expect_length(uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, uint64_t expected_bytes)
+{
+    struct dict dict;
+    struct err err;
+    if (dict_parse_header(header, bytes, &dict, &err) != MCOMP_OK || dict.is_log || dict.cache)
+        return;
+    for (uint32_t slots = dict_default_slots(expected_bytes); slots > dict.slots; slots /= 2) {
+        const struct dict layout = with_slots(&dict, slots, bytes);
+        if ((uint64_t)layout.blocks * DICT_BLOCK_BYTES < DICT_SMALL_BLOCK_BYTES)
+            continue;
+        dict_set_layout(header, &layout);
+        return;
+    }
+}
+
+bool dict_table_is_too_small(const struct dict *dict, uint64_t bytes)
+{
+    return !dict->is_log && dict->slots < DICT_SLOTS_MAX && dict->slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_MIN;
+}
+
+struct dict dict_layout_of_copy(const struct dict *dict, uint64_t bytes)
+{
+    struct dict layout = with_slots(dict, dict->slots, bytes);
+    if (!dict_table_is_too_small(dict, bytes))
+        return layout;
+    while (layout.slots < DICT_SLOTS_MAX && layout.slots < bytes / DICT_BLOCK_BYTES * SLOTS_PER_BLOCK_GROWN) {
+        const struct dict doubled = with_slots(&layout, 2 * layout.slots, bytes);
+        if (doubled.blocks < dict->blocks && doubled.blocks / 2 < dict->used) /* The table must not take space that the entries need. */
+            break;
+        layout = doubled;
+        layout.doublings++;
+    }
+    return layout;
+}
+
+void dict_set_layout(uint8_t header[DICT_HEADER_BYTES], const struct dict *layout)
+{
+    uint32_t needs = (le32_get(header + DICT_NEEDS_AT) & ~DICT_NEEDS_DOUBLINGS) | layout->doublings << DICT_DOUBLINGS_SHIFT;
+    memcpy(header + DICT_NEEDS_AT, &needs, sizeof needs);
+    memcpy(header + DICT_SLOTS_AT, &layout->slots, sizeof layout->slots);
+    le64_put(header + DICT_FIRST_AT, layout->first);
+}
+
+void dict_init_target_header(uint8_t header[DICT_HEADER_BYTES], uint64_t token, uint64_t chunks)
+{
+    memset(header, 0, DICT_HEADER_BYTES);
+    memcpy(header, TARGET_MAGIC, MAGIC_BYTES);
+    le64_put(header + MAGIC_BYTES, token);
+    le64_put(header + MAGIC_BYTES + sizeof token, chunks);
+}
+
+void dict_init_tombstone(uint8_t header[DICT_HEADER_BYTES])
+{
+    memset(header, 0, DICT_HEADER_BYTES);
+    memcpy(header, TOMBSTONE_MAGIC, MAGIC_BYTES);
+}
+
+bool dict_is_tombstone(const uint8_t header[DICT_HEADER_BYTES])
+{
+    return memcmp(header, TOMBSTONE_MAGIC, MAGIC_BYTES) == 0;
+}

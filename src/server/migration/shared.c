@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/shared.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/text.h"
+#include "server/request/waiting.h"
+
+#define DEMANDS_MAX 128u                      /* If all records are busy, waiting requests repeat their demands later. */
+#define VERDICT_VALID_NS UINT64_C(1000000000)
+#define RETRY_PAUSE_NS UINT64_C(250000000)
+
+enum record_state { RECORD_FREE, RECORD_QUEUED, RECORD_TAKEN, RECORD_ANSWERED };
+
+struct demand_record {
+    enum record_state state;
+    struct space_demand demand;
+    enum space_verdict verdict;
+    uint64_t due_ns;                  /* QUEUED: the thread takes it no earlier. The oldest goes first */
+    uint64_t taken_ns, answered_ns;
+    char problem[MIGRATION_PROBLEM_BYTES];
+};
+
+struct migration_shared {
+    const struct node *node;
+    pthread_mutex_t lock; /* guards the fields below */
+    pthread_cond_t changed;
+    bool is_stopping;
+    struct demand_record *taken;
+    uint64_t seal, sealed_ns, seal_expiry_ns; /* `seal` is 0 if there is none */
+    struct migration_status status;
+    struct demand_record record[DEMANDS_MAX];
+};
+
+struct migration_shared *migration_shared_open(const struct node *node)
+{
+    struct migration_shared *shared = calloc(1, sizeof *shared);
+    if (!shared)
+        return NULL;
+    shared->node = node;
+    pthread_mutex_init(&shared->lock, NULL);
+    clock_cond_init(&shared->changed);
+    mcomp__v1__migration_status__init(&shared->status.message);
+    return shared;
+}
+
+void migration_shared_close(struct migration_shared *shared)
+{
+    if (!shared)
+        return;
+    pthread_cond_destroy(&shared->changed);
+    pthread_mutex_destroy(&shared->lock);
+    free(shared);
+}
+
+/* ---- demands for space ---- */
+
+static bool is_same_demand(const struct space_demand *a, const struct space_demand *b)
+{
+    return a->offset == b->offset && a->id == b->id && a->length == b->length && a->need == b->need && a->min_bytes == b->min_bytes;
+}
+
+/** Returns the demand's record. If it has none, returns a free one, which may have held the oldest verdict, or NULL. */
+static struct demand_record *find_record_locked(struct migration_shared *shared, const struct space_demand *demand)
+{
+    struct demand_record *spare = NULL;
+    for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
+        if (record->state != RECORD_FREE && is_same_demand(&record->demand, demand))
+            return record;
+        if ((record->state == RECORD_FREE || record->state == RECORD_ANSWERED) && (!spare || record->answered_ns < spare->answered_ns))
+            spare = record;
+    }
+    if (spare)
+        *spare = (struct demand_record){.demand = *demand};
+    return spare;
+}
+
+/** Accepts a verdict that the thread started on after `taken_since_ns` and gave after `answered_since_ns`. */
+static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t taken_since_ns,
+                                       uint64_t answered_since_ns, struct err *err)
+{
+    if (!shared || shared->node->config->migration == CONFIG_MIGRATION_OFF) {
+        if (err)
+            (void)err_set(err, MCOMP_FAILED_PRECONDITION, "the node has migration = \"off\"");
+        return SPACE_REFUSED;
+    }
+    enum space_verdict verdict = SPACE_PENDING;
+    pthread_mutex_lock(&shared->lock);
+    struct demand_record *record = find_record_locked(shared, demand);
+    bool is_answered = record && record->state == RECORD_ANSWERED;
+    if (is_answered && record->taken_ns >= taken_since_ns && record->answered_ns >= answered_since_ns)
+        verdict = record->verdict;
+    if (verdict == SPACE_REFUSED && err)
+        (void)err_set(err, MCOMP_FAILED_PRECONDITION, "%s", record->problem);
+    if (verdict == SPACE_PENDING && record && (is_answered || record->state == RECORD_FREE)) {
+        record->due_ns = is_answered && record->verdict == SPACE_PENDING ? record->answered_ns + RETRY_PAUSE_NS : clock_mono_ns();
+        record->state = RECORD_QUEUED;
+        pthread_cond_signal(&shared->changed);
+    }
+    pthread_mutex_unlock(&shared->lock);
+    return verdict;
+}
+
+enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t since_ns, struct err *err)
+{
+    return demand_space(shared, demand, since_ns, 0, err);
+}
+
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand)
+{
+    uint64_t now_ns = clock_mono_ns();
+    return demand_space(shared, demand, 0, now_ns > VERDICT_VALID_NS ? now_ns - VERDICT_VALID_NS : 0, NULL);
+}
+
+bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand)
+{
+    bool has_grown = false;
+    if (!shared)
+        return false;
+    pthread_mutex_lock(&shared->lock);
+    for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_grown; record++)
+        has_grown = record->state == RECORD_ANSWERED && is_same_demand(&record->demand, demand) && record->verdict == SPACE_CHANGED &&
+                    clock_mono_ns() - record->answered_ns < VERDICT_VALID_NS;
+    pthread_mutex_unlock(&shared->lock);
+    return has_grown;
+}
+
+/** Returns the record to work on now, or NULL. Lowers *wake_ns to when the next one is due. */
+static struct demand_record *choose_record_locked(struct migration_shared *shared, uint64_t now_ns, uint64_t *wake_ns)
+{
+    struct demand_record *best = NULL;
+    for (struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX; record++) {
+        if (record->state != RECORD_QUEUED)
+            continue;
+        bool has_waiters = record->demand.need != SPACE_SHORT, best_has_waiters = best && best->demand.need != SPACE_SHORT;
+        if (record->due_ns > now_ns)
+            *wake_ns = record->due_ns < *wake_ns ? record->due_ns : *wake_ns;
+        else if (!best || has_waiters > best_has_waiters || (has_waiters == best_has_waiters && record->due_ns < best->due_ns))
+            best = record;
+    }
+    return best;
+}
+
+bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand)
+{
+    struct demand_record *record = NULL;
+    pthread_mutex_lock(&shared->lock);
+    while (!shared->is_stopping) {
+        uint64_t now_ns = clock_mono_ns(), wake_ns = until_ns;
+        record = choose_record_locked(shared, now_ns, &wake_ns);
+        if (record || now_ns >= until_ns)
+            break;
+        (void)clock_cond_wait(&shared->changed, &shared->lock, wake_ns);
+    }
+    if (record) {
+        record->state = RECORD_TAKEN;
+        record->taken_ns = clock_mono_ns();
+        *demand = record->demand;
+    }
+    shared->taken = record;
+    pthread_mutex_unlock(&shared->lock);
+    return record != NULL;
+}
+
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool is_problem)
+{
+    char *current = shared->status.problem;
+    pthread_mutex_lock(&shared->lock);
+    struct demand_record *record = shared->taken;
+    record->state = RECORD_ANSWERED;
+    record->verdict = verdict;
+    record->answered_ns = clock_mono_ns();
+    text_show(record->problem, sizeof record->problem, reason, strlen(reason));
+    bool is_new = is_problem && strcmp(current, record->problem) != 0;
+    if (is_problem || verdict == SPACE_CHANGED)
+        memcpy(current, record->problem, sizeof record->problem);
+    pthread_mutex_unlock(&shared->lock);
+    waiting_notify_migration(shared->node->waiting);
+    return is_new;
+}
+
+/* ---- the seal ---- */
+
+void migration_begin_seal(struct migration_shared *shared, uint64_t token, uint64_t expiry_ns)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->seal = token;
+    shared->sealed_ns = clock_mono_ns();
+    shared->seal_expiry_ns = expiry_ns;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_end_seal(struct migration_shared *shared)
+{
+    Mcomp__V1__MigrationStatus *status = &shared->status.message;
+    pthread_mutex_lock(&shared->lock);
+    uint64_t duration_ns = clock_mono_ns() - shared->sealed_ns;
+    status->sealed_ns_max = duration_ns > status->sealed_ns_max ? duration_ns : status->sealed_ns_max;
+    shared->seal = 0;
+    pthread_mutex_unlock(&shared->lock);
+    waiting_notify_migration(shared->node->waiting);
+}
+
+uint64_t migration_seal_expiry_ns(struct migration_shared *shared, uint64_t token)
+{
+    if (!shared)
+        return 0;
+    pthread_mutex_lock(&shared->lock);
+    uint64_t expiry_ns = shared->seal == token ? shared->seal_expiry_ns : 0;
+    pthread_mutex_unlock(&shared->lock);
+    return expiry_ns;
+}
+
+/* ---- stopping ---- */
+
+void migration_request_stop(struct migration_shared *shared)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->is_stopping = true;
+    pthread_cond_signal(&shared->changed);
+    pthread_mutex_unlock(&shared->lock);
+}
+
+bool migration_is_stopping(struct migration_shared *shared)
+{
+    pthread_mutex_lock(&shared->lock);
+    bool is_stopping = shared->is_stopping;
+    pthread_mutex_unlock(&shared->lock);
+    return is_stopping;
+}
+
+void migration_pause(struct migration_shared *shared, uint64_t duration_ns)
+{
+    uint64_t until_ns = clock_mono_ns() + duration_ns;
+    pthread_mutex_lock(&shared->lock);
+    while (!shared->is_stopping && clock_mono_ns() < until_ns)
+        (void)clock_cond_wait(&shared->changed, &shared->lock, until_ns);
+    pthread_mutex_unlock(&shared->lock);
+}
+
+/* ---- status ---- */
+
+void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split)
+{
+    pthread_mutex_lock(&shared->lock);
+    snprintf(shared->status.region, sizeof shared->status.region, "%s", region);
+    shared->status.message.target_node = target_node;
+    shared->status.message.is_split = is_split;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_progress(struct migration_shared *shared, uint64_t copied_bytes, uint64_t total_bytes)
+{
+    pthread_mutex_lock(&shared->lock);
+    shared->status.message.copied_bytes = copied_bytes;
+    shared->status.message.total_bytes = total_bytes;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+void migration_report_end(struct migration_shared *shared, bool completed)
+{
+    Mcomp__V1__MigrationStatus *status = &shared->status.message;
+    pthread_mutex_lock(&shared->lock);
+    shared->status.region[0] = 0;
+    status->target_node = 0;
+    status->is_split = false;
+    status->copied_bytes = status->total_bytes = 0;
+    status->completed += completed;
+    status->failed += !completed;
+    pthread_mutex_unlock(&shared->lock);
+}
+
+Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config, struct migration_status *status)
+{
+    *status = (struct migration_status){.message = MCOMP__V1__MIGRATION_STATUS__INIT};
+    if (shared) {
+        pthread_mutex_lock(&shared->lock);
+        *status = shared->status;
+        pthread_mutex_unlock(&shared->lock);
+    }
+    status->message.mode = migration_mode_to_wire(config->migration);
+    status->message.region = status->region;
+    status->message.problem = status->problem;
+    return &status->message;
+}

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The state that the migration thread shares with the threads that execute requests: demands for space, the current seal, and progress. Thread-safe. */
+#ifndef SERVER_MIGRATION_SHARED_H
+#define SERVER_MIGRATION_SHARED_H
+
+#include "base/err.h"
+#include "core/regions/format.h"
+#include "mcomp.pb-c.h"
+#include "server/request/node.h"
+
+#define MIGRATION_PROBLEM_BYTES 400u
+
+struct migration_shared;
+
+/** Returns NULL if memory runs out. `node` is borrowed. */
+struct migration_shared *migration_shared_open(const struct node *node);
+void migration_shared_close(struct migration_shared *shared); /* Accepts NULL. */
+
+/* ---- demands for space ---- */
+
+/** Why a part needs space, in order of urgency. */
+enum space_need {
+    SPACE_SHORT,    /* a block is full, and less than a quarter of the blocks are unused */
+    SPACE_FULL,     /* a step does not fit */
+    SPACE_REQUESTED /* a client asks for a length */
+};
+
+struct space_demand {
+    uint64_t id, offset, length; /* the part, as the client knows it */
+    enum space_need need;
+    uint64_t min_bytes;          /* SPACE_REQUESTED: the length */
+};
+
+enum space_verdict {
+    SPACE_PENDING, /* the thread has not decided yet, or will try again */
+    SPACE_CHANGED, /* the part is longer or elsewhere, so the client must look it up again */
+    SPACE_REFUSED
+};
+
+/** Returns the thread's verdict on a demand, if it started on it after `since_ns`. Otherwise queues the demand and returns PENDING; waiters of the kind
+ *  WAIT_MIGRATION are woken once there is a verdict. With REFUSED, *err has the reason unless it is NULL. Always refuses if `shared` is NULL or migration
+ *  is off. */
+enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t since_ns, struct err *err);
+
+/** Like migration_demand_space(), but accepts a verdict from the last second, so that a full part does not keep the thread busy. */
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand);
+
+/** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
+bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);
+
+/** Waits until `until_ns` for a demand, and takes the most urgent. Returns false if there is none, or if the thread must stop. */
+bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand);
+
+/** Answers the demand that was taken last. With PENDING, it is taken again after a pause if clients repeat it. `reason` is for clients, and with
+ *  `is_problem` also for the status. Returns true if it is a new problem. */
+bool migration_answer_demand(struct migration_shared *shared, enum space_verdict verdict, const char *reason, bool is_problem);
+
+/* ---- the seal ---- */
+
+/** Announces a seal before it is stored. Requests respect it until `expiry_ns`. */
+void migration_begin_seal(struct migration_shared *shared, uint64_t token, uint64_t expiry_ns);
+
+/** Lets requests remove the seal, and wakes those that wait for it. */
+void migration_end_seal(struct migration_shared *shared);
+
+/** Returns when this seal expires, or 0 if it is not the thread's. Accepts NULL. */
+uint64_t migration_seal_expiry_ns(struct migration_shared *shared, uint64_t token);
+
+/* ---- stopping ---- */
+
+void migration_request_stop(struct migration_shared *shared);
+bool migration_is_stopping(struct migration_shared *shared);
+
+/** Blocks for this long, or until the thread must stop. */
+void migration_pause(struct migration_shared *shared, uint64_t duration_ns);
+
+/* ---- status ---- */
+
+void migration_report_start(struct migration_shared *shared, const char *region, uint32_t target_node, bool is_split);
+void migration_report_progress(struct migration_shared *shared, uint64_t copied_bytes, uint64_t total_bytes);
+void migration_report_end(struct migration_shared *shared, bool completed);
+
+/** A MigrationStatus with storage for its strings. */
+struct migration_status {
+    Mcomp__V1__MigrationStatus message;
+    char region[MCOMP_REGION_NAME_BYTES], problem[MIGRATION_PROBLEM_BYTES];
+};
+
+/** Fills in *status and returns its message. If `shared` is NULL, the message has only the mode. */
+Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared, const struct config *config, struct migration_status *status);
+
+static inline Mcomp__V1__MigrationMode migration_mode_to_wire(enum config_migration mode)
+{
+    return mode == CONFIG_MIGRATION_OFF    ? MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_OFF
+           : mode == CONFIG_MIGRATION_FULL ? MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL
+                                           : MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE;
+}
+
+#endif

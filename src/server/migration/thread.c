@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/thread.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "core/structures/dict_layout.h"
+#include "server/migration/policy.h"
+#include "server/recovery/restore_gate.h"
+#include "server/recovery/survey.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define TICK_NS SECOND_NS            /* After this long without a demand, the thread does its periodic work and disconnects. */
+#define STOP_GRACE_NS SECOND_NS
+#define CLEAN_UP_RETRY_NS (5 * SECOND_NS)
+#define REQUEST_TIMEOUT_MS 5000u
+#define PLANS_MAX 8u                 /* Attempts at one demand while the directory keeps changing. Then other demands get their turn. */
+
+struct migration_thread {
+    pthread_t thread;
+    bool is_joined;
+    struct migration_context context;
+    struct mcomp_error error;
+    bool has_seen_memory;  /* the segment was checked for structures since the start or the last restore */
+    uint64_t restore_id;   /* as of that check */
+    uint64_t clean_up_ns;  /* no clean-up is retried before this time */
+};
+
+/* ---- the connection ---- */
+
+static void disconnect(struct migration_context *context)
+{
+    mcomp_close(context->call.grid);
+    context->call.grid = NULL;
+}
+
+/** Connects if necessary, drops what an earlier migration has left, and loads the directory. */
+static enum mcomp_status begin_work(struct migration_context *context)
+{
+    const struct node *node = context->node;
+    uint32_t node_count = config_node_count(node->config);
+    enum mcomp_status status = MCOMP_OK;
+    if (node_count != context->node_count)
+        disconnect(context);
+    if (!context->call.grid)
+        status = survey_connect(&context->call.grid, node->config, node->number, context->is_second, context->listen_at, context->call.error);
+    context->node_count = node_count;
+    return status == MCOMP_OK ? migration_clean_up(context) : status;
+}
+
+/* ---- work ---- */
+
+/** Returns true if a part, or the tombstone of one, starts anywhere on this node. Only such a node can have been the source of a migration. */
+static bool has_structures(const struct node *node)
+{
+    for (uint64_t offset = 0; offset + DICT_BLOCK_BYTES <= node->size; offset += DICT_BLOCK_BYTES) {
+        uint8_t header[DICT_HEADER_BYTES];
+        struct dict dict;
+        struct err err;
+        if (segment_page_writes(node->segment, offset) == 0)
+            continue;
+        if (segment_read(node->segment, offset, sizeof header, header, true) != SEGMENT_DONE || dict_is_tombstone(header) ||
+            dict_parse_header(header, node->size - offset, &dict, &err) == MCOMP_OK)
+            return true;
+    }
+    return false;
+}
+
+/** After a start or a restore, forgets what was known about the segment. The directory may then have the region of an unfinished migration. */
+static void notice_new_memory(struct migration_thread *thread)
+{
+    const struct node *node = thread->context.node;
+    uint64_t restore_id = migration_restore_id(node);
+    if (restore_gate_is_closed(node->gate) || (thread->has_seen_memory && restore_id == thread->restore_id))
+        return;
+    thread->has_seen_memory = true;
+    thread->restore_id = restore_id;
+    memset(thread->context.zero_writes, 0, (node->size / DICT_BLOCK_BYTES + 1) * sizeof *thread->context.zero_writes);
+    thread->context.needs_clean_up |= has_structures(node);
+}
+
+static void serve_demand(struct migration_thread *thread, const struct space_demand *demand)
+{
+    struct migration_context *context = &thread->context;
+    enum mcomp_status status = MCOMP_ABORTED;
+    for (uint32_t i = 0; i < PLANS_MAX && status == MCOMP_ABORTED; i++) {
+        status = begin_work(context);
+        if (status == MCOMP_OK)
+            status = policy_meet_demand(context, demand);
+    }
+    bool is_transient = status == MCOMP_ABORTED || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED || status == MCOMP_CANCELLED;
+    bool is_problem = status != MCOMP_OK && status != MCOMP_NOT_FOUND && status != MCOMP_ABORTED && status != MCOMP_CANCELLED;
+    enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
+    if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem))
+        log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
+}
+
+static void clean_up_if_needed(struct migration_thread *thread)
+{
+    struct migration_context *context = &thread->context;
+    if (!context->needs_clean_up || clock_mono_ns() < thread->clean_up_ns || restore_gate_is_closed(context->node->gate) ||
+        migration_is_stopping(context->shared))
+        return;
+    if (begin_work(context) != MCOMP_OK && context->needs_clean_up) {
+        log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
+        thread->clean_up_ns = clock_mono_ns() + CLEAN_UP_RETRY_NS;
+    }
+}
+
+static void *migration_main(void *arg)
+{
+    struct migration_thread *thread = arg;
+    struct migration_context *context = &thread->context;
+    (void)pthread_setname_np(pthread_self(), "migration");
+    while (!migration_is_stopping(context->shared)) {
+        struct space_demand demand;
+        bool has_demand = migration_take_demand(context->shared, clock_mono_ns() + TICK_NS, &demand);
+        notice_new_memory(thread);
+        if (has_demand)
+            serve_demand(thread, &demand);
+        clean_up_if_needed(thread);
+        if (!has_demand)
+            disconnect(context);
+    }
+    disconnect(context);
+    return NULL;
+}
+
+/* ---- startup and shutdown ---- */
+
+static void free_thread(struct migration_thread *thread)
+{
+    region_directory_free(&thread->context.directory);
+    free(thread->context.zero_writes);
+    free(thread);
+}
+
+enum mcomp_status migration_thread_start(struct migration_thread **started, const struct node *node, struct workers *workers, bool is_second,
+                                         const struct config_endpoint *listen_at, struct err *err)
+{
+    if (node->config->migration == CONFIG_MIGRATION_OFF)
+        return MCOMP_OK;
+    struct migration_thread *thread = calloc(1, sizeof *thread);
+    uint64_t *zero_writes = thread ? calloc(node->size / DICT_BLOCK_BYTES + 1, sizeof *zero_writes) : NULL;
+    if (!zero_writes) {
+        free(thread);
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the migration thread");
+    }
+    thread->context = (struct migration_context){.node = node, .shared = node->migration, .workers = workers, .is_second = is_second, .listen_at = listen_at,
+                                                 .call = {.timeout_ms = REQUEST_TIMEOUT_MS, .error = &thread->error}, .zero_writes = zero_writes};
+    int rc = pthread_create(&thread->thread, NULL, migration_main, thread);
+    if (rc != 0) {
+        free_thread(thread);
+        return err_thread(err, rc, "start the migration thread");
+    }
+    *started = thread;
+    return MCOMP_OK;
+}
+
+void migration_thread_begin_stop(struct migration_thread *thread)
+{
+    if (!thread)
+        return;
+    const struct timespec until = clock_timespec(clock_utc_ns() + STOP_GRACE_NS);
+    migration_request_stop(thread->context.shared);
+    thread->is_joined = pthread_timedjoin_np(thread->thread, NULL, &until) == 0;
+}
+
+void migration_thread_stop(struct migration_thread *thread)
+{
+    if (!thread)
+        return;
+    if (!thread->is_joined)
+        pthread_join(thread->thread, NULL);
+    free_thread(thread);
+}
