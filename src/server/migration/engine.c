@@ -240,6 +240,7 @@ static enum mcomp_status plan_cutover(struct migration *migration)
     cutover->entry_count = 2;
     if (!take_range(&context->directory, &cutover->entry[0], target) || !take_range(&context->directory, &cutover->entry[1], source))
         return migration_fail(context, MCOMP_ABORTED, "the placeholder for regions on added nodes is missing");
+    cutover->entry[1].is_protected = true; /* The clean-up recognizes it by this flag, which it loses when it leaves an added node. */
     memcpy(cutover->live_header, migration->sealed_page, DICT_HEADER_BYTES);
     memset(cutover->live_header + DICT_SEAL_AT, 0, DICT_SEAL_BYTES);
     memcpy(cutover->target_header, cutover->live_header, DICT_HEADER_BYTES);
