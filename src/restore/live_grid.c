@@ -2,10 +2,12 @@
 #include "restore/live_grid.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 struct live_grid {
     const struct restore_plan *plan;
-    bool is_denied; /* a node has refused a read */
+    enum mcomp_status status; /* of the read that has failed */
+    uint64_t node;            /* on which it has failed */
 };
 
 static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count, struct err *err)
@@ -17,9 +19,10 @@ static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_
     enum mcomp_status status = mcomp_multi(plan->grid, ranges, count, plan->timeout_ms, &error);
     if (status == MCOMP_OK)
         return status;
-    live->is_denied = status == MCOMP_PERMISSION_DENIED;
+    live->status = status;
+    live->node = ranges->address / mcomp_segment_size(plan->grid);
     return err_set(err, status, "node %" PRIu64 " must serve its data, or be recovered too, because it shows where dictionaries, queues and logs are now: %s",
-                   ranges->address / mcomp_segment_size(plan->grid), error.text);
+                   live->node, error.text);
 }
 
 static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -48,9 +51,13 @@ enum mcomp_status live_grid_adjust_image(const struct restore_plan *plan, struct
         .rights = plan->rights,
     };
     enum mcomp_status status = placement_adjust(&input, &image->overlay, image->problem, err);
-    if (status == MCOMP_OK || !live.is_denied)
-        return status;
+    bool is_skipped = plan->skips_silent_nodes && (live.status == MCOMP_UNAVAILABLE || live.status == MCOMP_DEADLINE_EXCEEDED);
     /* Only servers before 0.4 deny reads to other nodes, and nothing migrates in a grid that has one. */
+    if (!is_skipped && live.status != MCOMP_PERMISSION_DENIED)
+        return status;
+    if (is_skipped)
+        snprintf(image->problem, sizeof image->problem, "node %" PRIu64 " did not respond: if it comes back with its memory, restore by name the dictionaries, "
+                 "queues and logs that have migrated since the snapshot", live.node);
     overlay_free(&image->overlay);
     return MCOMP_OK;
 }

@@ -15,6 +15,7 @@ struct part {
     struct dict dict;
     struct hash_range keys; /* the keys that the part owns, even if it has no explicit range; unset if unknown */
     bool has_copy;          /* its first page has an entry copy that names its address */
+    bool has_outgrown;      /* it uses more blocks than its last known entry had, so its real length is unknown */
 };
 
 /** All zero is an empty list. */

@@ -31,7 +31,6 @@ struct placement_input {
 };
 
 /** Adds the patches for the lost nodes to `overlay`. If a structure cannot get its data back, appends a description to the string `problem`, and succeeds.
- *  If the directory's node is lost, renew the region epochs of the others first, so that no part can use more blocks after it has been read.
  *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
 MUST_CHECK enum mcomp_status placement_adjust(const struct placement_input *input, struct overlay *overlay, char problem[ERR_TEXT_BYTES], struct err *err);
 

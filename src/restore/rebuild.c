@@ -113,6 +113,24 @@ static void add_other_regions(struct rebuild *rebuild)
             (void)add_entry(rebuild, &old->entries[i]);
 }
 
+/** Gives the survivors that have grown in place their unused blocks, up to the next region. */
+static enum mcomp_status add_spare_blocks(struct rebuild *rebuild, struct err *err)
+{
+    struct region_directory *directory = rebuild->directory;
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < directory->count && status == MCOMP_OK; i++) {
+        struct region_entry *entry = &directory->entries[i];
+        const struct part *part = part_list_find_address(&rebuild->survivors, entry->info.address);
+        if (!part || !part->has_outgrown)
+            continue;
+        uint64_t limit = region_node_area(directory, (uint32_t)(entry->info.address / directory->segment_bytes)).to;
+        for (const struct region_entry *next; (next = region_find_overlap(directory, entry_span(entry).to, limit, entry));)
+            limit = next->info.address;
+        status = survivor_add_spare_blocks(rebuild->placement, part, limit, entry, err);
+    }
+    return status;
+}
+
 /* ---- gaps ---- */
 
 /** Finds the first byte in [from, to) that is not zero after the recovery, apart from the new directory's regions. Yields `to` if there is none. */
@@ -351,8 +369,10 @@ enum mcomp_status rebuild_directory(const struct placement *placement, struct re
         add_survivors(&rebuild);
         add_parts_in_place(&rebuild);
         add_other_regions(&rebuild);
-        status = add_placeholder(&rebuild, err);
+        status = add_spare_blocks(&rebuild, err);
     }
+    if (status == MCOMP_OK)
+        status = add_placeholder(&rebuild, err);
     if (status == MCOMP_OK && !has_defect(DEFECT_NO_GAP))
         status = add_parts_in_gaps(&rebuild, err);
     if (status == MCOMP_OK)

@@ -63,7 +63,8 @@ static void cover_used_blocks(const struct placement *placement, const struct re
     if (old && old->info.id == info->id && old->info.bytes > info->bytes)
         info->bytes = old->info.bytes;
     bool is_below_directory = end <= region_directory_start(&placement->old) || node * placement->old.segment_bytes >= placement->old.grid_bytes;
-    if (end > info->address + info->bytes && is_below_directory && may_claim(placement, part, (struct region_span){info->address, end}))
+    part->has_outgrown = end > info->address + info->bytes && is_below_directory && may_claim(placement, part, (struct region_span){info->address, end});
+    if (part->has_outgrown)
         info->bytes = end - info->address;
 }
 
@@ -125,6 +126,41 @@ static enum mcomp_status find_candidates(const struct placement *placement, stru
     for (uint32_t node = 0; node < placement->input->nodes && status == MCOMP_OK; node++)
         if (!placement->input->lost[node])
             status = scan_node(placement, node, candidates, err);
+    return status;
+}
+
+/* ---- unused blocks ---- */
+
+/** Sets *is_available if the block at `offset` is zero, or has come into use since the part's header was read. `buffer` holds a block. */
+static enum mcomp_status check_spare_block(const struct placement *placement, const struct part *part, uint64_t offset, uint8_t *buffer, bool *is_available,
+                                           struct err *err)
+{
+    const struct region_source *live = &placement->input->live;
+    struct part now;
+    enum mcomp_status status = live->read(live->self, part->entry.info.address + offset, buffer, DICT_BLOCK_BYTES, err);
+    *is_available = status == MCOMP_OK && buffer[0] == 0 && memcmp(buffer, buffer + 1, DICT_BLOCK_BYTES - 1) == 0;
+    if (status != MCOMP_OK || *is_available)
+        return status;
+    status = part_read(live, &placement->old, part->entry.info.address, &now, is_available, err);
+    *is_available = *is_available && part_used_bytes(&now) > offset;
+    return status;
+}
+
+enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, const struct part *part, uint64_t limit, struct region_entry *entry,
+                                            struct err *err)
+{
+    struct mcomp_region_info *info = &entry->info;
+    uint64_t most_bytes = info->bytes + info->bytes / 2; /* A client lengthens a full region by half. */
+    uint8_t *buffer = malloc(DICT_BLOCK_BYTES);
+    enum mcomp_status status = buffer ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the recovery");
+    for (bool is_available = true; status == MCOMP_OK && is_available && info->bytes < most_bytes;) {
+        uint64_t end = info->address + info->bytes + DICT_BLOCK_BYTES;
+        is_available = end <= limit && may_claim(placement, part, (struct region_span){info->address, end});
+        if (is_available)
+            status = check_spare_block(placement, part, info->bytes, buffer, &is_available, err);
+        info->bytes += is_available ? DICT_BLOCK_BYTES : 0;
+    }
+    free(buffer);
     return status;
 }
 

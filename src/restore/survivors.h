@@ -10,4 +10,9 @@
  *  Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
 MUST_CHECK enum mcomp_status survivors_find(const struct placement *placement, struct part_list *survivors, struct err *err);
 
+/** Lengthens the entry of a part with has_outgrown to the most that a client can have given it, since running clients keep using that length. Takes only zeroed
+ *  memory below the address `limit`. Errors: RESOURCE_EXHAUSTED; those of the callbacks. */
+MUST_CHECK enum mcomp_status survivor_add_spare_blocks(const struct placement *placement, const struct part *part, uint64_t limit, struct region_entry *entry,
+                                                       struct err *err);
+
 #endif

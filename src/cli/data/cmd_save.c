@@ -37,7 +37,10 @@ struct saver {
     /* Of a whole grid with added nodes: moves the region directory to the end of the file, where `mcomp load` looks for it. */
     struct region_move move;
     struct region_source source;
+    bool has_directory;
+    uint8_t directory_header[REGION_HEADER_BYTES]; /* as it was before the first piece */
     uint64_t address; /* of the next piece */
+    struct mcomp_region *structure; /* owned; the saved region if it can migrate, else NULL */
 };
 
 static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
@@ -51,6 +54,31 @@ static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, 
     return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write to %s", saver->name);
 }
 
+/** Fails the transfer if the structure has left its region, which is then zeroed. */
+static void check_structure_stayed(const struct cli *cli, struct mcomp *grid, const struct saver *saver, struct transfer_result *result)
+{
+    const struct mcomp_region_info *before = mcomp_region_info(saver->structure);
+    struct mcomp_region *now = NULL;
+    enum mcomp_status status = mcomp_region_open(grid, before->name, &now, cli_timeout_ms(cli), &result->error);
+    if (status == MCOMP_OK && mcomp_region_info(now)->address != before->address) {
+        result->error = (struct mcomp_error){.status = status = MCOMP_ABORTED, .node = MCOMP_NO_NODE};
+        snprintf(result->error.text, sizeof result->error.text, "%s has migrated meanwhile: run the same command again", before->name);
+    }
+    result->end = status == MCOMP_OK ? result->end : TRANSFER_GRID_FAILED;
+    mcomp_region_close(now);
+}
+
+/** Fails the transfer if the directory has changed. Servers migrate parts to added nodes even if no client writes, and the file could lack such a part. */
+static void check_directory_stayed(const struct cli *cli, struct mcomp *grid, const struct saver *saver, struct transfer_result *result)
+{
+    uint8_t header[REGION_HEADER_BYTES];
+    enum mcomp_status status = mcomp_read(grid, region_header_address(mcomp_size(grid)), header, sizeof header, cli_timeout_ms(cli), &result->error);
+    if (status == MCOMP_OK && memcmp(header, saver->directory_header, sizeof header) != 0)
+        result->error = (struct mcomp_error){.status = status = MCOMP_ABORTED, .node = MCOMP_NO_NODE,
+                                             .text = "regions were changed or migrated meanwhile: run the same command again, or take a snapshot"};
+    result->end = status == MCOMP_OK ? result->end : TRANSFER_GRID_FAILED;
+}
+
 /** The file is open: fill it and put it in place. */
 static enum cli_exit fill_file(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, struct saver *saver)
 {
@@ -59,6 +87,10 @@ static enum cli_exit fill_file(const struct cli *cli, struct mcomp *grid, const 
     char what[TEXT_QUOTE_BYTES + 48];
     bool to_stdout = saver->file.fd == STDOUT_FILENO;
     enum mcomp_status status = transfer_run(cli, grid, plan, &result);
+    if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->structure)
+        check_structure_stayed(cli, grid, saver, &result);
+    if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->has_directory)
+        check_directory_stayed(cli, grid, saver, &result);
     if (status == MCOMP_OK && result.end == TRANSFER_DONE) {
         status = output_file_sync(&saver->file, &err);
         if (status != MCOMP_OK) {
@@ -96,14 +128,6 @@ static enum cli_exit refuse_spread(const struct cli *cli, struct mcomp *grid, co
                     strchr(name, '/') + 1);
 }
 
-/** Reads the directory's header, or yields zeros. */
-static void read_directory_header(const struct region_source *source, uint8_t header[REGION_HEADER_BYTES])
-{
-    struct err ignored;
-    if (source->read(source->self, region_header_address(source->grid_bytes), header, REGION_HEADER_BYTES, &ignored) != MCOMP_OK)
-        memset(header, 0, REGION_HEADER_BYTES);
-}
-
 static enum cli_exit open_and_fill(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, const char *path, struct saver *saver)
 {
     struct err err;
@@ -113,12 +137,12 @@ static enum cli_exit open_and_fill(const struct cli *cli, struct mcomp *grid, co
 /** Saves a grid with added nodes as if it had started with all of them. */
 static enum cli_exit save_grown_grid(const struct cli *cli, struct mcomp *grid, const struct transfer_plan *plan, const char *path, struct saver *saver)
 {
-    uint8_t before[REGION_HEADER_BYTES], after[REGION_HEADER_BYTES];
     struct mcomp_error error;
     struct err err;
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
     saver->source = region_grid_source(&call);
-    read_directory_header(&saver->source, before);
+    if (mcomp_read(grid, region_header_address(mcomp_size(grid)), saver->directory_header, REGION_HEADER_BYTES, call.timeout_ms, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
     enum mcomp_status status = region_move_plan(&saver->move, &saver->source, plan->length, mcomp_segment_size(grid), 0, &err);
     if (status == MCOMP_OK && (status = region_move_check_target(&saver->move, &saver->source, &err)) != MCOMP_OK)
         region_move_free(&saver->move);
@@ -126,14 +150,10 @@ static enum cli_exit save_grown_grid(const struct cli *cli, struct mcomp *grid, 
         cli_message(cli, "warning: the names of regions will work only in a grid with the same segment_size and nodes: %s", err.text);
     else if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
         return cli_fail_err(cli, &err);
+    saver->has_directory = status != MCOMP_NOT_FOUND;
     enum cli_exit code = open_and_fill(cli, grid, plan, path, saver);
     region_move_free(&saver->move);
-    if (code != CLI_DONE)
-        return code;
-    read_directory_header(&saver->source, after);
-    if (memcmp(before, after, sizeof before) != 0)
-        cli_message(cli, "warning: regions were changed or migrated meanwhile, so the file may lack some: save it again, or take a snapshot");
-    return CLI_DONE;
+    return code;
 }
 
 static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const struct save_settings *settings, struct saver *saver)
@@ -142,6 +162,8 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
     struct arg_place at = settings->at;
     uint64_t length = settings->length;
     enum cli_exit placed = at.region ? refuse_spread(cli, grid, at.region) : CLI_DONE;
+    if (at.region && region_is_structure_name(at.region)) /* if this fails, place_resolve() says why */
+        (void)!mcomp_region_open(grid, at.region, &saver->structure, cli_timeout_ms(cli), NULL);
     if (placed == CLI_DONE)
         placed = place_resolve(cli, grid, &at, &length);
     if (placed != CLI_DONE)
@@ -182,6 +204,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
     enum cli_exit code = save_grid(cli, grid, settings, &saver);
+    mcomp_region_close(saver.structure);
     mcomp_close(grid);
     return code;
 }

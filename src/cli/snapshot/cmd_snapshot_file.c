@@ -58,6 +58,8 @@ static void print_header(const Mcomp__Snapshot__V1__Header *header, uint64_t fil
     uint64_t bytes = header->segment_size * header->nodes, pages = bytes / SNAPSHOT_PAGE_BYTES;
     printf("grid            %s: %" PRIu32 " node%s of %s, %s in total\n", OUTPUT_ESCAPED(header->grid), header->nodes, header->nodes == 1 ? "" : "s",
            units_format_bytes(header->segment_size, a), units_format_bytes(bytes, b));
+    if (snapshot_initial_nodes(header) < header->nodes)
+        printf("added nodes     %" PRIu32 " of these; the grid has nodes = %" PRIu32 "\n", header->nodes - header->initial_nodes, header->initial_nodes);
     if (header->round)
         print_round(header);
     else

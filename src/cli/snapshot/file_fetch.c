@@ -504,7 +504,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
     enum mcomp_status status = is_refused && (requested_ns == 0 || requested_ns == UINT64_MAX) ? refusal.code : MCOMP_OK;
     snapshot_name_time(fetcher->name, requested_ns);
     if (part)
-        snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), &fetcher->file->ranges);
+        snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), config_grid_bytes(fetcher->config), &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0) {
         status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
@@ -530,8 +530,9 @@ static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *nam
     if (status == MCOMP_OK)
         status = find_file(fetcher, err);
     memcpy(fetcher->file->name, fetcher->name, sizeof fetcher->name);
-    if (status == MCOMP_OK && part)
-        snapshot_part_initial_ranges(part, first_header(fetcher)->segment_size * first_header(fetcher)->nodes, &fetcher->file->ranges);
+    const Mcomp__Snapshot__V1__Header *header = status == MCOMP_OK && part ? first_header(fetcher) : NULL;
+    if (header)
+        snapshot_part_initial_ranges(part, header->segment_size * header->nodes, header->segment_size * snapshot_initial_nodes(header), &fetcher->file->ranges);
     while (status == MCOMP_OK && fetcher->file->fd < 0)
         status = fetch_ranges(fetcher, part, err);
     return status;

@@ -4,25 +4,36 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "cli/data/transfer.h"
 #include "mcomp_txn.h"
 
 enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const char *name, struct live_region *live)
 {
-    uint8_t header[DICT_HEADER_BYTES] = {0};
-    struct mcomp_region *region = NULL;
+    uint8_t header[DICT_HEADER_BYTES];
     struct mcomp_error error;
     struct err ignored;
     *live = (struct live_region){.header_status = MCOMP_NOT_FOUND};
-    enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
-    if (status == MCOMP_OK) {
+    /* The header counts only if the region is still at the same address afterwards. A structure may have migrated in between. */
+    for (bool has_header = false;;) {
+        struct mcomp_region *region;
+        enum mcomp_status status = mcomp_region_open(grid, name, &region, cli_timeout_ms(cli), &error);
+        if (status != MCOMP_OK)
+            return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
+        bool is_confirmed = has_header && mcomp_region_info(region)->address == live->info.address;
         live->info = *mcomp_region_info(region);
-        status = mcomp_region_read(region, 0, header, live->info.bytes < sizeof header ? live->info.bytes : sizeof header, cli_timeout_ms(cli), &error);
+        if (!is_confirmed) {
+            memset(header, 0, sizeof header);
+            status = mcomp_region_read(region, 0, header, live->info.bytes < sizeof header ? live->info.bytes : sizeof header, cli_timeout_ms(cli), &error);
+        }
+        mcomp_region_close(region);
+        if (is_confirmed)
+            break;
+        if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+            return cli_fail(cli, &error, false);
+        has_header = status == MCOMP_OK;
     }
-    mcomp_region_close(region);
-    if (status != MCOMP_OK)
-        return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
     live->exists = true;
     live->header_status = dict_parse_header(header, UINT64_MAX / 2, &live->dict, &ignored); /* The region may have grown since the lookup. */
     return CLI_DONE;

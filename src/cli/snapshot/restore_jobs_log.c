@@ -19,6 +19,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "client/regions/replace.h"
 #include "client/structures/open.h"
+#include "core/regions/entry_copy.h"
 #include "core/regions/format.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
@@ -156,6 +157,23 @@ static enum cli_exit move_jobs(struct successor *successor, const char *name)
     return code;
 }
 
+/** Stores the number of the last job or entry moved. Fails if the successor has migrated, because its old memory may belong to another region by now. */
+static enum mcomp_status store_progress(struct restore *restore, const struct mcomp_region_info *successor, uint64_t moved)
+{
+    struct mcomp_region *region;
+    enum mcomp_status status = mcomp_region_open(restore->part->grid, successor->name, &region, timeout_ms(restore), &restore->error);
+    if (status != MCOMP_OK)
+        return status;
+    if (mcomp_region_info(region)->address == successor->address) {
+        status = mcomp_region_write(region, MOVED_AT, &moved, sizeof moved, timeout_ms(restore), &restore->error);
+    } else {
+        status = restore->error.status = MCOMP_ABORTED;
+        snprintf(restore->error.text, sizeof restore->error.text, "%s has migrated meanwhile: run the same command again", successor->name);
+    }
+    mcomp_region_close(region);
+    return status;
+}
+
 /** Moves one log entry. Appends are not transactional, so if the command dies here, the next run appends the entry again. */
 static enum mcomp_status move_entry(struct successor *successor, struct mcomp_log *log, const Mcomp__V1__LogEntry *entry)
 {
@@ -165,8 +183,7 @@ static enum mcomp_status move_entry(struct successor *successor, struct mcomp_lo
         return status;
     successor->moved = entry->number;
     restore->moved++;
-    return mcomp_write(restore->part->grid, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved, timeout_ms(restore),
-                       &restore->error);
+    return store_progress(restore, successor->info, successor->moved);
 }
 
 /** Moves the entries that the successor has at the start of the call. */
@@ -317,9 +334,11 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     uint64_t node = old->address / snapshot_reader_header(restore->part->reader)->segment_size;
     struct mcomp_region *region = NULL;
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
-    for (uint32_t i = 0; i < 2 * mcomp_nodes(grid) && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
+    (void)!mcomp_refresh_nodes(grid, timeout_ms(restore), NULL); /* If no node responds, the next call reports it. */
+    uint32_t nodes = mcomp_total_nodes(grid), preferred = node < mcomp_nodes(grid) ? mcomp_nodes(grid) : nodes; /* Legacy clients cannot use added nodes. */
+    for (uint32_t i = 0; i < 2 * nodes && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
         const struct mcomp_region_options options = {.alignment = i % 2 == 0 && old->alignment > REGION_PART_ALIGNMENT ? old->alignment : REGION_PART_ALIGNMENT,
-                                                     .on_node = 1, .node = (uint32_t)((node + i / 2) % mcomp_nodes(grid))};
+                                                     .on_node = 1, .node = i / 2 < preferred ? (uint32_t)((node + i / 2) % preferred) : i / 2};
         status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_ms(restore), &restore->error);
     }
     if (status == MCOMP_ALREADY_EXISTS)
@@ -331,10 +350,22 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     return check_status(restore, status);
 }
 
+/** Copies the snapshot's bytes without their entry copy, which describes the old region. The header comes last: from then on, the structure may migrate. */
+static enum cli_exit fill_staging(struct restore *restore, const struct dict *header, uint64_t address)
+{
+    static const uint8_t zeros[REGION_ENTRY_BYTES];
+    const struct mcomp_region_info *old = restore->region;
+    enum cli_exit code = restore_copy(restore->cli, restore->part, old->address + DICT_HEADER_BYTES, address + DICT_HEADER_BYTES,
+                                      old->bytes - DICT_HEADER_BYTES);
+    if (code == CLI_DONE && header->first >= REGION_ENTRY_COPY_AT + sizeof zeros)
+        code = check_status(restore, mcomp_write(restore->part->grid, address + REGION_ENTRY_COPY_AT, zeros, sizeof zeros, timeout_ms(restore),
+                                                 &restore->error));
+    return code == CLI_DONE ? restore_copy(restore->cli, restore->part, old->address, address, DICT_HEADER_BYTES) : code;
+}
+
 /** Installs the restored region under its original name (steps 1 and 2). On failure, the grid is unchanged. */
 static enum cli_exit install_region(struct restore *restore, const struct dict *header)
 {
-    static const uint64_t nothing_moved = 0;
     struct mcomp *grid = restore->part->grid;
     struct live_region live;
     struct mcomp_error ignored;
@@ -343,12 +374,11 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     enum cli_exit code = create_staging(restore, &address);
     if (code != CLI_DONE)
         return code;
-    code = restore_copy(restore->cli, restore->part, restore->region->address, address, restore->region->bytes);
+    code = fill_staging(restore, header, address);
     if (code == CLI_DONE)
         code = check_successor(restore, header, &live);
     if (code == CLI_DONE && live.header_status == MCOMP_OK) /* An earlier run may have failed while catching up. */
-        code = check_status(restore, mcomp_write(grid, live.info.address + MOVED_AT, &nothing_moved, sizeof nothing_moved, timeout_ms(restore),
-                                                 &restore->error));
+        code = check_status(restore, store_progress(restore, &live.info, 0));
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
         code = copy_successor_entries(restore, &live.info);
     if (code == CLI_DONE)

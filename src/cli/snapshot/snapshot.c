@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "storage/snapshot/chunk.h"
+#include "storage/snapshot/file.h"
 
 #define NS_PER_S UINT64_C(1000000000)
 
@@ -70,6 +71,7 @@ json_t *snapshot_header_json(const Mcomp__Snapshot__V1__Header *header)
     json_t *object = json_pack("{s:o, s:i, s:i, s:i, s:o, s:o}", "grid", output_json_text(header->grid), "nodes", (int)header->nodes, "page_bytes",
                                (int)header->page_bytes, "chunk_bytes", (int)header->chunk_bytes, "written_by", output_json_text(header->written_by),
                                "round", json_integer(header->round));
+    json_object_set_new(object, "initial_nodes", json_integer(snapshot_initial_nodes(header)));
     if (header->taken_for[0])
         json_object_set_new(object, "taken_for", output_json_text(header->taken_for));
     const struct {

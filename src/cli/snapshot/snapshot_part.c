@@ -21,13 +21,13 @@ static void add_range_if_inside(struct snapshot_ranges *ranges, uint64_t base, u
         snapshot_ranges_add(ranges, base + offset, base + (length == ARG_ALL ? size : offset + length));
 }
 
-void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, struct snapshot_ranges *ranges)
+void snapshot_part_initial_ranges(const struct snapshot_part *part, uint64_t grid_bytes, uint64_t initial_bytes, struct snapshot_ranges *ranges)
 {
     ranges->count = 0;
     if (!part->location.region)
         add_range_if_inside(ranges, 0, grid_bytes, part->location.address, part->length);
     if (ranges->count == 0)
-        snapshot_ranges_add(ranges, grid_bytes > DIRECTORY_BYTES ? grid_bytes - DIRECTORY_BYTES : 0, grid_bytes);
+        snapshot_ranges_add(ranges, initial_bytes > DIRECTORY_BYTES ? initial_bytes - DIRECTORY_BYTES : 0, initial_bytes);
 }
 
 static enum mcomp_status read_directory(void *self, uint64_t address, void *bytes, size_t length, struct err *err)

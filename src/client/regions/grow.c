@@ -6,6 +6,9 @@
 #include "client/regions/epochs.h"
 #include "client/regions/grow_structure.h"
 #include "client/regions/region_io.h"
+#include "core/regions/entry_copy.h"
+#include "core/structures/dict.h"
+#include "mcomp_txn.h"
 
 #define SCAN_BYTES_MAX (UINT64_C(64) << 20)
 
@@ -80,6 +83,26 @@ static enum mcomp_status finish_grow(const struct region_call *call, const struc
     return is_log ? region_renew_epochs(call, info->address, 1) : MCOMP_OK;
 }
 
+/** Updates the entry copy of a structure, so that its new length survives the loss of the directory. This is optional: errors are ignored. */
+static void update_entry_copy_after_growth(const struct region_call *call, const struct region_entry *entry)
+{
+    const struct mcomp_region_info *info = &entry->info;
+    uint8_t header[DICT_HEADER_BYTES], copy[REGION_ENTRY_BYTES];
+    struct mcomp_txn *txn;
+    struct dict dict;
+    struct err ignored;
+    if (!region_is_structure_name(info->name) || info->type[0] || info->bytes < DICT_BLOCK_BYTES ||
+        mcomp_read(call->grid, info->address, header, sizeof header, call->timeout_ms, NULL) != MCOMP_OK ||
+        dict_parse_header(header, info->bytes, &dict, &ignored) != MCOMP_OK || dict.first < REGION_ENTRY_COPY_AT + sizeof copy ||
+        mcomp_txn_begin(call->grid, &txn, NULL) != MCOMP_OK)
+        return;
+    region_entry_encode(entry, copy);
+    if (mcomp_txn_compare(txn, info->address, header, DICT_RANGE_FIELDS_BYTES, NULL) == MCOMP_OK && /* it may have migrated by now */
+        mcomp_txn_write(txn, info->address + REGION_ENTRY_COPY_AT, copy, sizeof copy, NULL) == MCOMP_OK)
+        (void)!mcomp_txn_commit(txn, call->timeout_ms, NULL, NULL);
+    mcomp_txn_end(txn);
+}
+
 /** Tries once to grow the region. Sets *again if the directory changed concurrently, or if space was freed. */
 static enum mcomp_status try_grow(const struct region_call *call, struct region_directory *directory, const char *name, uint64_t bytes, bool *again)
 {
@@ -108,7 +131,10 @@ static enum mcomp_status try_grow(const struct region_call *call, struct region_
         return report_no_space(call, &found->info, used);
     if (status == MCOMP_OK)
         status = region_store_entry(call, directory, &entry, again);
-    return status == MCOMP_OK && !*again ? finish_grow(call, &entry.info) : status;
+    if (status != MCOMP_OK || *again)
+        return status;
+    update_entry_copy_after_growth(call, &entry);
+    return finish_grow(call, &entry.info);
 }
 
 /** Lets the node migrate a structure that has no space where it is. Keeps the error if the region holds other data, or if the node does not migrate. */

@@ -3,7 +3,22 @@
 
 #include <inttypes.h>
 
+#include "base/clock.h"
 #include "base/lock_guard.h"
+#include "server/join/membership.h"
+
+/** Lets an added node roll back to any time before it joined, when it had only zeros. The marks of that time do not include it. */
+static void add_mark_before_join(struct journal_recovery *recovery, const char *directory, const char *name)
+{
+    uint64_t joined_ns = membership_joined_ns(), since_ns;
+    struct err ignored;
+    if (!joined_ns || recovery->count == JOURNAL_LISTED_MARKS ||
+        journal_get_history_start(directory, name, false, clock_utc_ns(), &since_ns, &ignored) != MCOMP_OK)
+        return;
+    /* The node may have changed throughout the time that its journal does not cover. */
+    recovery->marks[recovery->count++] = (struct journal_mark_entry){.mark = {.first_ns = 1, .last_ns = joined_ns, .position = JOURNAL_POSITION_BEFORE_JOIN},
+                                                                     .later_ns = recovery->age_ns + (since_ns > joined_ns ? since_ns - joined_ns : 0)};
+}
 
 enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const struct config *config, uint32_t node, struct err *err)
 {
@@ -11,6 +26,8 @@ enum mcomp_status journal_recovery_wait(struct journal_recovery *recovery, const
     enum mcomp_status code = journal_get_marks(config->journal.directory, journal_name(name, config->grid, node), recovery->marks, &recovery->count,
                                                &recovery->age_ns, err);
     recovery->is_waiting = code == MCOMP_OK;
+    if (code == MCOMP_OK && node >= config->nodes)
+        add_mark_before_join(recovery, config->journal.directory, name);
     return code;
 }
 

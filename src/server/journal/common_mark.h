@@ -15,6 +15,9 @@
 #include "config/config.h"
 #include "storage/journal/journal.h"
 
+/** Position of the mark that stands for the time before an added node joined. No record precedes it. */
+#define JOURNAL_POSITION_BEFORE_JOIN 0u
+
 enum journal_recovery_end {
     JOURNAL_RECOVERY_UNDECIDED,
     JOURNAL_RECOVERY_ALL, /* replay the whole journal */

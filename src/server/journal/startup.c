@@ -133,11 +133,14 @@ static enum mcomp_status apply_until_mark(struct segment *segment, struct journa
     char name[JOURNAL_NAME_BYTES];
     struct journal_block block;
     struct journal *past;
-    enum mcomp_status code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
-    if (code != MCOMP_OK)
-        return code;
-    code = apply_all_records(segment, past, NULL, err);
-    journal_close(past);
+    enum mcomp_status code = MCOMP_OK;
+    if (mark->position != JOURNAL_POSITION_BEFORE_JOIN) {
+        code = journal_open_at_mark(&past, config->journal.directory, journal_name(name, config->grid, node), mark, err);
+        if (code != MCOMP_OK)
+            return code;
+        code = apply_all_records(segment, past, NULL, err);
+        journal_close(past);
+    }
     for (bool end = false; code == MCOMP_OK;) {
         code = journal_read(file, &block, &end, err);
         if (code != MCOMP_OK || end)

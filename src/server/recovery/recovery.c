@@ -58,6 +58,7 @@ struct recovery {
     const struct restore_plan *plan;
     uint64_t check_ns; /* monotonic time of the next check for changes on other nodes */
     bool unchanged;   /* the last check found no changes */
+    bool any_serves;  /* at the last call of find_lost_nodes(), a node was serving its data */
     bool is_at_mark;  /* at the last poll, the node had rolled back to a mark and was not serving yet */
 };
 
@@ -492,6 +493,7 @@ static uint32_t find_lost_nodes(struct recovery *recovery, struct mcomp *grid, b
         count += lost[i];
         *unreachable_node = !survey.nodes[i].answered && i < *unreachable_node ? i : *unreachable_node;
     }
+    recovery->any_serves = is_any_served(&survey, 0);
     survey_close(&survey);
     return count;
 }
@@ -533,6 +535,7 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
         set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
     plan.follows_migrations = order->choice == MCOMP_RECOVER_SNAPSHOT; /* with UNCHANGED, no cutover has involved a surviving node */
+    plan.skips_silent_nodes = !recovery->any_serves || recovery->options.config->migration == CONFIG_MIGRATION_OFF;
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = (all ? survey_count_nodes(grid) : lost) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "snapd/snapd.h"
+
 static void copy_settings(struct journal_source *source, const struct config *config)
 {
     source->mode = config->journal.mode;
@@ -26,4 +28,18 @@ enum mcomp_status journal_source_find(struct journal_source *source, const struc
         return MCOMP_OK;
     return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has no journal, so the past is known only from snapshots: 'mcomp snapshot list' shows them, "
                    "and journal = \"always\" in mcomp.cfg keeps each moment from then on");
+}
+
+enum mcomp_status journal_growth_find(struct journal_growth *growth, const struct snapd *snapd, struct err *err)
+{
+    const struct config *config = snapd->config;
+    struct segment_found found = {0};
+    *growth = (struct journal_growth){0};
+    enum mcomp_status code = snapd_follow_node_count(snapd, &growth->nodes, err);
+    (void)!segment_find(config->grid, snapd_memory(snapd), &found, NULL); /* Without a segment, the join time is unknown. */
+    if (snapd->node >= config->nodes)
+        growth->joined_ns = found.joined_ns;
+    else if (config->nodes == 1)
+        growth->marks_from_ns = growth->nodes > 1 ? found.joined_ns : UINT64_MAX;
+    return code;
 }

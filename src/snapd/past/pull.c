@@ -26,15 +26,27 @@ struct past_cache {
     struct chunk_builder builder;
 };
 
+/** Like journal_get_history_start(), but returns the time, or 0. */
+static uint64_t find_history_start(const struct snapd *snapd, const struct journal_source *source, bool by_marks)
+{
+    uint64_t since_ns;
+    struct err ignored;
+    return journal_get_history_start(source->directory, source->name, by_marks, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ? since_ns : 0;
+}
+
 uint64_t past_earliest_time_ns(const struct snapd *snapd)
 {
     struct journal_source source;
-    uint64_t since_ns;
+    struct journal_growth growth;
     struct err ignored;
-    if (journal_source_find(&source, snapd->config, snapd->node, &ignored) != MCOMP_OK)
+    if (journal_source_find(&source, snapd->config, snapd->node, &ignored) != MCOMP_OK || journal_growth_find(&growth, snapd, &ignored) != MCOMP_OK)
         return 0;
-    return journal_get_history_start(source.directory, source.name, snapd->config->nodes > 1, snapd_grid_utc_ns(snapd), &since_ns, &ignored) == MCOMP_OK ?
-           since_ns : 0;
+    uint64_t since_ns = find_history_start(snapd, &source, growth.nodes > 1);
+    if (since_ns && growth.joined_ns && since_ns <= growth.joined_ns + JOURNAL_JOIN_LAG_NS)
+        return 1; /* All earlier times are known, too. */
+    if (since_ns && growth.nodes > 1 && growth.marks_from_ns && since_ns <= growth.marks_from_ns + JOURNAL_JOIN_LAG_NS)
+        return find_history_start(snapd, &source, false);
+    return since_ns;
 }
 
 /* ---- replies ---- */
@@ -62,7 +74,8 @@ static struct outgoing *build_header_reply(const struct past_cache *cache, uint6
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     header.grid = (char *)cache->snapd->config->grid;
     header.segment_size = cache->snapd->config->segment_size;
-    header.nodes = cache->snapd->config->nodes;
+    header.nodes = config_node_count(cache->snapd->config);
+    header.initial_nodes = header.nodes > cache->snapd->config->nodes ? cache->snapd->config->nodes : 0;
     header.page_bytes = SNAPSHOT_PAGE_BYTES;
     header.chunk_bytes = SNAPSHOT_CHUNK_BYTES;
     header.cut_utc_ns = rebuild_time_ns(cache->rebuild, time_ns);

@@ -38,6 +38,8 @@ struct rebuild {
     _Atomic bool ended;
     /* The fields below belong to the thread until `ended` is set. */
     struct journal_source source;
+    struct journal_growth growth;
+    bool by_marks;            /* the grid had several nodes at the queried time */
     struct journal_time time; /* the query, resolved against the journal */
     struct journal_mark mark; /* the journal mark that was reached: an interval in which the data did not change */
     uint64_t restore_ns;      /* if the data is in the middle of a restore, the time of the block that started it */
@@ -126,7 +128,7 @@ static enum mcomp_status open_at_time(struct rebuild *rebuild, struct journal **
 {
     const struct journal_source *source = &rebuild->source;
     const struct journal_time *time = &rebuild->time;
-    bool by_marks = rebuild->config->nodes > 1;
+    bool by_marks = rebuild->by_marks;
     *is_final = true;
     enum mcomp_status code = journal_find_time(source->directory, source->name, by_marks, snapd_grid_utc_ns(rebuild->snapd), rebuild->query,
                                                &rebuild->time, err);
@@ -160,14 +162,14 @@ static enum mcomp_status wait_for_journal(struct rebuild *rebuild, uint64_t dura
 /** Like open_at_time(), but first waits until the journal file covers a recent time. */
 static enum mcomp_status open_when_time_is_covered(struct rebuild *rebuild, struct journal **journal, struct err *err)
 {
-    uint64_t lag_ns = rebuild->config->nodes > 1 ? MARK_LAG_NS : rebuild->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
+    uint64_t lag_ns = rebuild->by_marks ? MARK_LAG_NS : rebuild->source.mode == CONFIG_JOURNAL_1S ? LAG_NS : 0;
     int64_t ahead_ns = (int64_t)(rebuild->query.utc_ns - clock_utc_ns());
     bool is_recent = ahead_ns > -(int64_t)lag_ns && ahead_ns <= (int64_t)TIMELINE_AHEAD_NS, is_final;
     enum mcomp_status code = wait_for_journal(rebuild, is_recent ? lag_ns + (uint64_t)ahead_ns : 0, err);
     if (code == MCOMP_OK)
         code = open_at_time(rebuild, journal, &is_final, err);
     /* The time may be recent by the leader's clock, or the mark that reports a clock step may not have been written yet. */
-    bool awaits_marks = rebuild->config->nodes > 1 && (rebuild->time.just_stepped || (code == MCOMP_OK && !is_final));
+    bool awaits_marks = rebuild->by_marks && (rebuild->time.just_stepped || (code == MCOMP_OK && !is_final));
     if (is_recent || !awaits_marks)
         return code;
     if (code == MCOMP_OK)
@@ -189,11 +191,20 @@ static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *
     if (code == MCOMP_OK)
         code = apply_all(rebuild, journal, err);
     /* Only a running server guarantees that nothing has changed since the last block. Otherwise the file may be an old copy. */
-    if (code == MCOMP_OK && config->nodes == 1 && !journal_has_later_block(journal) && rebuild->last_block_ns < rebuild->mark.last_ns &&
+    if (code == MCOMP_OK && !rebuild->by_marks && !journal_has_later_block(journal) && rebuild->last_block_ns < rebuild->mark.last_ns &&
         !segment_is_served(config->grid, rebuild->node))
         rebuild->mark = (struct journal_mark){rebuild->last_block_ns, rebuild->last_block_ns, 0};
     journal_close(journal);
     return code;
+}
+
+/** Yields zeros for an added node that has no mark up to the queried time. The other nodes then use their last mark before it joined. */
+static enum mcomp_status use_state_before_join(struct rebuild *rebuild, struct err *err)
+{
+    uint64_t time_ns = rebuild->query.utc_ns < rebuild->growth.joined_ns ? rebuild->query.utc_ns : rebuild->growth.joined_ns;
+    rebuild->time = (struct journal_time){.steady_ns = time_ns};
+    rebuild->mark = (struct journal_mark){time_ns, time_ns, 0};
+    return open_store(rebuild, err);
 }
 
 static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
@@ -201,14 +212,18 @@ static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
     struct journal *journal;
     enum mcomp_status code = journal_source_find(&rebuild->source, rebuild->config, rebuild->node, err);
     if (code == MCOMP_OK)
+        code = journal_growth_find(&rebuild->growth, rebuild->snapd, err);
+    rebuild->by_marks = rebuild->growth.nodes > 1 && rebuild->query.utc_ns >= rebuild->growth.marks_from_ns;
+    if (code == MCOMP_OK)
         code = open_when_time_is_covered(rebuild, &journal, err);
+    if (code == MCOMP_OUT_OF_RANGE && rebuild->growth.joined_ns && rebuild->query.utc_ns <= rebuild->growth.joined_ns + JOURNAL_JOIN_LAG_NS)
+        return use_state_before_join(rebuild, err);
     if (code == MCOMP_OK)
         code = apply_journal(rebuild, journal, err);
     /* A time during a restore resolves to the last point before the restore. Journal marks follow the same rule. */
     while (code == MCOMP_OK && !past_segment_is_consistent(&rebuild->past)) {
         rebuild->mark = (struct journal_mark){rebuild->restore_ns - 1, rebuild->restore_ns - 1, 0};
-        if (rebuild->config->nodes > 1 || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns,
-                                                               err) != MCOMP_OK)
+        if (rebuild->by_marks || journal_open_at_time(&journal, rebuild->source.directory, rebuild->source.name, rebuild->mark.last_ns, err) != MCOMP_OK)
             return err_set(err, MCOMP_FAILED_PRECONDITION, "at that time the node had no data that it could serve: it had lost its memory, or a restore was "
                            "in progress");
         code = apply_journal(rebuild, journal, err);
