@@ -45,6 +45,8 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     for (uint32_t node = config_listed_nodes(&grid->config); node < count; node++)
         if (!append_node_locked(grid, node, result->added_nodes[node - grid->config.nodes]))
             return false;
+    uint32_t listed = config_listed_nodes(&grid->config); /* a process that does not serve its node reports the count, but no addresses */
+    config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
     config_raise_node_count(&grid->config, (uint32_t)count);
     refresh->is_done = true;
     return true;

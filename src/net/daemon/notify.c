@@ -46,7 +46,10 @@ void notify_long_work(bool begins)
 
 void notify_ready(void)
 {
-    send_state("READY=1", 0);
+    static bool was_sent;
+    if (!was_sent)
+        send_state("READY=1", 0);
+    was_sent = true;
 }
 
 void notify_send(const char *state)

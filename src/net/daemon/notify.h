@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-/** Send "READY=1" to $NOTIFY_SOCKET; does nothing where there is none. Waits while a manager that is busy takes no more. */
+/** Send "READY=1" to $NOTIFY_SOCKET; does nothing where there is none, or the second time. Waits while a manager that is busy takes no more. */
 void notify_ready(void);
 
 /** Send another state, e.g. "STOPPING=1". Does not wait, and failures are ignored: it is only a courtesy. */

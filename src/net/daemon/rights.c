@@ -87,7 +87,7 @@ static bool grant_user_rights(struct rights *rights, const struct config_user *u
 /** Grants the rights of an admin or a node. Nodes read and write all bytes, because they migrate structures. */
 static bool grant_role_rights(struct rights *rights)
 {
-    struct config_range all = {0, UINT64_MAX}; /* including nodes that join later */
+    struct config_range all = {0, rules.config->segment_size * config_listed_nodes(rules.config)};
     const struct config_ranges whole = {&all, 1};
     rights->privileges = MAY_MONITOR | MAY_SNAPSHOT | MAY_FETCH | MAY_RESTORE;
     if (rights->identity.role == IDENTITY_NODE)

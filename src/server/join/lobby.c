@@ -18,7 +18,6 @@
 #include "server/server.h"
 
 #define TICK_S .02
-#define WATCHDOG_NS UINT64_C(200000000)
 #define IDLE_TIMEOUT_NS UINT64_C(10000000000)
 #define FAREWELL_NS UINT64_C(200000000) /* time that clients get to close their connections when the wait is over */
 #define UNSENT_BYTES_MAX (1u << 20)     /* a client that leaves more responses unread is disconnected */
@@ -37,7 +36,8 @@ struct lobby {
     LIST_HEAD(, lobby_conn) conns; /* owned */
     uint32_t count;
     ev_timer tick;
-    uint64_t started_ns, notified_ns;
+    bool has_notified;
+    uint64_t started_ns;
     uint64_t closing_ns; /* when the wait ended, or 0 */
 };
 
@@ -192,15 +192,14 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 
 /** Once the wait turns out to be a real one, tells the service manager that the process is up. It could otherwise kill the process, or hold back the snapshot
  *  process that the join waits for. */
-static void notify_manager(struct lobby *lobby, uint64_t now_ns)
+static void notify_manager(struct lobby *lobby)
 {
     char reason[JOIN_TEXT_BYTES];
-    if (now_ns < lobby->notified_ns + WATCHDOG_NS || !membership_reason(reason)[0])
+    if (lobby->has_notified || !membership_reason(reason)[0])
         return;
-    if (!lobby->notified_ns)
-        notify_ready();
-    notify_send("WATCHDOG=1");
-    lobby->notified_ns = now_ns;
+    notify_ready();
+    notify_long_work(true); /* until process_start() */
+    lobby->has_notified = true;
 }
 
 static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
@@ -221,7 +220,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
             send_farewell(conn);
     }
     if (!is_over)
-        notify_manager(lobby, now_ns);
+        notify_manager(lobby);
     else if (lobby->count == 0)
         ev_break(loop, EVBREAK_ALL);
 }
@@ -247,7 +246,5 @@ enum mcomp_status lobby_wait(struct listeners *listeners, struct ev_loop *loop, 
     ev_run(loop, 0);
     ev_timer_stop(loop, &lobby.tick);
     metrics_expect_long_work(listeners->metrics);
-    if (lobby.notified_ns)
-        notify_long_work(true);
     return signals_stop_pending() ? err_set(err, MCOMP_ABORTED, "the process was asked to stop") : MCOMP_OK;
 }

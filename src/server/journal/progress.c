@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "server/journal/replicated.h"
 #include "storage/journal/scrub.h"
 
 #define INTERVAL_NS UINT64_C(1000000000)
@@ -12,7 +13,7 @@
 
 struct journal_progress {
     struct journal_writer *writer;
-    const char *directory;
+    const struct config *config;
     char name[JOURNAL_NAME_BYTES];
     struct journal_scrub scrub;
     struct persistent_state *state;
@@ -34,7 +35,7 @@ static bool wait_interval(struct journal_progress *progress)
 
 static void scrub_journal(struct journal_progress *progress)
 {
-    uint64_t bad_offset = journal_scrub_step(&progress->scrub, progress->directory, progress->name, SCRUB_BYTES);
+    uint64_t bad_offset = journal_scrub_step(&progress->scrub, progress->config->journal.directory, progress->name, SCRUB_BYTES);
     if (bad_offset)
         journal_writer_report_damage(progress->writer, progress->scrub.base_position, bad_offset);
 }
@@ -46,6 +47,8 @@ static void *progress_main(void *arg)
     for (bool running = true; running;) {
         running = wait_interval(progress);
         node_state_set_journal_position(progress->state, journal_writer_recorded_position(progress->writer));
+        if (running && config_node_count(progress->config) > progress->config->nodes)
+            (void)journal_writer_set_flag(progress->writer, JOURNAL_FLAG_GROWN, true);
         if (running)
             scrub_journal(progress);
     }
@@ -65,7 +68,7 @@ enum mcomp_status journal_progress_start(struct journal_progress **out, struct j
     struct journal_progress *progress = malloc(sizeof *progress);
     if (!progress)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
-    *progress = (struct journal_progress){.writer = writer, .directory = config->journal.directory, .state = state};
+    *progress = (struct journal_progress){.writer = writer, .config = config, .state = state};
     journal_name(progress->name, config->grid, node);
     pthread_mutex_init(&progress->lock, NULL);
     clock_cond_init(&progress->changed);

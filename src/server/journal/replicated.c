@@ -12,7 +12,7 @@
 
 static uint32_t flags_of(const struct journal_info *info)
 {
-    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u);
+    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) | (info->grown ? JOURNAL_FLAG_GROWN : 0u);
 }
 
 void writer_init_flags(struct journal_writer *writer)
@@ -31,6 +31,7 @@ void writer_store_flags(struct journal_writer *writer)
     struct err err;
     info.replicated = flags & JOURNAL_FLAG_REPLICATED;
     info.stale = flags & JOURNAL_FLAG_STALE;
+    info.grown = flags & JOURNAL_FLAG_GROWN;
     if (writer_write_header(writer, &info, &err) == MCOMP_OK)
         atomic_store(&writer->stored_flags, flags);
 }

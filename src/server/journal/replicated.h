@@ -10,7 +10,8 @@
 /** Flags in the journal's header. */
 enum journal_flag {
     JOURNAL_FLAG_REPLICATED = 1, /* journal_info.replicated */
-    JOURNAL_FLAG_STALE = 2       /* journal_info.stale */
+    JOURNAL_FLAG_STALE = 2,      /* journal_info.stale */
+    JOURNAL_FLAG_GROWN = 4       /* journal_info.grown */
 };
 
 /** Has the writer store a flag. Returns true once that value is on disk; poll until then. */

@@ -475,6 +475,7 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
     }
     info.replicated = config->copies > 1 && !self->is_only_copy;
     info.generation = self->follows ? 0 : segment_generation(segment);
+    info.grown |= config_node_count(config) > config->nodes;
     info.may_lag |= options.async; /* this flag must be durable before the first reply is sent */
     bool knows_start = info.checkpoints[0].base.offset == info.base.offset && info.checkpoints[0].base.position == info.base.position;
     if (!knows_start) /* the base was written by a development version */

@@ -15,6 +15,7 @@
 #define JOURNAL_BLOCK_MAGIC UINT64_C(0x0a314b4c424a434d)  /* the bytes "MCJBLK1\n" */
 
 #define JOURNAL_NEEDS_COUNCIL UINT64_C(1) /* journal_info.replicated */
+#define JOURNAL_NEEDS_GROWTH UINT64_C(64) /* journal_info.grown */
 
 struct journal_stored_checkpoint {
     uint64_t offset, position, end, since_ns;

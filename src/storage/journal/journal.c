@@ -124,7 +124,7 @@ static void encode_header(struct journal_header *header, const struct journal_in
     header->base_end = info->base_end;
     header->outdated = info->outdated;
     header->may_lag = info->may_lag;
-    header->required_features = info->replicated ? JOURNAL_NEEDS_COUNCIL : 0;
+    header->required_features = (info->replicated ? JOURNAL_NEEDS_COUNCIL : 0) | (info->grown ? JOURNAL_NEEDS_GROWTH : 0);
     header->stale = info->stale;
     header->generation = info->generation;
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
@@ -152,6 +152,7 @@ static void decode_header(struct journal *journal)
                                     .outdated = header->outdated != 0,
                                     .may_lag = header->may_lag != 0,
                                     .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
+                                    .grown = header->required_features & JOURNAL_NEEDS_GROWTH,
                                     .stale = header->stale != 0,
                                     .generation = header->generation};
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
@@ -227,7 +228,7 @@ enum mcomp_status journal_read_header(struct journal *journal, struct err *err)
         return err_set(err, MCOMP_DATA_LOSS, "the header of %s is damaged", journal->path);
     journal->header_page = !valid[0] || (valid[1] && pages[1].sequence > pages[0].sequence);
     journal->header = pages[journal->header_page];
-    if (header->format != JOURNAL_FORMAT || header->required_features & ~JOURNAL_NEEDS_COUNCIL)
+    if (header->format != JOURNAL_FORMAT || header->required_features & ~(JOURNAL_NEEDS_COUNCIL | JOURNAL_NEEDS_GROWTH))
         return err_set(err, MCOMP_UNIMPLEMENTED, "%s was written by a later version of mcomp (format %" PRIu32 ", needs %" PRIx64 ")", journal->path,
                        header->format, header->required_features);
     decode_header(journal);

@@ -72,6 +72,7 @@ struct journal_info {
     uint64_t base_end;            /* position after the base's last record; a replay that stops earlier is incomplete */
     bool outdated;                /* the journal is outdated, because the node has run without it */
     bool may_lag;                 /* acknowledged changes may be missing at the end */
+    bool grown;                   /* the grid has added nodes, which older releases would ignore */
     bool replicated;              /* the node's other process may have newer data, so only the council may let a replay be served */
     bool stale;                   /* an operator has accepted this data although it lacks acknowledged changes */
     uint64_t generation;          /* generation of the segment if its primary writes the journal, otherwise 0 */

@@ -11,6 +11,7 @@ import sys
 import unittest
 
 from lib import case, snapshots
+from lib.durable import DurableGrid
 from lib.grid import PROGRAMS, Grid, Port, program
 from lib.growing import K, SeparateGrid, Staircase, call, counts, hold_in_restore, status, wait_for_reason, wait_until_served
 from lib.journaled import Journaled
@@ -287,6 +288,18 @@ class Machines(unittest.TestCase):
             grid.start(2)
             self.assertEqual(read(grid, 2, 5), b"added")
 
+    def test_a_new_or_reset_grid_may_start_with_added_nodes(self):
+        with Grid(nodes=2, start=False) as grid:
+            grid.list_node()
+            grid.list_node()
+            for _ in range(2):
+                grid.start()
+                self.assertEqual(read(grid, 3, 5), bytes(5))
+                write(grid, 3, "added")
+                grid.stop()
+                for node in range(4):
+                    self.assertEqual(grid.run("--reset", node=node).returncode, 0)
+
     def test_a_damaged_count_file_is_not_believed(self):
         with SeparateGrid(nodes=2) as grid:
             grid.add_node()
@@ -339,11 +352,8 @@ class Machines(unittest.TestCase):
 
 
 class TwoCopies(unittest.TestCase):
-    def make_grid(self, **options):
-        return ReplicatedGrid(own_disks=True, **options)
-
     def test_added_nodes_have_two_copies_and_fail_over(self):
-        with self.make_grid(nodes=3, snapd=True) as grid:
+        with ReplicatedGrid(nodes=3, own_disks=True, snapd=True) as grid:
             added = [grid.list_node(), grid.list_node()]
             grid.start_processes((3, HOME))
             wait_until(lambda: "cannot reach the second process of node 3" in grid.status(3, HOME).get("join_text", ""))
@@ -366,8 +376,26 @@ class TwoCopies(unittest.TestCase):
             grid.cut_power(4)
             self.assertEqual(grid.mcomp("read", 4 * K, 6, "--raw").stdout, b"node 4")
 
+    def test_with_journals_a_join_survives_a_power_cut_and_a_lost_disk(self):
+        with DurableGrid(nodes=3) as grid:
+            write(grid, 0, "first")
+            with Connection(grid.address(1, grid.primary(1))) as restorer:
+                wait_until(lambda: restorer.call("restore_begin", restore_id=7)["status"] == "OK")
+                grid.start_added(grid.list_node())
+                wait_until(lambda: grid.status(0, HOME).get("node_count") == 4)
+                grid.cut_power(0, 1, 2, 3)
+            grid.start_machines(0, 1, 2, 3)
+            grid.wait_for_two_copies()
+            write(grid, 3, "added")
+            grid.cut_power(0, 1, 2, 3)
+            grid.lose_disk(3)
+            grid.start_machines(0, 1, 2, 3)
+            grid.wait_for_two_copies()
+            self.assertEqual([grid.mcomp("read", node * K, 5, "--raw").stdout for node in (0, 3)], [b"first", b"added"])
+            self.assertEqual({grid.status(*process)["node_count"] for process in grid.all_processes()}, {4})
+
     def test_a_single_voter_remembers_the_rows_of_added_nodes(self):
-        with self.make_grid(nodes=2) as grid:
+        with ReplicatedGrid(nodes=2, own_disks=True) as grid:
             grid.add_node()
             grid.kill_process(2, HOME)
             write(grid, 2, "newer")

@@ -293,6 +293,23 @@ static void print_says_everything(void **state)
     parsed_free(&parsed);
 }
 
+static void added_nodes_are_listed_until_they_join(void **state)
+{
+    (void)state;
+    struct parsed one = parse_good(SMALLEST), three = parse_good(SMALLEST " added_node 2{address=\"c:1\"} added_node 1{address=\"b:1\"}");
+    const struct config *c = &three.config;
+    assert_true(c->nodes == 1 && config_listed_nodes(c) == 3 && config_node_count(c) == 1);
+    assert_true(c->hash_start == one.config.hash_start && c->hash != one.config.hash);
+    config_raise_node_count(c, 2);
+    config_raise_node_count(c, 1);
+    assert_true(config_total_bytes(c) == 8192 && config_grid_bytes(c) == 4096);
+    config_copy_added_nodes(&one.config, c);
+    assert_true(config_listed_nodes(&one.config) == 2 && config_node_count(&one.config) == 2);
+    assert_string_equal(one.config.node[1].address.text, "b:1");
+    parsed_free(&one);
+    parsed_free(&three);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -305,6 +322,7 @@ int main(void)
         cmocka_unit_test(bounds),
         cmocka_unit_test(max_message_is_cut_to_the_segment),
         cmocka_unit_test(print_says_everything),
+        cmocka_unit_test(added_nodes_are_listed_until_they_join),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -267,6 +267,27 @@ static void random_bytes_are_rejected(void **state)
     council_table_close(&table);
 }
 
+static void table_grows_with_the_first_entry_for_a_node(void **state)
+{
+    (void)state;
+    struct council_table table = create_table(1), voter = create_table(1), other_grid = create_table(2);
+    uint8_t small[COUNCIL_TABLE_BYTES_MAX], grown[COUNCIL_TABLE_BYTES_MAX];
+    size_t small_bytes = council_table_bytes(&table);
+    council_table_encode(&table, small);
+    assert_true(apply(&table, COUNCIL_START, COUNCIL_HOME));
+    assert_int_equal(table.nodes, 2);
+    council_table_encode(&table, grown);
+    assert_true(council_table_decode(&voter, grown, council_table_bytes(&table)));
+    assert_row(&voter, COUNCIL_HOME, false, 1001);
+    assert_false(council_table_decode(&other_grid, grown, council_table_bytes(&table)));
+    assert_true(council_table_decode(&voter, small, small_bytes));
+    assert_row(&voter, COUNCIL_HOME, false, 0);
+    assert_false(council_table_apply(&table, &(struct council_entry){COUNCIL_START, GRID_NODES_MAX, COUNCIL_HOME, 0, 1, 1}));
+    council_table_close(&table);
+    council_table_close(&voter);
+    council_table_close(&other_grid);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -280,6 +301,7 @@ int main(void)
         cmocka_unit_test(entries_round_trip),
         cmocka_unit_test(tables_round_trip),
         cmocka_unit_test(random_bytes_are_rejected),
+        cmocka_unit_test(table_grows_with_the_first_entry_for_a_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

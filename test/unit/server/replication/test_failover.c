@@ -27,6 +27,8 @@
 #include "net/daemon/daemon.h"
 #include "server/replication/failover.h"
 #include "server/council/member.h"
+#include "server/join/joiner.h"
+#include "server/join/membership.h"
 #include "server/server.h"
 #include "net/wire/wire.h"
 
@@ -254,8 +256,10 @@ static void repeated_role_changes_leak_nothing(void **state)
                                          .restore_path = "/nonexistent/snapshot"};
     daemon_block_signals(); /* as main() does, so that no thread dies from the SIGTERM that the signalfd must receive */
     assert_int_equal(pthread_create(&driver, NULL, driver_main, NULL), 0);
-    if (failover_run(&options, &err) != MCOMP_OK)
+    if (membership_open(&(struct member){.config = &config, .second = options.side == COUNCIL_SECOND}, &err) != MCOMP_OK ||
+        failover_run(&options, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
+    joiner_stop();
     pthread_join(driver, NULL);
     assert_int_equal(council_member.starts, 1);
     assert_int_equal(segment_remove(grid, 0, &err), MCOMP_OK);

@@ -212,6 +212,18 @@ enum mcomp_status capture_finish(struct capture *capture, uint32_t round, struct
     return code;
 }
 
+void capture_set_node_count(struct capture *capture, uint32_t count)
+{
+    (void)capture;
+    (void)count;
+}
+
+uint32_t capture_node_count(const struct capture *capture)
+{
+    (void)capture;
+    return 0;
+}
+
 uint64_t capture_preserved(const struct capture *capture)
 {
     (void)capture;

@@ -138,7 +138,7 @@ static bool damage(struct fixture *fixture, int number)
     case 12: lane[1].first_unit = 1024; return true;
     case 13: lane[1].first_unit = 1022; return true;
     case 14: lane[1].first_unit = LAYOUT_INLINE; return true;
-    case 15: participants(fixture)[1].node = 3; return true;
+    case 15: participants(fixture)[1].node = GRID_NODES_MAX; return true;
     case 16: participants(fixture)[0].id.lane = LANES; return true;
     case 17: participants(fixture)[0].id.sequence = 0; return true;
     case 18: locks(fixture)[1].first_line = FIXTURE_BYTES / 64; return true;
