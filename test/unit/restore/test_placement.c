@@ -258,6 +258,20 @@ static void younger_dictionary_that_has_migrated_keeps_its_name(void **state)
     assert_null(check_layout(&fixture->grid, DIRECTORY));
 }
 
+static void part_that_has_grown_gets_spare_blocks_up_to_other_data(void **state)
+{
+    struct fixture *fixture = *state;
+    create(&fixture->grid, "dict/a", 0, 7);
+    model_copy(&fixture->snapshot, &fixture->grid);
+    for (int i = 0; i < 5; i++)
+        assert_true(model_grow(&fixture->grid, model_find_part(&fixture->grid, "dict/a", 0)));
+    recover(fixture, DIRECTORY, NULL);
+    assert_int_equal(region_find(&fixture->grid.directory, "dict/a")->info.bytes, 12 * DICT_BLOCK_BYTES);
+    model_store(&fixture->grid, 10 * DICT_BLOCK_BYTES + 100, "unnamed", 7);
+    recover(fixture, DIRECTORY, NULL);
+    assert_int_equal(region_find(&fixture->grid.directory, "dict/a")->info.bytes, 10 * DICT_BLOCK_BYTES);
+}
+
 static void lack_of_space_is_reported(void **state)
 {
     struct fixture *fixture = *state;
@@ -344,6 +358,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(each_planted_bug_is_found, setup, teardown),
         cmocka_unit_test_setup_teardown(without_migration_the_snapshot_is_restored_unchanged, setup, teardown),
         cmocka_unit_test_setup_teardown(younger_dictionary_that_has_migrated_keeps_its_name, setup, teardown),
+        cmocka_unit_test_setup_teardown(part_that_has_grown_gets_spare_blocks_up_to_other_data, setup, teardown),
         cmocka_unit_test_setup_teardown(lack_of_space_is_reported, setup, teardown),
         cmocka_unit_test_setup_teardown(forged_copies_are_ignored, setup, teardown),
         cmocka_unit_test_setup_teardown(tenants_dictionary_stays_in_its_memory, setup, teardown),
