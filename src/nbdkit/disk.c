@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/limits.h"
 #include "client/regions/range.h"
 #include "mcomp_txn.h"
 
@@ -335,7 +336,7 @@ enum mcomp_status disk_open(struct disk **disk, struct mcomp *grid, struct mcomp
                             struct mcomp_error *error)
 {
     struct disk *made = calloc(1, sizeof *made);
-    atomic_bool *silent = calloc(mcomp_nodes(grid), sizeof *silent);
+    atomic_bool *silent = calloc(GRID_NODES_MAX, sizeof *silent); /* a region may be on an added node */
     if (!made || !silent) {
         free(made);
         free(silent);

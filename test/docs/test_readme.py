@@ -130,7 +130,7 @@ class Readme(unittest.TestCase):
 
     @needs_protobuf
     def test_dictionaries(self):
-        self.check_on_dev_grid([*session("docs/use/dictionaries.md"), ("mcomp dict get sessions visits", "2\n")], 10)
+        self.check_on_dev_grid([*session("docs/use/dictionaries.md"), ("mcomp dict get sessions visits", "2\n")], 4)
 
     def test_jobs(self):
         """The Python workers never return, so the Python client's tests run them."""
