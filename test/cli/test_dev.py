@@ -169,7 +169,6 @@ class Running(DevCase):
     def test_bad_options_are_refused(self):
         self.assert_refused(2, "multiple of 4096", "--free-ports", "--size", "5000")
         self.assert_refused(2, "at least 3 nodes", "--free-ports", "--copies", 2, "--nodes", 2)
-        self.assert_refused(2, "leave out one of them", "--free-ports", "--copies", 2, "--data", self.directory / "data")
         self.assert_refused(2, "cannot be combined", "--free-ports", "--port", 9)
         self.assert_refused(1, "without a port", "--free-ports", "--listen", "127.0.0.1:80")
         self.assert_refused(1, "write at most 65529", "--port", 65535)
@@ -232,6 +231,15 @@ class Data(DevCase):
             dev = self.start("--data", self.data)
             self.assertEqual(self.output(dev, "dict", "get", "runs", "count"), f"{count}\n")
         self.assertEqual((dev.stop(), dev.find_leftovers(), os.listdir(self.temporary)), (0, [], []))
+
+    def test_two_copies_keep_their_data(self):
+        dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
+        self.output(dev, "dict", "put", "runs", "count", 1)
+        self.assertEqual((dev.stop(), dev.find_leftovers()), (0, []))
+        (self.data / "mcomp.cfg").unlink()
+        self.assert_refused(1, "holds a grid with --copies 2", "--free-ports", "--copies", 1, "--data", self.data)
+        dev = self.start("--data", self.data)
+        self.assertEqual((dev.ready["copies"], self.output(dev, "dict", "get", "runs", "count")), (2, "1\n"))
 
     def test_data_is_protected(self):
         options = ("--free-ports", "--data", self.data)

@@ -41,10 +41,10 @@ class Files(InitCase):
 
     def test_durability(self):
         for level, expected in {"snapshots": ("off", "ask", 1), "journal-1s": ("1s", "journal", 1), "journal-always": ("always", "ask", 1),
-                                "two-copies": ("off", "ask", 2)}.items():
+                                "two-copies": ("off", "ask", 2), "two-copies-journal": ("always", "ask", 2)}.items():
             config = self.generate("--durability", level, "--name", "shop", "--size", "1.5GiB", "a", "b", "c")
             self.assertEqual((config["journal"], config["on_loss"], config.get("copies", 1)), expected)
-            self.assertEqual((config["grid"], config["segment_size"], config["warnings"]), ("shop", 3 << 29, []))
+            self.assertEqual((config["grid"], config["segment_size"], config["warnings"], config["migration"]), ("shop", 3 << 29, [], "full"))
 
     def test_hosts_and_ports(self):
         config = self.generate("DB1", "db1", "db1:7100", "10.0.0.1:7000", "2001:DB8:0::1", "[2001:db8::1]", "[2001:db8::2]:65535", "db1:7201")

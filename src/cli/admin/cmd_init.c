@@ -202,7 +202,7 @@ static void print_local_start(const struct init_plan *plan, const char *path)
             print_command(programs[program], path);
             printf(" --node %u &\n", i);
         }
-        for (uint32_t i = 0; plan->durability == INIT_TWO_COPIES && i < plan->nodes; i++) {
+        for (uint32_t i = 0; init_plan_has_two_copies(plan) && i < plan->nodes; i++) {
             print_command(programs[program], path);
             printf(" --node %u --second &\n", i);
         }
@@ -268,7 +268,9 @@ static void print_next_steps(const struct init_plan *plan, const struct config *
     printf("Wrote %s: grid \"%s\", %u node%s of %s.\n%s\n", path, config->grid, config->nodes, config->nodes == 1 ? "" : "s",
            units_format_bytes(config->segment_size, size), init_plan_describe_durability(plan));
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
-        printf("Each node's journal needs %s of disk space.\n", units_format_bytes(config->journal.bytes, size));
+        printf("Each %s journal needs %s of disk space.\n", config->copies > 1 ? "server's" : "node's", units_format_bytes(config->journal.bytes, size));
+    if (!is_local && plan->durability != INIT_TWO_COPIES_JOURNAL)
+        puts("For production, use --durability two-copies-journal, with at least three machines.");
     if (is_local) {
         puts("\nThe grid needs:\n");
         print_machine_needs(plan, config, &plan->node[0].address);
@@ -356,10 +358,12 @@ const struct command command_init = {
                    "  snapshots       nothing: a power cut loses the changes since the last one\n"
                    "  journal-1s      a power cut loses the last second or two\n"
                    "  journal-always  a power cut loses nothing; each write waits for the disk\n"
-                   "  two-copies      the grid survives the loss of a machine; needs three machines",
+                   "  two-copies      the grid survives the loss of a machine; needs three machines\n"
+                   "  two-copies-journal\n"
+                   "                  both of the last two; recommended for production",
     .examples = "  mcomp init --output trial.cfg localhost localhost localhost\n"
                 "  mcomp init -o shop.cfg --durability journal-1s --size 16GiB db1 db2\n"
-                "  mcomp init -o - --durability two-copies 10.0.0.1 10.0.0.2 10.0.0.3",
+                "  mcomp init -o - --durability two-copies-journal 10.0.0.1 10.0.0.2 10.0.0.3",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .defaults = &defaults,

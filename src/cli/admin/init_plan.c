@@ -90,7 +90,7 @@ static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *e
                 return err_set(err, MCOMP_INVALID_ARGUMENT, "nodes %u and %u would both listen on %s: give different ports, or none", j, i, address->text);
         }
     }
-    if (plan->durability == INIT_TWO_COPIES && (plan->nodes < TWO_COPIES_MACHINES_MIN || count_machines(plan) == 2))
+    if (init_plan_has_two_copies(plan) && (plan->nodes < TWO_COPIES_MACHINES_MIN || count_machines(plan) == 2))
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "two copies need at least three machines, because two cannot distinguish a dead partner from a broken network: add hosts, or use "
                        "--durability journal-always");
@@ -162,7 +162,7 @@ enum mcomp_status init_plan_assign_nodes(struct init_plan *plan, char *const *ho
     for (uint32_t i = 0; i < plan->nodes; i++) {
         struct config_node *node = &plan->node[i];
         assign_endpoint(plan, &node->snapshot_address, &node->address, node->address.port + SNAPSHOT_PORT_OFFSET);
-        if (plan->durability != INIT_TWO_COPIES)
+        if (!init_plan_has_two_copies(plan))
             continue;
         assign_endpoint(plan, &node->second_address, choose_second_machine(plan, i), node->address.port + SECOND_PORT_OFFSET);
         assign_endpoint(plan, &node->second_snapshot_address, &node->second_address, node->second_address.port + SNAPSHOT_PORT_OFFSET);
@@ -182,10 +182,13 @@ const char *init_plan_describe_durability(const struct init_plan *plan)
     case INIT_JOURNAL_ALWAYS:
         return "A power cut loses no acknowledged change.";
     case INIT_TWO_COPIES:
+    case INIT_TWO_COPIES_JOURNAL:
         break;
     }
-    return count_machines(plan) == 1 ? "Both copies are on one machine, which is only good for a trial."
-                                     : "The grid survives the loss of a machine. If all lose power, it returns to the last snapshot.";
+    if (count_machines(plan) == 1)
+        return "Both copies are on one machine, which is only good for a trial.";
+    return plan->durability == INIT_TWO_COPIES ? "The grid survives the loss of a machine. If all lose power, it returns to the last snapshot."
+                                               : "No acknowledged change is lost, even if all machines lose power and one never returns.";
 }
 
 /** Prints a size exactly, in the largest binary unit that divides it. */
@@ -206,6 +209,8 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
                              "on_loss      = \"journal\"  # after a power cut, a node continues from its journal without waiting for an operator\n"),
         [INIT_JOURNAL_ALWAYS] = "journal      = \"always\"\n",
         [INIT_TWO_COPIES] = "copies       = 2\n",
+        [INIT_TWO_COPIES_JOURNAL] = ("copies       = 2\n"
+                                     "journal      = \"always\"\n"),
     };
     fprintf(out, "# Use this file on every machine of the grid. mcomp.cfg(5) describes all settings.\n# After editing it, run: mcomp config check\n");
     fprintf(out, "grid         = \"%s\"\nsegment_size = ", plan->grid);
@@ -216,7 +221,7 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
     for (uint32_t i = 0; i < plan->nodes; i++) {
         const struct config_node *node = &plan->node[i];
         fprintf(out, "node %u { address = \"%s\"  snapshot_address = \"%s\"", i, node->address.text, node->snapshot_address.text);
-        if (plan->durability == INIT_TWO_COPIES)
+        if (init_plan_has_two_copies(plan))
             fprintf(out, "\n         second_address = \"%s\"  second_snapshot_address = \"%s\"", node->second_address.text, node->second_snapshot_address.text);
         fputs(" }\n", out);
     }

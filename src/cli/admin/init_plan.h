@@ -6,9 +6,9 @@
 #include "config/config.h"
 
 /** The values of --durability, in the order of enum init_durability. */
-#define INIT_DURABILITY_NAMES "snapshots|journal-1s|journal-always|two-copies"
+#define INIT_DURABILITY_NAMES "snapshots|journal-1s|journal-always|two-copies|two-copies-journal"
 
-enum init_durability { INIT_SNAPSHOTS, INIT_JOURNAL_1S, INIT_JOURNAL_ALWAYS, INIT_TWO_COPIES };
+enum init_durability { INIT_SNAPSHOTS, INIT_JOURNAL_1S, INIT_JOURNAL_ALWAYS, INIT_TWO_COPIES, INIT_TWO_COPIES_JOURNAL };
 
 struct init_plan {
     const char *grid; /* borrowed */
@@ -17,6 +17,11 @@ struct init_plan {
     uint32_t nodes;
     struct config_node node[GRID_NODES_MAX];
 };
+
+static inline bool init_plan_has_two_copies(const struct init_plan *plan)
+{
+    return plan->durability == INIT_TWO_COPIES || plan->durability == INIT_TWO_COPIES_JOURNAL;
+}
 
 /** Fills in the nodes of a zeroed plan whose other fields are set: one node for each of `count` hosts, written as HOST or HOST:PORT.
  *  Errors: INVALID_ARGUMENT if a host is malformed, or the hosts cannot form a grid with this durability. */

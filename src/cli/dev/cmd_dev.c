@@ -16,13 +16,13 @@
 #define SIZE_NOT_GIVEN UINT64_MAX
 
 struct dev_settings {
-    uint64_t nodes, port; /* 0 if not given */
-    uint64_t size, copies;
+    uint64_t nodes, port, copies; /* 0 if not given */
+    uint64_t size;
     const char *data, *listen;
     bool free_ports, no_web;
 };
 
-static const struct dev_settings dev_defaults = {.size = SIZE_NOT_GIVEN, .copies = 1};
+static const struct dev_settings dev_defaults = {.size = SIZE_NOT_GIVEN};
 
 static const struct arg_spec dev_options[] = {
     {.name = "nodes", .kind = ARG_COUNT, .value = "N", .offset = offsetof(struct dev_settings, nodes), .min = 1, .max = PLAN_NODES_MAX,
@@ -47,8 +47,6 @@ static enum cli_exit check_settings(const struct cli *cli, const struct dev_sett
         return cli_quit(cli, CLI_USAGE, "--size must be a positive multiple of %u bytes, such as 64MiB", PAGE_BYTES);
     if (settings->copies > 1 && settings->nodes && settings->nodes < TWO_COPIES_NODES_MIN)
         return cli_quit(cli, CLI_USAGE, "--copies 2 needs at least %u nodes", TWO_COPIES_NODES_MIN);
-    if (settings->copies > 1 && settings->data)
-        return cli_quit(cli, CLI_USAGE, "--data needs a journal, which a grid with --copies 2 cannot have: leave out one of them");
     if (settings->port && settings->free_ports)
         return cli_quit(cli, CLI_USAGE, "--port and --free-ports cannot be combined");
     if (settings->data && !settings->data[0])
@@ -64,6 +62,8 @@ static enum mcomp_status complete_plan(struct local_grid *grid, const struct dev
     enum mcomp_status code = settings->data ? data_dir_open(&grid->data, settings->data, plan, err) : MCOMP_OK;
     if (!plan->nodes)
         plan->nodes = DEFAULT_NODES;
+    if (!plan->copies)
+        plan->copies = 1;
     if (code != MCOMP_OK)
         return code;
     if (plan->segment_size)

@@ -80,6 +80,7 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "%s was edited: undo the change, or run the grid with mcompd", path);
     memcpy(stored->grid, config.grid, sizeof stored->grid);
     stored->nodes = config.nodes;
+    stored->copies = config.copies;
     stored->segment_size = config.segment_size;
     config_free(&config);
     return code;
@@ -101,6 +102,10 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
     if ((plan->nodes && plan->nodes != stored.nodes) || (plan->segment_size && plan->segment_size != stored.segment_size))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "%s holds a grid with --nodes %" PRIu32 " and --size %s, which cannot change: leave out these "
                        "options, or name another directory", data->path, stored.nodes, units_format_bytes(stored.segment_size, size));
+    if (plan->copies && plan->copies != stored.copies)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "%s holds a grid with --copies %" PRIu32 ", which cannot change: leave out this option, or name "
+                       "another directory", data->path, stored.copies);
+    plan->copies = stored.copies;
     memcpy(plan->grid, stored.grid, sizeof plan->grid);
     plan->nodes = stored.nodes;
     plan->segment_size = stored.segment_size;
@@ -147,7 +152,8 @@ bool data_dir_is_unfinished(const char *path)
 
 bool data_dir_lacks_node(const struct data_dir *data, const char *grid, uint32_t node)
 {
-    static const char *const files[][2] = {{PLAN_JOURNAL_DIRECTORY, JOURNAL_SUFFIX}, {PLAN_STATE_DIRECTORY, ".memory"}, {PLAN_STATE_DIRECTORY, ".reset"}};
+    static const char *const files[][2] = {{PLAN_JOURNAL_DIRECTORY, JOURNAL_SUFFIX}, {PLAN_JOURNAL_DIRECTORY, ".second" JOURNAL_SUFFIX},
+                                           {PLAN_STATE_DIRECTORY, ".memory"}, {PLAN_STATE_DIRECTORY, ".reset"}};
     char name[ENTRY_PATH_BYTES];
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         snprintf(name, sizeof name, "%s/%s.%" PRIu32 "%s", files[i][0], grid, node, files[i][1]);

@@ -13,8 +13,8 @@ struct data_dir {
     bool is_new;         /* held no grid when it was opened */
 };
 
-/** Creates the directory if necessary, and locks it. If it holds a grid, copies the grid's name, nodes and size into the plan, where nodes and size must be 0
- *  or the same. They come from a journal if mcomp.cfg is missing. On success, the caller must call data_dir_close().
+/** Creates the directory if necessary, and locks it. If it holds a grid, copies the grid's name and shape into the plan, where nodes, size and copies must
+ *  be 0 or the same. They come from a journal if mcomp.cfg is missing. On success, the caller must call data_dir_close().
  *  Errors: FAILED_PRECONDITION if the directory is in use or in memory, has other files, or holds a grid of another shape; system errors. */
 MUST_CHECK enum mcomp_status data_dir_open(struct data_dir *data, const char *path, struct plan *plan, struct err *err);
 

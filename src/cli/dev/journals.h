@@ -5,7 +5,8 @@
 
 #include "cli/dev/plan.h"
 
-/** Returns true if the node's journal is complete and undamaged, and has all changes of the node's shared memory if that exists. Reads the whole journal. */
+/** Returns true if the node's journal, or that of its second process, is complete and undamaged, and has all changes of that process's shared memory if it
+ *  exists. Reads the whole journal. */
 bool journals_is_intact(const char *data_path, const char *grid, uint32_t node);
 
 /** Returns true if the node has data in shared memory. */
@@ -14,7 +15,7 @@ bool journals_has_memory(const char *grid, uint32_t node);
 /** Returns true if the shared memory of some node has data, and its journal is not known to be intact. */
 bool journals_need_memory(const char *data_path, const char *grid);
 
-/** Sets the plan's grid, nodes and size from the header of a journal. Returns false if there is no readable journal of a local grid. */
+/** Sets the plan's grid and shape from the journals. Returns false if there is no readable journal of a local grid. */
 bool journals_read_plan(const char *data_path, struct plan *plan);
 
 #endif

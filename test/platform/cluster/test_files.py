@@ -54,7 +54,8 @@ class Files(unittest.TestCase):
             os.chmod(folder, 0o755)
             for name, text in (("compose", text_of("docker", "mcomp.cfg")), ("host", text_of("docker", "host.cfg")),
                                ("host-copies", text_of("docker", "host.copies.cfg")), ("kubernetes", kubernetes_config()),
-                               ("compose-copies", text_of("docker", "copies.cfg")), ("kubernetes-copies", kubernetes_config("copies-config.yaml"))):
+                               ("compose-copies", text_of("docker", "copies.cfg")), ("kubernetes-copies", kubernetes_config("copies-config.yaml")),
+                               ("kubernetes-production", kubernetes_config("../k8s-production/config.yaml"))):
                 path = os.path.join(folder, name)
                 with open(path, "w", encoding="utf-8") as file:
                     file.write(with_added_nodes(text))
@@ -107,7 +108,8 @@ class Kubernetes(unittest.TestCase):
     def test_two_copies_are_valid(self):
         if not shutil.which("kubectl"):
             self.skipTest("kubectl is missing, which puts the files together")
-        made = subprocess.run(["kubectl", "kustomize", os.path.join(TOP, "docker", "k8s")], capture_output=True, text=True, check=True).stdout
+        made = subprocess.run(["kubectl", "kustomize", os.path.join(TOP, "docker", "k8s-production")], capture_output=True, text=True, check=True).stdout
+        self.assertRegex(made, r'journal += \\?"always')
         for container in ("mcompd", "snapd", "second", "second-snapd"):
             self.assertIn(f"        name: {container}\n", made)
         with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as file:

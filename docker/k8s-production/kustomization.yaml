@@ -1,0 +1,15 @@
+# SPDX-License-Identifier: Apache-2.0
+# The grid for production: the two copies of ../k8s, each with a journal. No acknowledged write is lost, even if all machines lose power and one never returns.
+#
+#     kubectl create namespace grid && kubectl --namespace grid apply --kustomize docker/k8s-production
+#
+# See docs/run/containers.md, "Two copies on Kubernetes".
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [../k8s]
+patches:
+  - path: config.yaml
+  # Each pod has two journals of 5 x segment_size + 512 MiB, and snapshots.
+  - target: { kind: StatefulSet, name: mcomp }
+    patch: |
+      - { op: replace, path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage, value: 4Gi }
