@@ -18,39 +18,23 @@ MIB = 1 << 20
 
 
 class GrowingGrid(Grid):
-    """A grid with the setting `migration`, whose file can list added nodes. Node `nodes` - 1 exports metrics."""
+    """A grid whose last initial node exports metrics."""
 
     def __init__(self, migration, **options):
-        super().__init__(**options)
-        self.migration, self.initial, self.metrics_port = migration, self.nodes, Port()
+        super().__init__(migration=migration, **options)
+        self.metrics_port, self.old_config = Port(), None
 
     def __exit__(self, *failure):
         self.metrics_port.close()
         super().__exit__(*failure)
 
-    def write_config(self, *arguments, **options):
-        super().write_config(*arguments, **options)
-        with open(self.config, "r+", encoding="utf-8") as file:
-            text = re.sub(r"(?m)^nodes = \d+", f'nodes = {self.initial}\nmigration = "{self.migration}"', file.read())
-            file.seek(0)
-            file.write(re.sub(r"(?m)^node (\d+)", lambda found: ("added_" if int(found[1]) >= self.initial else "") + found[0], text))
-
     def launch(self, node=0, arguments=(), **options):
-        return super().launch(node, [*arguments, *[f"--metrics-port={self.metrics_port.number}"] * (node == self.initial - 1)], **options)
+        return super().launch(node, [*arguments, *[f"--metrics-port={self.metrics_port.number}"] * (node == self.initial_nodes - 1)], **options)
 
-    def list_node(self):
-        """Appends a node to the file, and keeps the former file as `old_config`."""
+    def list_node(self, **options):
+        """Keeps the former file as `old_config`."""
         self.old_config = shutil.copy(self.config, self.path("old.cfg"))
-        self.ports.append(Port())
-        self.snapshot_ports += [Port()] if self.snapd else []
-        self.nodes += 1
-        self.write_config()
-
-    def join_node(self):
-        self.start(self.nodes - 1)
-        if self.snapd:
-            self.start_snapd(self.nodes - 1)
-        wait_until(lambda: self.mcomp("status", "--node", self.nodes - 1, check=False).returncode == 0, what="the join")
+        return super().list_node(**options)
 
     def metrics(self):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port.number}/metrics", timeout=PATIENCE_S) as response:
@@ -98,8 +82,7 @@ class AddedNodes(unittest.TestCase):
             with start("--json", "top", "--interval", "100ms", config=grid.config) as top:
                 try:
                     self.assertEqual(len(json.loads(top.stdout.readline())["nodes"]), 2)
-                    grid.list_node()
-                    grid.join_node()
+                    grid.add_node()
                     wait_until(lambda: [node["state"] for node in json.loads(top.stdout.readline())["nodes"]] == ["up"] * 3, what="the node in top")
                 finally:
                     top.kill()
@@ -123,8 +106,7 @@ class AddedNodes(unittest.TestCase):
         with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid, Web(grid) as web:
             grid.mcomp("region", "create", "first", "4KiB")
             before = take(grid)["take_snapshot"]["file"]
-            grid.list_node()
-            grid.join_node()
+            grid.add_node()
             grid.mcomp("region", "create", "later", "4KiB", "--node", 2)
             grid.mcomp("write", "later", "--text", "hello")
             after = take(grid)["take_snapshot"]["file"]
@@ -142,8 +124,7 @@ class Migrations(unittest.TestCase):
     def test_a_split_dictionary_is_shown_and_served_as_one(self):
         keys = 4000
         with GrowingGrid("full", nodes=2, segment_size="16MiB", snapd=True) as grid:
-            grid.list_node()
-            grid.join_node()
+            grid.add_node()
             self.assertEqual(grid.load("big", range(keys)).returncode, 0)
             wait_until(lambda: any(2 in region["nodes"] and region["structure"] for region in grid.json("region", "list")["regions"]), what="a part on node 2")
             wait_until(lambda: re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout) == [("dict/big", str(keys))],

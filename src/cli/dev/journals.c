@@ -15,6 +15,8 @@
 #define LOCK_ATTEMPTS 50 /* a killed server may need a moment to release its journal */
 #define RETRY_MS 10
 
+_Static_assert(SEGMENT_SECOND == JOURNAL_SECOND, "one number selects both the memory and the journal of a second process");
+
 static bool holds_data(const struct segment_found *memory)
 {
     return memory->exists && !memory->replaying && !memory->lost;
@@ -72,7 +74,7 @@ static bool read_plan(const char *directory, const char *name, struct plan *plan
     memcpy(&shape, journal_get_info(journal)->segment, sizeof shape);
     journal_close(journal);
     shape.grid[GRID_NAME_BYTES_MAX] = '\0';
-    bool is_second = strcmp(name, journal_name(expected, shape.grid, shape.node | SEGMENT_SECOND)) == 0;
+    bool is_second = strcmp(name, journal_name(expected, shape.grid, shape.node | JOURNAL_SECOND)) == 0;
     if (!plan_is_local_grid(shape.grid, shape.nodes) || (!is_second && strcmp(name, journal_name(expected, shape.grid, shape.node)) != 0))
         return false;
     plan->copies = is_second || plan->copies > 1 ? 2 : 1;

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "net/daemon/relay.h"
 #include "server/conn/connected_users.h"
+#include "server/join/membership.h"
 #include "server/monitor/snapshot_status.h"
 #include "server/request/lock_service.h"
 #include "server/structures/structure_metrics.h"
@@ -200,10 +201,11 @@ static void put_state(FILE *out, const Mcomp__V1__StatusResult *status)
 static void put_growth(FILE *out, const struct config *config, const Mcomp__V1__StatusResult *status)
 {
     const Mcomp__V1__MigrationStatus none = MCOMP__V1__MIGRATION_STATUS__INIT, *migration = status->migration ? status->migration : &none;
+    char join_text[JOIN_TEXT_BYTES];
     bool is_migrating = migration->region[0];
     const struct figure figures[] = {
         {"mcomp_nodes", "gauge", "Nodes of the grid, including the added nodes that have joined.", config_node_count(config)},
-        {"mcomp_join_blocked", "gauge", "1: an added node tries to join, and cannot.", status->join_text[0] != 0},
+        {"mcomp_join_blocked", "gauge", "1: an added node tries to join, and cannot.", membership_reason(join_text)[0] != 0},
         {"mcomp_migrations_total", "counter", "Migrations and splits that the node has completed as their source.", migration->completed},
         {"mcomp_migration_failures_total", "counter", "Migrations that it started and aborted.", migration->failed},
         {"mcomp_migration_bytes", "gauge", "Size of the running migration; 0 if there is none.", is_migrating ? migration->total_bytes : 0},
