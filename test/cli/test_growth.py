@@ -63,9 +63,9 @@ class AddedNodes(unittest.TestCase):
             shutil.copy(grid.old_config, grid.config)
             grid.config, shared_config = new_config, grid.config
             grid.servers[2] = grid.launch(2)
-            reason = r"node \d.* has no added_node 2"
+            reason = r"node \d has no added_node 2"
             for config in (new_config, shared_config):
-                wait_until(lambda config=config: re.search(f"node 2 has not joined: .*{reason}", run("status", config=config).stdout), what="the reason")
+                wait_until(lambda config=config: re.search(f"node 2 has not joined: {reason}", run("status", config=config).stdout), what="the reason")
             self.assertEqual([node["state"] for node in grid.json("status")], ["up", "up", "joining"])
             self.assertRegex(grid.findings("added nodes")[0][1], reason)
             self.assertEqual(run("status", "--node", 2, config=new_config).returncode, 1)
@@ -166,7 +166,7 @@ class Migrations(unittest.TestCase):
             grid.mcomp("region", "create", "other", "12MiB")
             ((state, text),) = grid.findings("capacity")
             self.assertEqual(state, "hint")
-            self.assertRegex(text, r"^only [\d.]+ MiB of 16 MiB is free .* add a node")
+            self.assertRegex(text, r"^only [\d.]+ [KM]iB of 16 MiB is free .* add a node")
             metrics = grid.metrics()
             self.assertEqual(metrics["mcomp_capacity_bytes"], 16 * MIB)
             self.assertTrue(2 * MIB < metrics["mcomp_capacity_free_bytes"] < 3 * MIB, metrics["mcomp_capacity_free_bytes"])

@@ -13,6 +13,7 @@
 #include "core/regions/format.h"
 
 #define PENDING_WAIT_MS 1000u
+#define JOIN_PREAMBLE " has not joined yet: " /* in a server's join_text, between the node and the reason */
 
 static const char *const mode_names[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full"};
 
@@ -38,8 +39,9 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
 {
     struct node_growth *growth = query->arg;
     const Mcomp__V1__StatusResult *status = response->node_status;
+    const char *preamble = strstr(status->join_text, JOIN_PREAMBLE), *reason = preamble ? preamble + strlen(JOIN_PREAMBLE) : status->join_text;
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
-    text_show(growth->join_text, sizeof growth->join_text, status->join_text, strlen(status->join_text));
+    text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
     if (status->migration)
         copy_migration(growth, status->migration);
     return true;
