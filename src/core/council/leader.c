@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/test_defects.h"
+
 #define TIMEOUT_TICKS_MIN 2u /* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
 
 #define PARTNER_WAIT_NS UINT64_C(30000000000) /* How long a process that has replayed its journal waits for a partner that makes no progress. */
@@ -152,12 +154,15 @@ static bool is_awaited(const struct node_state *state, const struct council_row 
     return state->process[side].wait_ticks > 0 && partner->replayed && is_starting(partner, row, other_side(side));
 }
 
-/** Returns true if both in-sync processes are starting, and the backup's journal has more than the primary's. */
-static bool is_backup_ahead(const struct node_state *state, const struct council_row *row)
+/** Returns true if `side` is to keep or get the node, because both in-sync processes are starting and its journal is the longer one. Its START must then
+ *  wait for its partner's, since the first START costs a process the node. If the journals are equal, the primary stays. */
+static bool starts_last(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
 {
-    const struct process_state *primary = &state->process[row->side], *backup = &state->process[other_side(row->side)];
-    return row->has_backup && is_starting(primary, row, row->side) && is_starting(backup, row, other_side(row->side)) && backup->has_copy &&
-           backup->lsn > primary->lsn;
+    const struct process_state *process = &state->process[side], *partner = &state->process[other_side(side)];
+    if (!row->has_backup || !is_starting(process, row, side) || !is_starting(partner, row, other_side(side)) || !process->has_copy ||
+        is_unresponsive(leader, process))
+        return false;
+    return process->lsn == partner->lsn || DEFECT(LSN_IGNORED) ? side == row->side : process->lsn > partner->lsn;
 }
 
 /** Returns the kind of log entry to append for process `side` once the node's other process is able to take over. */
@@ -192,6 +197,8 @@ static enum council_kind decide_for_side(const struct council_leader *leader, st
         process->required_token = 0;
     else if (process->required_token == 0)
         process->required_token = leader->token_count + 1;
+    if (starts_last(leader, state, row, side))
+        return COUNCIL_NOTHING;
     /* A starting process need not wait for its partner if the node has no backup or the process has no copy. */
     bool is_free = kind == COUNCIL_START && (!row->has_backup || !process->has_copy);
     return is_free || can_take_over(leader, state, row, other_side(side)) ? kind : COUNCIL_NOTHING;
@@ -240,11 +247,8 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     state->entry = row->entry;
     if (state->in_flight)
         return false;
-    /* Handle the backup first, so that the primary does not move if both processes are starting. */
     enum council_side backup = other_side(row->side);
     enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);
-    if (is_backup_ahead(state, row) && !is_unresponsive(leader, &state->process[backup]))
-        backup_kind = COUNCIL_NOTHING; /* the process whose START comes first loses the node */
     entry->side = backup_kind != COUNCIL_NOTHING ? backup : row->side;
     entry->kind = backup_kind != COUNCIL_NOTHING ? backup_kind : primary_kind;
     if (row->primary_epoch == 0)

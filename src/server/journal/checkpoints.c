@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "server/journal/writer_internal.h"
 #include "storage/journal/checkpoint.h"
 #include "storage/segment/changes/changes.h"
@@ -68,7 +69,7 @@ static void finish_base(struct journal_writer *writer)
     if (!journal_base_is_recorded(writer->base, &end) || taken < end)
         return;
     writer->last_base_end = end;
-    if (!atomic_load(&writer->is_complete)) { /* a first base must also cover the changes that were acknowledged without waiting */
+    if (!atomic_load(&writer->is_complete) && !DEFECT(OWN_DISK_SKIPPED)) { /* a first base must also cover the changes that were acknowledged without waiting */
         if (writer->awaited == 0)
             writer->awaited = feed_start_awaiting(writer->options.feed, &writer->receiver);
         end = writer->awaited > end ? writer->awaited : end;

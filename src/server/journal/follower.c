@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "server/journal/writer_internal.h"
 #include "server/recovery/node_state.h"
 #include "storage/journal/checkpoint.h"
@@ -65,12 +66,13 @@ static size_t read_notes(struct journal *journal, struct follower_state *state, 
     struct journal_location begin;
     struct segment_note note;
     for (size_t at = 0; segment_note_next(records, bytes, &at, &note);) {
-        if (note.kind == SEGMENT_NOTE_CHECKPOINT_START && note.stripe == 0) {
+        bool starts = note.kind == SEGMENT_NOTE_CHECKPOINT_START && note.stripe == 0;
+        if (starts || (DEFECT(CHECKPOINT_WITHOUT_START) && note.kind == SEGMENT_NOTE_CHECKPOINT_PROGRESS && state->checkpoint == CHECKPOINT_NONE)) {
             journal_checkpoint_begin(journal);
             state->checkpoint = CHECKPOINT_ARRIVING;
             *next_stripe = 0;
         } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_START) { /* a new primary resumes one, which is of use only if we have its first part */
-            bool has_start = journal_checkpoint_get(journal, &begin, next_stripe) && *next_stripe >= note.stripe;
+            bool has_start = journal_checkpoint_get(journal, &begin, next_stripe) && *next_stripe + (uint32_t)DEFECT(RESUME_SKIPS_STRIPE) >= note.stripe;
             state->checkpoint = has_start ? CHECKPOINT_ARRIVING : CHECKPOINT_NONE;
         } else if (note.kind == SEGMENT_NOTE_CHECKPOINT_PROGRESS && state->checkpoint == CHECKPOINT_ARRIVING) {
             *next_stripe = note.stripe;
@@ -100,7 +102,8 @@ static void set_stamp(struct journal_writer *writer, uint64_t end)
 
 static bool can_finish_checkpoint(const struct follower_state *state)
 {
-    return state->checkpoint == CHECKPOINT_RECEIVED && !state->in_gap; /* a replay that started inside an open gap would give zeros */
+    /* A replay that started inside an open gap would give zeros. */
+    return state->checkpoint == CHECKPOINT_RECEIVED && (!state->in_gap || DEFECT(CHECKPOINT_IN_GAP));
 }
 
 /** Appends the pending records, and advances *state and *end with each block. */
@@ -138,7 +141,7 @@ static void update_checkpoint(struct journal_writer *writer)
     if (can_finish_checkpoint(&follower->state) &&
         (!journal_checkpoint_get(journal, &begin, &next_stripe) || writer_set_base(writer, &begin, journal_next_location(journal)->position)))
         follower->state.checkpoint = CHECKPOINT_NONE;
-    bool is_needed = !writer_has_usable_base(writer) || !writer_has_space_for(writer, RESERVED_BASES);
+    bool is_needed = !writer_has_usable_base(writer) || (!writer_has_space_for(writer, RESERVED_BASES) && !DEFECT(FOLLOWER_FILLS_UP));
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }
 
@@ -213,7 +216,7 @@ static void open_gap(struct journal_writer *writer)
 {
     /* A checkpoint that started during an interrupted resync lacks stripes that only this memory has, and that the next resync may find equal. */
     journal_checkpoint_clear(writer->options.journal);
-    writer->follower.state = (struct follower_state){.in_gap = true};
+    writer->follower.state = (struct follower_state){.in_gap = !DEFECT(RESYNC_WITHOUT_GAP)};
 }
 
 /** Closes the gap that every resumed journal starts with. It is empty, because the journal lacks nothing. */
@@ -235,7 +238,7 @@ static enum mcomp_status close_gap(struct journal_writer *writer, struct err *er
 static enum mcomp_status end_journal(struct journal_writer *writer, struct err *err)
 {
     struct journal_info info = *journal_get_info(writer->options.journal);
-    info.outdated = true;
+    info.outdated = !DEFECT(JOURNAL_NOT_ENDED);
     atomic_store(&writer->is_complete, false);
     enum mcomp_status code = journal_write_info(writer->options.journal, &info, err);
     if (code != MCOMP_OK)

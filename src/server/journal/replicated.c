@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/test_defects.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
 
@@ -105,5 +106,7 @@ void journal_writer_finish_jobs(struct journal_writer *writer)
 
 bool journal_writer_has_everything(const struct journal_writer *writer)
 {
+    if (DEFECT(SWITCH_UNSYNCED))
+        return true;
     return writer_has_usable_base(writer) && writer->job != JOURNAL_JOB_GAP && !atomic_load(&writer->refuses_changes) && !writer_has_records(writer);
 }

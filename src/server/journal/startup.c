@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "base/test_defects.h"
 #include "server/journal/common_mark.h"
 #include "server/journal/progress.h"
 #include "server/journal/replicated.h"
@@ -170,7 +171,7 @@ static enum mcomp_status fill_segment(struct node_journal *self, struct segment 
                  "has reported as lost");
     if (mark || info->may_lag)
         segment_replay_mark_loss(segment);
-    if (info->replicated)
+    if (info->replicated && !DEFECT(REPLAY_UNMARKED))
         segment_mark_replicated(segment);
     segment_replay_raise_generation(segment, info->generation);
     segment_replay_end(segment, &(struct segment_journal){.id = info->id, .last = journal_synced_offset(self->file)});

@@ -13,6 +13,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/priority.h"
+#include "base/test_defects.h"
 #include "server/journal/writer_internal.h"
 #include "storage/journal/checkpoint.h"
 #include "storage/journal/journal.h"
@@ -243,7 +244,7 @@ static bool write_pending(struct journal_writer *writer)
     atomic_store(&writer->receiver.consumed, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
         writer_clear_lag_flag(writer);
-    if (writer->job != JOURNAL_JOB_GAP) { /* a replay must not stop before the missing changes are all recorded */
+    if (writer->job != JOURNAL_JOB_GAP || DEFECT(REPLY_INSIDE_GAP)) { /* a replay must not stop before the missing changes are all recorded */
         atomic_store(&writer->receiver.stored, end);
         if (end >= all)
             extend_async_lead(writer, now_ns);

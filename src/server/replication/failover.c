@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "base/test_defects.h"
 #include "net/daemon/notify.h"
 #include "server/conn/listeners.h"
 #include "server/council/member.h"
@@ -451,7 +452,7 @@ static enum mcomp_status start_components(struct failover *failover, struct err 
                                              .arg = &failover->row_changed};
     enum mcomp_status code = start_journal(failover, &found, err);
     council.copy.exists = found.whole;
-    council.loading = failover->loader.started ? &failover->loader.progress.bytes : NULL;
+    council.loading = failover->loader.started && !DEFECT(START_BEFORE_REPLAY) ? &failover->loader.progress.bytes : NULL;
     if (code == MCOMP_OK) /* detect missing resources now, not during a failover */
         code = changes_ring_open(&failover->ring, feed_capacity(options->config), err);
     if (code == MCOMP_OK && options->config->oplog.file[0])

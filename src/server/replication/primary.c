@@ -20,6 +20,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/priority.h"
+#include "base/test_defects.h"
 #include "server/journal/replicated.h"
 #include "server/replication/record_sender.h"
 #include "server/replication/resync.h"
@@ -306,7 +307,8 @@ static void check_progress(struct primary *primary)
         enter_holding_state(primary);
         reset_backoff(primary);
     }
-    if (atomic_load(&primary->mode) == PARTNER_HOLDING && stored_position(primary) >= primary->hold_at && is_partner_journal_ready(primary))
+    uint64_t reached = DEFECT(BACKUP_UNSYNCED) ? primary->sender.partner.applied : stored_position(primary);
+    if (atomic_load(&primary->mode) == PARTNER_HOLDING && reached >= primary->hold_at && is_partner_journal_ready(primary))
         propose_backup(primary);
 }
 
@@ -410,7 +412,7 @@ static enum mcomp_status resume_stream(struct primary *primary, struct err *err)
 static bool is_behind_partner(struct primary *primary)
 {
     const struct partner_report *partner = &primary->sender.partner;
-    if (primary->has_checked_partner || !partner->has_journal)
+    if ((primary->has_checked_partner && !DEFECT(FALSELY_BEHIND)) || !partner->has_journal || DEFECT(NEWER_COPY_OVERWRITTEN))
         return false;
     const struct journal_stamp start = journal_writer_start_stamp(primary->options.journal);
     return partner->history == start.history && partner->committed > start.lsn;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/test_defects.h"
 #include "base/varint.h"
 #include "copies.pb-c.h"
 #include "server/journal/replicated.h"
@@ -38,7 +39,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     records.reign = sender->epoch;
     if (sender->journal) {
         journal.history = journal_writer_start_stamp(sender->journal).history;
-        journal.start_lsn = journal_writer_lsn_at(sender->journal, sender->origin);
+        journal.start_lsn = DEFECT(WRONG_START_LSN) ? 0 : journal_writer_lsn_at(sender->journal, sender->origin);
         records.journal = &journal;
     }
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_RECORDS;
@@ -165,7 +166,7 @@ static void read_report(struct record_sender *sender, uint64_t id, const Mcomp__
     if (!journal)
         return;
     sender->resync_id = id == sender->resync_id ? 0 : sender->resync_id;
-    partner->synced = sender->origin + (journal->synced < result->applied ? journal->synced : result->applied);
+    partner->synced = sender->origin + (journal->synced < result->applied && !DEFECT(BACKUP_DISK_SKIPPED) ? journal->synced : result->applied);
     partner->has_checkpoint = journal->has_checkpoint && !sender->resync_id;
     partner->wants_checkpoint = journal->wants_checkpoint && !sender->resync_id;
     partner->history = journal->history;

@@ -17,6 +17,7 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/test_defects.h"
 #include "config/config.h"
 #include "storage/segment/changes/changes.h"
 
@@ -119,6 +120,8 @@ uint64_t feed_start_awaiting(struct feed *feed, struct receiver *receiver)
 
 void feed_stop_awaiting(struct receiver *receiver)
 {
+    if (DEFECT(OUT_RELEASES_UNSYNCED) && atomic_load(&receiver->awaited) && receiver->next)
+        feed_stop_awaiting(receiver->next);
     atomic_store(&receiver->awaited, false);
 }
 
@@ -183,12 +186,12 @@ struct feed_ticket feed_request(struct feed *feed, uint64_t position, bool spins
 
 struct feed_ticket feed_request_all(struct feed *feed, uint64_t position, bool spins)
 {
-    return request_confirmation(feed, position, spins, true);
+    return request_confirmation(feed, DEFECT(VOTE_UNSYNCED) ? 0 : position, spins, true);
 }
 
 bool feed_has_confirmed(const struct feed *feed, const struct feed_ticket *ticket)
 {
-    if (ticket->confirmation == 0)
+    if (ticket->confirmation == 0 || (DEFECT(READ_WITHOUT_BACKUP) && ticket->position == 0))
         return true;
     for (const struct receiver *at = feed->receivers; at; at = at->next)
         if (atomic_load(&at->awaited) && (atomic_load(&at->answered) < ticket->confirmation || atomic_load(&at->stored) < ticket->position))

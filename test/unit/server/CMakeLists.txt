@@ -17,6 +17,8 @@ mcomp_unit_test(server_primary replication/test_primary.c replication/backup_pee
 target_link_options(test_server_primary PRIVATE -Wl,--wrap=record_sender_last_progress_ns)
 mcomp_unit_test(server_failover replication/test_failover.c LINK mcomp_server)
 mcomp_unit_test(server_backup replication/test_backup.c LINK mcomp_server)
+mcomp_unit_test(server_follower journal/test_follower.c LINK segment_fixture mcomp_server)
+target_link_options(test_server_follower PRIVATE -Wl,--wrap=fdatasync,--wrap=fsync)
 mcomp_unit_test(copies_feed request/test_feed.c LINK segment_fixture mcomp_segment mcomp_config)
 if(NOT MCOMP_SANITIZE STREQUAL thread)
   mcomp_unit_test(recover_note recovery/test_state_file.c LINK mcomp_recovery)

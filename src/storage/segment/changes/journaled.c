@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/test_defects.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/record_ranges.h"
 #include "storage/segment/changes/recording.h"
@@ -30,7 +31,7 @@ uint64_t segment_journal_required_position(const struct segment *segment, uint64
         uint64_t recorded = atomic_load_explicit(&segment->stripes[i].recorded, memory_order_acquire);
         seen = recorded > seen ? recorded : seen;
     }
-    return seen;
+    return DEFECT(READ_UNSYNCED) ? 0 : seen;
 }
 
 /* Sets the position at which the empty log starts. */
@@ -154,7 +155,8 @@ static void atomic_raise_to(_Atomic uint64_t *at, uint64_t minimum)
 
 void segment_replay_raise_generation(struct segment *segment, uint64_t generation)
 {
-    atomic_raise_to(&segment->header->copy.generation, generation);
+    if (!DEFECT(BACKUP_GENERATION))
+        atomic_raise_to(&segment->header->copy.generation, generation);
 }
 
 /** Processes a range of a skipped record: marks its stripes as missing, and advances counters whose values must not be reused. */

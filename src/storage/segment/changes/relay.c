@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "storage/segment/changes/record_ranges.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/internal.h"
@@ -24,7 +25,7 @@ void segment_relay_mark_dirty(struct segment *segment)
         uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, remaining = segment->size - offset;
         struct segment_writes writes;
         segment_get_writes(segment, offset, remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES, 0, &writes);
-        if (writes.written > 0)
+        if (writes.written > 0 && !DEFECT(NEW_JOURNAL_CLEAN))
             atomic_store_explicit(&segment->stripes[stripe].recorded, LAYOUT_LACKING, memory_order_relaxed);
     }
 }
@@ -48,12 +49,12 @@ static void set_recorded_cb(void *arg, const struct change_range *range, const u
     const struct batch *batch = arg;
     struct segment *segment = batch->segment;
     uint64_t from = range->offset - segment->recorder->data_offset, until = from + range->length;
-    if (from >= segment->size || range->length == 0) /* not a data range */
+    if (from >= segment->size || range->length == 0 || DEFECT(NOT_RECORDED)) /* not a data range */
         return;
     for (uint64_t stripe = from >> STRIPE_SHIFT; stripe <= (until - 1) >> STRIPE_SHIFT; stripe++) {
         _Atomic uint64_t *recorded = &segment->stripes[stripe].recorded;
         bool is_whole = from <= stripe * STRIPE_BYTES && (until >= (stripe + 1) * STRIPE_BYTES || until == segment->size);
-        if (is_whole || atomic_load_explicit(recorded, memory_order_relaxed) != LAYOUT_LACKING)
+        if (is_whole || DEFECT(WRITE_CLEANS) || atomic_load_explicit(recorded, memory_order_relaxed) != LAYOUT_LACKING)
             atomic_store_explicit(recorded, batch->end, memory_order_relaxed);
     }
 }

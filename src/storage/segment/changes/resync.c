@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/notes.h"
 #include "storage/segment/copy.h"
@@ -80,7 +81,7 @@ void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const str
     struct resync_receiver *copy = segment->fill_copy;
     if (atomic_load(&segment->header->needs) & LAYOUT_NEEDS_REPLAY) /* the journal has the checksums of a past resync */
         return;
-    if (!is_dirty(segment, stripe)) {
+    if (!is_dirty(segment, stripe) || DEFECT(DIRTY_NOT_SENT)) {
         struct stripe_checksum local = stripe_compute_checksum(segment, stripe, sum->key, &copy->words);
         if (memcmp(&local, sum, sizeof local) == 0)
             return;
@@ -110,6 +111,8 @@ void segment_resync_begin(struct segment *segment)
         atomic_store_explicit(&segment->recorder->stripe_synced[stripe], 0, memory_order_relaxed);
     atomic_store(&segment->recorder->resyncing, true);
     recording_put_header(segment->recorder);
+    if (DEFECT(OVERFLOW_EMPTIED)) /* a replay would lose prepared transactions, so only segment_follow() empties the area */
+        recording_put_overflow_freed(segment->recorder, 0, (uint64_t)segment->sessions.overflow.pages * PAGE_BYTES);
 }
 
 /* Records a stripe's checksum (if `words` is set) or data under a read permit. Earlier writes are included in this record; later writes append their own. */

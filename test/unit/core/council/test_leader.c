@@ -29,8 +29,8 @@ static void start_leader(struct council *council)
 /** Builds a message with the leader's newest token, which proves that it was sent after all earlier events. */
 static struct council_poll_request build_message(struct council *council, enum council_side side, enum council_kind wish)
 {
-    return (struct council_poll_request){
-        1, side, council->table.row[1].entry, wish, council->start[side], true, 0, council_leader_next_token(council->council_leader)};
+    return (struct council_poll_request){.node = 1, .side = side, .seen_entry = council->table.row[1].entry, .proposal = wish, .start_id = council->start[side],
+                                         .has_copy = true, .token = council_leader_next_token(council->council_leader)};
 }
 
 static void deliver(struct council *council, enum council_side side, enum council_kind wish)
@@ -99,6 +99,83 @@ static void tick(struct council *council, unsigned ticks)
 {
     while (ticks-- > 0)
         council_leader_tick(council->council_leader);
+}
+
+/* ---- both processes have a journal ---- */
+
+#define WAIT_TICKS 300u /* ticks for which a process that has replayed its journal waits for its partner */
+
+static void deliver_replayed(struct council *council, enum council_side side, uint64_t lsn)
+{
+    struct council_poll_request message = build_message(council, side, COUNCIL_START);
+    message.replayed = true;
+    message.lsn = lsn;
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+}
+
+static void deliver_loading(struct council *council, enum council_side side, uint64_t progress)
+{
+    struct council_poll_request message = build_message(council, side, COUNCIL_NOTHING);
+    message.loading = progress;
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+}
+
+/** Returns a council whose node had a backup until both processes lost power. */
+static struct council create_after_power_cut(void)
+{
+    struct council council = create_paired();
+    start_leader(&council);
+    council.start[COUNCIL_HOME] = ++council.numbers;
+    council.start[COUNCIL_SECOND] = ++council.numbers;
+    return council;
+}
+
+static void longer_journal_gets_the_node_in_either_order(void **state UNUSED)
+{
+    for (uint64_t second_lsn = 99; second_lsn <= 101; second_lsn++) {
+        for (enum council_side first = COUNCIL_HOME; first <= COUNCIL_SECOND; first++) {
+            const uint64_t lsn[2] = {100, second_lsn};
+            struct council council = create_after_power_cut();
+            for (unsigned i = 0; i < 4 && council.table.row[1].has_backup; i++) {
+                enum council_side side = (first + i) % 2;
+                deliver_replayed(&council, side, lsn[side]);
+                (void)apply_next(&council);
+            }
+            assert_false(council.table.row[1].has_backup);
+            assert_int_equal(council.table.row[1].side, second_lsn > 100 ? COUNCIL_SECOND : COUNCIL_HOME);
+            close_council(&council);
+        }
+    }
+}
+
+static void replayed_process_waits_while_its_partner_advances(void **state UNUSED)
+{
+    struct council council = create_after_power_cut();
+    for (unsigned ticks = 0; ticks < 3 * WAIT_TICKS; ticks++) {
+        deliver_loading(&council, COUNCIL_HOME, 1 + (ticks < 2 * WAIT_TICKS ? ticks : 2 * WAIT_TICKS));
+        deliver_replayed(&council, COUNCIL_SECOND, 100);
+        assert_nothing(&council);
+        assert_false(council_leader_is_waiting_for(council.council_leader, 1, COUNCIL_HOME));
+        tick(&council, 1);
+    }
+    assert_nothing(&council);
+    deliver_replayed(&council, COUNCIL_SECOND, 100);
+    assert_next(&council, COUNCIL_OUT, COUNCIL_HOME);
+    close_council(&council);
+}
+
+static void serving_process_does_not_wait_for_a_replay(void **state UNUSED)
+{
+    struct council council = create_paired();
+    for (unsigned ticks = 0; ticks < TIMEOUT_TICKS; ticks++) {
+        deliver_loading(&council, COUNCIL_HOME, 1 + ticks);
+        deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
+        tick(&council, 1);
+    }
+    assert_nothing(&council);
+    deliver(&council, COUNCIL_SECOND, COUNCIL_NOTHING);
+    assert_next(&council, COUNCIL_OUT, COUNCIL_HOME);
+    close_council(&council);
 }
 
 /* ---- all voters have lost their state ---- */
@@ -429,6 +506,9 @@ static void unknown_node_is_ignored(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(longer_journal_gets_the_node_in_either_order),
+        cmocka_unit_test(replayed_process_waits_while_its_partner_advances),
+        cmocka_unit_test(serving_process_does_not_wait_for_a_replay),
         cmocka_unit_test(new_council_picks_newer_copy),
         cmocka_unit_test(new_council_waits_for_possibly_newer_copy),
         cmocka_unit_test(empty_home_process_waits_for_timeout),

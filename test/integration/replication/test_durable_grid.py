@@ -1,0 +1,280 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Three machines with two copies and a journal, under load: power cuts, rolling restarts, added nodes, and switching either setting.
+
+MCOMP_TEST_SEGMENT_MIB sets the segment size of the rolling restart."""
+import contextlib
+import glob
+import os
+import random
+import re
+import signal
+import threading
+import unittest
+
+from lib import case, txn
+from lib.durable import DurableGrid
+from lib.outage import Clients
+from lib.replicated import HOME, PRIMARY, SECOND
+from lib.waiting import PATIENCE, wait_until
+from lib.wire import Closed, Connection
+
+MIB, STRIPE = 1 << 20, 1 << 16
+MACHINES = (0, 1, 2)
+WHOLE = 2  # StatusResult.journal_state
+
+
+class Writer(threading.Thread):
+    """Writes random bytes to one node until its connection breaks. `image` has all acknowledged writes, and `last` is the one in flight."""
+
+    def __init__(self, grid, node, size):
+        super().__init__()
+        self.connection = Connection(grid.address(node, grid.primary(node)))
+        self.base, self.rng, self.count = node * size, random.Random(node), 0
+        self.image, self.last = bytearray(grid.mcomp("read", self.base, size, "--raw").stdout), (0, b"")
+        self.start()
+
+    def run(self):
+        with self.connection, contextlib.suppress(Closed, OSError):
+            while True:
+                data = self.rng.randbytes(self.rng.choice((8, 100, 5000, 100000)))
+                self.last = at, _ = self.rng.randrange(len(self.image) - len(data)), data
+                if self.connection.call("write", address=self.base + at, data=data)["status"] != "OK":
+                    return
+                self.image[at:at + len(data)] = data
+                self.count += 1
+
+    def accepts(self, found):
+        at, data = self.last
+        return found in (self.image, self.image[:at] + data + self.image[at + len(data):])
+
+
+class PowerCuts(unittest.TestCase):
+    def cut_all_under_load(self, grid):
+        writers = [Writer(grid, node, MIB) for node in range(grid.nodes)]
+        wait_until(lambda: all(writer.count >= 30 or not writer.is_alive() for writer in writers), what="writes")
+        grid.cut_power(*range(grid.nodes))
+        for writer in writers:
+            writer.join()
+        return writers
+
+    def assert_nothing_is_lost(self, grid, writers):
+        for node, writer in enumerate(writers):
+            self.assertTrue(writer.accepts(grid.mcomp("read", node * MIB, MIB, "--raw").stdout), f"node {node} has lost an acknowledged write")
+
+    def cut_all_with_two_copies(self, grid):
+        """Cuts all power while each node has a backup. A slow machine may cost a node its backup at any time, so this may take several attempts."""
+        while True:
+            grid.wait_for_two_copies()
+            changes = grid.count_role_changes()
+            grid.wait_for_two_copies()
+            writers = self.cut_all_under_load(grid)
+            if grid.count_role_changes() == changes:
+                return writers
+            grid.start_machines(*range(grid.nodes))
+
+    def test_all_lose_power_and_one_never_returns(self):
+        with DurableGrid(longer_ms=2) as grid:
+            for _ in range(case.scale(10, least=2)):
+                writers = self.cut_all_under_load(grid)
+                grid.start_machines(*grid.rng.sample(MACHINES, 3))
+                self.assert_nothing_is_lost(grid, writers)
+            writers = self.cut_all_with_two_copies(grid)
+            grid.lose_disk(1)
+            grid.start_machines(0, 2)
+            self.assert_nothing_is_lost(grid, writers)
+            grid.mcomp("write", MIB, "--text", "served")
+
+            grid.start_machines(1)  # a new machine in its place
+            grid.wait_for_two_copies()
+            grid.assert_journals_match_memory()
+
+    def test_added_node(self):
+        with DurableGrid() as grid:
+            node = grid.add_node()
+            writers = self.cut_all_with_two_copies(grid)
+            grid.lose_disk(node)
+            grid.start_machines(*range(grid.nodes))
+            self.assert_nothing_is_lost(grid, writers)
+            with Connection(grid.address(node, grid.primary(node))) as connection:
+                vote = txn.Session(connection).prepare(1, node=node, writes=[txn.write(node * MIB, b"voted" * 40000)])
+                grid.cut_power(*range(grid.nodes))
+            self.assertEqual(txn.said(vote), "PREPARED")
+            grid.start_machines(*range(grid.nodes))
+            wait_until(lambda: grid.mcomp("read", node * MIB, 5, "--raw").stdout == b"voted", what="the node to commit what all participants have voted for")
+            grid.wait_for_two_copies()
+            grid.assert_journals_match_memory()
+
+
+def stop_machine(grid, machine):
+    processes = [grid.processes[process] for process in grid.processes_of(machine)]
+    for process in processes:
+        process.kill(signal.SIGTERM)
+    return [process.wait() for process in processes]
+
+
+def resynced_stripes(grid):
+    """Returns the number of stripes that all resyncs so far have sent."""
+    total = 0
+    for path in glob.glob(grid.path("*.err")):
+        with open(path, encoding="utf-8") as log:
+            total += sum(map(int, re.findall(r"op=fill stripes=\d+ sent=(\d+)", log.read())))
+    return total
+
+
+class LargeGrid(DurableGrid):
+    """Nobody cuts the power here, and the undo log of the weak disk would double each write."""
+
+    def environment_of(self, node, side):
+        return {}
+
+
+class RollingRestart(unittest.TestCase):
+    def test_rolling_restart_under_load(self):
+        size = int(os.environ.get("MCOMP_TEST_SEGMENT_MIB") or 8) * MIB
+        part = random.Random(1).randbytes(4 * MIB)
+        addresses = [node * size + at for node in MACHINES for at in range(MIB, size - len(part), 4 * len(part) if size > 64 * MIB else len(part))]
+        with LargeGrid(segment_size=size) as grid:
+            for address in addresses:
+                grid.mcomp("write", address, stdin=part)
+            grid.wait_for_two_copies()
+            before = resynced_stripes(grid)
+            with Clients(grid) as clients:  # they write only to the first stripe of each node
+                for machine in MACHINES:
+                    clients.wait_until_all_are_served()
+                    self.assertEqual(stop_machine(grid, machine), [0, 0])
+                    if machine == 1:
+                        grid.cut_power(machine)
+                    clients.wait_until_all_are_served()
+                    grid.start_machines(machine)
+                    grid.mcomp("copies", "--wait", PATIENCE)
+                clients.wait_until_all_are_served()
+            self.assertIn(resynced_stripes(grid) - before, range(1, len(part) // STRIPE), "the resyncs have sent stripes that did not change")
+            for address in addresses:
+                self.assertTrue(grid.mcomp("read", address, len(part), "--raw").stdout == part)
+            self.assertEqual(clients.unknown, 0)
+
+    def test_resync_that_is_longer_than_the_ring(self):
+        size = 80 * MIB
+        with LargeGrid(nodes=1, segment_size=size) as grid:
+            grid.kill_process(0, SECOND)
+            grid.mcomp("write", 0, stdin=random.Random(1).randbytes(MIB) * (size // MIB))
+            grid.start_processes((0, SECOND))
+            grid.wait_for_two_copies()
+            self.assertNotIn("op=resync", grid.processes[0, SECOND].log(), "the resync was not incremental")
+            grid.assert_copies_are_equal()
+
+
+class SwitchingGrid(DurableGrid):
+    copies = 2
+
+    def write_config(self, name=None, segment_size=None, **options):
+        super().write_config(name, segment_size, **options)
+        for path in [self.config, *(self.disk(machine, "mcomp.cfg") for machine in MACHINES)] if self.copies == 1 else []:
+            with open(path, encoding="utf-8") as file:
+                text = re.sub(r'copies = 2\n|second_address = "[^"]*"', "", file.read())
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(text)
+
+    def processes_of(self, machine):
+        return super().processes_of(machine)[:self.copies]
+
+    def _remove_segments(self):
+        self.copies = 2
+        return super()._remove_segments()
+
+
+class Switching(unittest.TestCase):
+    def setUp(self):
+        self.grid = self.enterContext(SwitchingGrid(root='journal = "off"'))
+        self.number = 0
+        self.write()
+
+    def write(self):
+        self.number += 1
+        for node in MACHINES:
+            self.grid.mcomp("write", node * MIB + self.number * 8, stdin=txn.word(self.number))
+
+    def check(self):
+        expected = b"".join(map(txn.word, range(self.number + 1)))
+        for node in MACHINES:
+            self.assertEqual(self.grid.mcomp("read", node * MIB, len(expected), "--raw").stdout, expected)
+
+    def roll(self, *ways):
+        """Restarts one machine at a time with the new mcomp.cfg, each in its own way, and writes in between."""
+        grid = self.grid
+        grid.write_config()
+        for machine, way in zip(MACHINES, ways):
+            if way == "power cut":
+                grid.cut_power(machine)
+            elif way == "kill":
+                for process in grid.processes_of(machine):
+                    grid.kill_process(*process)
+            else:
+                stop_machine(grid, machine)
+            grid.start_machines(machine)
+            if grid.copies == 2:
+                grid.wait_for_two_copies()
+            self.write()
+        self.check()
+
+    def cut_all(self):
+        grid = self.grid
+        processes = [process for machine in MACHINES for process in grid.processes_of(machine)]
+        wait_until(lambda: all(grid.status(*process).get("journal_state") == WHOLE for process in processes), what="all journals to be complete")
+        if grid.copies == 2:
+            grid.wait_for_two_copies()
+        grid.cut_power(*MACHINES)
+        grid.start_machines(*MACHINES)
+        self.check()
+        self.write()
+
+    def test_journal_on_and_off(self):
+        grid = self.grid
+        for _ in range(2):  # the second time, outdated journals are in the way
+            grid.root = 'journal = "always"'
+            self.roll("stop", "power cut", "kill")
+            self.cut_all()
+            grid.wait_for_two_copies()
+            grid.root = 'journal = "off"'
+            self.roll("kill", "stop", "power cut")
+            self.assertFalse(any(grid.status(*process)["journal_state"] for process in grid.all_processes()))
+
+    def test_reboot_of_all_machines_switches_the_journal_off(self):
+        grid = self.grid
+        grid.root = 'journal = "always"'
+        self.roll("kill", "kill", "kill")
+        grid.root = 'journal = "off"'
+        grid.write_config()
+        self.cut_all()
+
+    def test_copies_off_and_on(self):
+        grid = self.grid
+        grid.root = 'journal = "always"'
+        self.roll("stop", "stop", "stop")
+        self.cut_all()
+        grid.mcomp("copies", "1")
+        for node in MACHINES:
+            grid.kill_process(node, SECOND)
+        self.write()
+        grid.copies = 1
+        self.roll("power cut", "kill", "stop")
+        self.cut_all()
+
+        grid.copies = 2  # the second processes still have their old memory and journals
+        grid.write_config()
+        for node in MACHINES:
+            grid.kill_process(node, HOME)
+            if node == 1:
+                grid.cut_power(node)
+            grid.start_processes((node, HOME))
+            wait_until(lambda node=node: grid.status(node, HOME).get("copy_role") == PRIMARY, what="the only copy to be served without a council")
+            self.write()
+        grid.start_processes(*((node, SECOND) for node in MACHINES))
+        self.cut_all()
+        grid.wait_for_two_copies()
+        grid.assert_journals_match_memory()
+
+
+if __name__ == "__main__":
+    case.main()
