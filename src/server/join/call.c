@@ -14,6 +14,8 @@
 #include "net/link/outgoing.h"
 #include "net/wire/wire.h"
 
+#define CONNECT_TIMEOUT_MS 2000u   /* short, so that a machine that is off delays little */
+#define RESPONSE_TIMEOUT_MS 10000u /* long enough for a busy machine */
 #define REQUEST_ID 1u
 #define RESPONSE_BYTES 2048u
 
@@ -39,11 +41,14 @@ static enum mcomp_status wait_for(const struct channel *channel, short events, s
     return ready > 0 && !fds[1].revents ? MCOMP_OK : err_set(err, MCOMP_UNAVAILABLE, "it does not respond");
 }
 
-static enum mcomp_status finish_connect(struct channel *channel, uint32_t node, struct deadline deadline, struct err *err)
+static enum mcomp_status finish_connect(struct channel *channel, uint32_t node, int stop_fd, struct err *err)
 {
+    struct deadline deadline = deadline_after(CONNECT_TIMEOUT_MS, stop_fd), handshake = deadline_after(RESPONSE_TIMEOUT_MS, stop_fd);
     enum channel_step step = CHANNEL_WANTS_WRITE;
-    while (step != CHANNEL_READY && step != CHANNEL_FAILED && wait_for(channel, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline, err) == MCOMP_OK)
+    while (step != CHANNEL_READY && step != CHANNEL_FAILED && wait_for(channel, step == CHANNEL_WANTS_READ ? POLLIN : POLLOUT, deadline, err) == MCOMP_OK) {
         step = connector_step(channel, tls_context_get_default(), node, err);
+        deadline = handshake;
+    }
     if (step == CHANNEL_READY)
         return MCOMP_OK;
     channel_close(channel);
@@ -60,7 +65,7 @@ enum mcomp_status join_connect(struct channel *channel, const struct config_endp
     for (size_t i = 0; i < count && channel->fd < 0; i++) {
         code = connector_start(channel, &address[i], bytes[i], err);
         if (code == MCOMP_OK)
-            code = finish_connect(channel, node, deadline_after(JOIN_TIMEOUT_MS, stop_fd), err);
+            code = finish_connect(channel, node, stop_fd, err);
     }
     return code;
 }
@@ -72,7 +77,7 @@ static enum mcomp_status report_lost(struct err *err)
 
 enum mcomp_status join_send(struct channel *channel, const ProtobufCMessage *message, int stop_fd, struct err *err)
 {
-    const struct deadline deadline = deadline_after(JOIN_TIMEOUT_MS, stop_fd);
+    const struct deadline deadline = deadline_after(RESPONSE_TIMEOUT_MS, stop_fd);
     struct outgoing *out = outgoing_message(message);
     if (!out)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -155,7 +160,7 @@ enum mcomp_status join_call(const struct join_target *target, Mcomp__Copies__V1_
     Mcomp__Copies__V1__Response *response = NULL;
     struct channel channel;
     /* The other steps make the peer wait too, for a disk or for a call of its own, whose failure it must have time to report. */
-    uint32_t timeout_ms = join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_QUERY ? JOIN_TIMEOUT_MS : 5 * JOIN_TIMEOUT_MS;
+    uint32_t timeout_ms = join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_QUERY ? RESPONSE_TIMEOUT_MS : 3 * RESPONSE_TIMEOUT_MS;
     request.id = REQUEST_ID;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE;
     request.join_node = join;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Transport of JoinNode requests (proto/copies.proto): one request and one response on a connection of its own. Adding a node is rare, so these functions
- *  simply block. Each gives up after JOIN_TIMEOUT_MS, or as soon as `stop_fd` is readable; only a name lookup can take longer. */
+ *  simply block. Each has a timeout, and gives up as soon as `stop_fd` is readable, except during a name lookup. */
 #ifndef SERVER_JOIN_CALL_H
 #define SERVER_JOIN_CALL_H
 
@@ -8,7 +8,6 @@
 #include "copies.pb-c.h"
 #include "net/tls/channel.h"
 
-#define JOIN_TIMEOUT_MS 2000u
 #define JOIN_TEXT_BYTES 400u
 
 /** One server process of a node. */

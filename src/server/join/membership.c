@@ -18,7 +18,7 @@
 #include "storage/segment/node_count.h"
 #include "storage/snapshot/file.h"
 
-#define REASON_LIFETIME_NS UINT64_C(15000000000) /* several times the interval at which an added node repeats its request */
+#define REASON_LIFETIME_NS UINT64_C(40000000000) /* longer than an added node takes to repeat its request, even after a timeout */
 
 static struct {
     struct member self;

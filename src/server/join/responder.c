@@ -132,7 +132,7 @@ static enum mcomp_status run_step(const JoinNode *join, Mcomp__Copies__V1__JoinN
     if (!is_settled)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " does not know the node count yet: see its log", self->node);
     char reason[JOIN_TEXT_BYTES];
-    if (join->problem[0] && membership_report(join->sender->node, join->problem))
+    if (join->problem[0] && join->sender->node >= config_node_count(self->config) && membership_report(join->sender->node, join->problem))
         log_line(LOG_INFO, "join", "wait", "", "%s", membership_reason(reason));
     if (join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_CHECK)
         return check_ready(join->sender->node, err);
