@@ -30,6 +30,9 @@ target_link_libraries(log_user PRIVATE mcomp_client mcomp_flags Threads::Threads
 add_executable(together_user structures/together_user.c)
 target_link_libraries(together_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
+add_executable(grower growth/grower.c)
+target_link_libraries(grower PRIVATE mcomp_client mcomp_flags Threads::Threads)
+
 add_executable(lock_steps locks/lock_steps.c)
 target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)
 
@@ -110,6 +113,8 @@ mcomp_integration_test(lock_changes 1800)
 mcomp_integration_test(regions 1800 address)
 mcomp_integration_test(reshaped 1800 address)
 mcomp_integration_test(open_regions 1800)
+mcomp_integration_test(added_regions 1800)
+mcomp_integration_test(split 1800)
 mcomp_integration_test(dictionaries 1800 address thread)
 mcomp_integration_test(several_steps 1800 address thread)
 mcomp_integration_test(prepared_steps 1800 address thread)
@@ -159,6 +164,7 @@ mcomp_some_integration_tests(basics_tls basics 1 in_flight largest_message very_
 if(MCOMP_SANITIZE STREQUAL thread)
   # The recovery thread, restores concurrent with reads, and tests with many clients or interrupted operations. Sequential tests are left to AddressSanitizer.
   mcomp_some_integration_tests(join join 0 under_load running_program)
+  mcomp_some_integration_tests(split split 0 began_on_several_nodes)
   mcomp_some_integration_tests(lost lost 0 the_newest_snapshot_comes_back)
   mcomp_some_integration_tests(restore_running restore_running 0 Others)
   mcomp_some_integration_tests(basics basics 0 bench in_flight come_together leaves_its_range very_long end_of_sending status)
@@ -175,6 +181,11 @@ elseif(MCOMP_SANITIZE) # AddressSanitizer: damaged, rejected or malformed input.
 endif()
 
 if(NOT MCOMP_SANITIZE)
+  mcomp_some_integration_tests(split_large split 0 Large)
+  set_property(TEST integration-split_large APPEND PROPERTY ENVIRONMENT MCOMP_TEST_LARGE=1)
+  set_property(TEST integration-split_large APPEND PROPERTY LABELS long)
+endif()
+
   mcomp_some_integration_tests(durable_grid durable_grid 0 PowerCuts rolling_restart journal_on_and_off copies_off_and_on)
   # The rolling restart needs 12 GiB of shared memory and 62 GiB on the disk of /var/tmp.
   mcomp_some_integration_tests(durable_grid_large durable_grid 0 RollingRestart reboot_of_all)
@@ -185,7 +196,7 @@ elseif(MCOMP_SANITIZE STREQUAL thread)
   mcomp_some_integration_tests(durable_grid durable_grid 0 rolling_restart)
 endif()
 
-foreach(name snapd restart transactions_hostile)
+foreach(name snapd restart transactions_hostile split split_large)
   if(TEST integration-${name})
     mcomp_needs_shared_memory(integration-${name})
   endif()

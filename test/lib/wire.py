@@ -169,7 +169,7 @@ SCHEMA = {
     "LogState": {1: ("first", "uint"), 2: ("next", "uint"), 3: ("first_ms", "uint"), 4: ("used_bytes", "uint"), 5: ("room_bytes", "uint")},
     "JobOptions": {1: ("attempts", "uint")},
     "JobState": {1: ("options", "JobOptions"), 2: ("waiting", "uint"), 3: ("delayed", "uint"), 4: ("taken", "uint"), 5: ("failed", "uint")},
-    "DictOptions": {1: ("cache", "bool"), 2: ("parts", "uint")},
+    "DictOptions": {1: ("cache", "bool"), 2: ("parts", "uint"), 3: ("hash_first", "fixed32"), 4: ("hash_last", "fixed32")},
     "OpenPartResult": {1: ("id", "fixed64"), 2: ("dict", "DictState"), 3: ("jobs", "JobState"), 4: ("log", "LogState")},
     "DictState": {1: ("options", "DictOptions"), 2: ("entries", "uint"), 3: ("used_bytes", "uint"), 4: ("room_bytes", "uint"), 5: ("dropped", "uint")},
     "Step": {1: ("part", "Part"), 2: ("dict_put", "DictPut"), 3: ("dict_remove", "DictRemove"), 4: ("dict_add", "DictAdd"), 5: ("dict_allow", "DictAllow"),

@@ -68,7 +68,7 @@ uint64_t migration_restore_id(const struct node *node)
 
 static void format_target_name(const struct node *node, char name[MCOMP_REGION_NAME_BYTES])
 {
-    snprintf(name, MCOMP_REGION_NAME_BYTES, "migration/%" PRIu32, node->number);
+    snprintf(name, MCOMP_REGION_NAME_BYTES, MIGRATION_TARGET_PREFIX "%" PRIu32, node->number);
 }
 
 /** Drops the region unless it holds a live part, which it does if only the directory's node was restored to a time before the cutover. */

@@ -9,6 +9,9 @@
 #include "core/structures/dict.h"
 #include "server/request/node.h"
 
+#define MIGRATION_TARGET_PREFIX "migration/"
+#define MIGRATION_PLANS_MAX 8u /* Attempts at one task while the directory keeps changing. Then other tasks get their turn. */
+
 struct migration_shared;
 struct workers;
 
@@ -55,6 +58,15 @@ struct migration_plan {
     enum mcomp_status (*amend)(struct migration_cutover *cutover, void *arg, struct err *err);
     void *arg;
 };
+
+/** Returns true if the entry is "migration/I" of any node: the target of a migration, or the region that it has left. */
+static inline bool migration_is_target(const struct region_entry *entry)
+{
+    return entry->is_protected && strncmp(entry->info.name, MIGRATION_TARGET_PREFIX, sizeof MIGRATION_TARGET_PREFIX - 1) == 0;
+}
+
+/** Like region_node_area(), but leaves space for the placeholder. Without it, a node that is added to a full grid could not be used. */
+struct region_span migration_node_area(const struct region_directory *directory, uint32_t node);
 
 /** Rereads context->directory. */
 MUST_CHECK enum mcomp_status migration_load_directory(struct migration_context *context);

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
+#include "server/migration/split.h"
 #include "server/migration/update.h"
 
 /* A step can need more space than a quarter of a small part, because a value has up to 1 MiB. */
@@ -59,8 +60,8 @@ static uint32_t emptiest_node(const struct region_directory *directory, uint32_t
     return best;
 }
 
-/** Copies the part to a region of this length, on its own node if possible. */
-static enum mcomp_status move(struct growth *growth, uint64_t bytes)
+/** Copies the part to a region of this length. A move prefers the part's own node, and a split, if there is one, the emptiest. */
+static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct split *split)
 {
     struct migration_context *context = growth->context;
     const struct config *config = context->node->config;
@@ -68,8 +69,9 @@ static enum mcomp_status move(struct growth *growth, uint64_t bytes)
     /* Older clients cannot reach added nodes. */
     bool may_use_added = config->migration == CONFIG_MIGRATION_FULL || growth->part->entry.is_extended;
     uint32_t nodes = config->nodes + (may_use_added ? context->directory.added_nodes : 0);
-    for (uint32_t node = context->node->number; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
-        struct migration_plan plan = {0};
+    uint32_t first = split ? emptiest_node(&context->directory, nodes, tried) : context->node->number;
+    for (uint32_t node = first; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
+        struct migration_plan plan = {.is_split = split != NULL, .amend = split ? split_amend_cutover : NULL, .arg = split};
         enum mcomp_status status = migration_find_target(context, growth->part, node, bytes, &plan);
         if (status == MCOMP_OK)
             return migration_run(context, growth->part, &plan);
@@ -78,6 +80,11 @@ static enum mcomp_status move(struct growth *growth, uint64_t bytes)
         tried[node] = true;
     }
     return MCOMP_RESOURCE_EXHAUSTED;
+}
+
+static enum mcomp_status move(struct growth *growth, uint64_t bytes)
+{
+    return copy_part(growth, bytes, NULL);
 }
 
 /** Gives the part `max_bytes`, or in place at least `min_bytes`. Only a copy enlarges the slot table, so that is preferred if the table is too small. */
@@ -108,6 +115,94 @@ static enum mcomp_status grow(struct growth *growth, bool is_full)
     return status;
 }
 
+/** Moves the part to a lower gap of its own length, so that it can be extended into the memory that it leaves. */
+static enum mcomp_status slide_down(struct growth *growth)
+{
+    struct migration_context *context = growth->context;
+    const struct mcomp_region_info *info = &growth->part->entry.info;
+    struct migration_plan plan = {0};
+    enum mcomp_status status = migration_find_target(context, growth->part, context->node->number, info->bytes, &plan);
+    return status != MCOMP_OK ? status : plan.address < info->address ? migration_run(context, growth->part, &plan) : MCOMP_RESOURCE_EXHAUSTED;
+}
+
+/** Takes one step towards giving this node's parts of the dictionary a length of `bytes`. They are taken in the order of their addresses, whichever needs the
+ *  space, so that the memory that they leave forms one gap. Errors: ABORTED if the step was for another part; CANCELLED if a gap may open soon. */
+static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
+{
+    struct migration_context *context = growth->context;
+    const struct region_directory *directory = &context->directory;
+    bool is_other_node_migrating = false;
+    for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
+        struct migration_part part;
+        struct growth step = {.context = context, .part = &part};
+        is_other_node_migrating |= migration_is_target(entry);
+        if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
+            migration_read_part(context, entry, &part) != MCOMP_OK)
+            continue;
+        enum mcomp_status status = move(&step, bytes);
+        if (status == MCOMP_RESOURCE_EXHAUSTED)
+            status = extend(&step, bytes, bytes);
+        if (status == MCOMP_RESOURCE_EXHAUSTED)
+            status = slide_down(&step);
+        if (status == MCOMP_OK && part.offset != growth->part->offset)
+            return migration_fail(context, MCOMP_ABORTED, "another part had to move first");
+        if (status != MCOMP_RESOURCE_EXHAUSTED)
+            return status;
+    }
+    return is_other_node_migrating ? migration_fail(context, MCOMP_CANCELLED, "it waits for other parts to move") : MCOMP_RESOURCE_EXHAUSTED;
+}
+
+/** Splits the part, with a new one of `bytes` or else of its own length. If the grid lacks the space to split its siblings too, as when one node was added to a
+ *  full grid, all of them get longer instead. Errors: CANCELLED if nothing is worth doing yet. */
+static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes, bool is_full)
+{
+    struct migration_context *context = growth->context;
+    uint64_t own_bytes = (growth->part->entry.info.bytes + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    struct split split;
+    if (bytes > own_bytes && split_plan(context, growth->part, bytes, &split) && split.is_worthwhile)
+        status = copy_part(growth, bytes, &split);
+    if (status != MCOMP_RESOURCE_EXHAUSTED)
+        return status;
+    bool can_split = split_plan(context, growth->part, own_bytes, &split);
+    if (can_split && split.is_worthwhile)
+        return copy_part(growth, own_bytes, &split);
+    uint64_t even_bytes = split_even_length(context, growth->part);
+    if (even_bytes)
+        status = lengthen_parts(growth, even_bytes);
+    if (status != MCOMP_RESOURCE_EXHAUSTED || !can_split)
+        return status;
+    return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, "the last free memory is kept for parts that are full");
+}
+
+/** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then on. */
+static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
+{
+    const struct migration_part *part = growth->part;
+    uint64_t bytes = part->entry.info.bytes, part_bytes = split_part_bytes(&growth->context->directory);
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part))
+        return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
+    if (3 * bytes <= part_bytes)
+        status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
+    else if (8 * bytes < 7 * part_bytes)
+        status = extend_or_move(growth, part_bytes, part_bytes);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && split_needs_ranges(part)) {
+        status = split_assign_ranges(growth->context, part);
+        if (status == MCOMP_OK)
+            return migration_fail(growth->context, MCOMP_ABORTED, "its parts have just got their ranges");
+    } else if (status == MCOMP_RESOURCE_EXHAUSTED) {
+        status = split_or_lengthen(growth, part_bytes, is_full);
+    }
+    if (status != MCOMP_RESOURCE_EXHAUSTED && status != MCOMP_FAILED_PRECONDITION)
+        return status;
+    if (!hash_range_is_set(part->dict.range))
+        return grow(growth, is_full);
+    /* Its siblings are about as full, so more than a little would be wasted. */
+    status = is_full ? extend(growth, bytes + DICT_BLOCK_BYTES, longer_by(bytes, 8)) : status;
+    return is_full && status == MCOMP_RESOURCE_EXHAUSTED ? move(growth, longer_by(bytes, 8)) : status;
+}
+
 /** Replaces the last error with one that says why the part cannot grow, and what to do. */
 static enum mcomp_status report_no_space(struct growth *growth)
 {
@@ -133,8 +228,9 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     if (bytes != demand->length)
         return MCOMP_OK;
     bool is_full = demand->need == SPACE_FULL;
+    bool may_split = growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !dict->attempts && !dict->is_log && !dict->cache;
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))
-        return grow(growth, is_full);
+        return may_split ? grow_or_split(growth, is_full) : grow(growth, is_full);
     if (is_full && dict_table_is_too_small(dict, bytes)) /* A client has extended it, and now a single slot overflows its block. */
         return move(growth, bytes);
     return migration_fail(growth->context, MCOMP_NOT_FOUND, "a longer region would not help");

@@ -126,6 +126,14 @@ static enum mcomp_status check_no_raw_data(struct migration_context *context, ui
 
 /* ---- gaps ---- */
 
+struct region_span migration_node_area(const struct region_directory *directory, uint32_t node)
+{
+    struct region_span area = region_node_area(directory, node);
+    if (area.to == region_directory_start(directory) && area.to - area.from >= REGION_PAGE_BYTES)
+        area.to -= REGION_PAGE_BYTES;
+    return area;
+}
+
 static uint64_t align_up(uint64_t address)
 {
     return (address + REGION_PART_ALIGNMENT - 1) / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT;
@@ -168,7 +176,7 @@ static bool siblings_allow(const struct migration_context *context, const struct
 enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part, uint32_t node, uint64_t bytes,
                                         struct migration_plan *plan)
 {
-    const struct region_span area = region_node_area(&context->directory, node);
+    const struct region_span area = migration_node_area(&context->directory, node);
     const struct mcomp_region_info *info = &part->entry.info;
     char size[UNITS_TEXT_BYTES];
     if (info->in_place || info->address % PAGE_BYTES || part->dict.first % PAGE_BYTES || part->dict.slots % (PAGE_BYTES / DICT_WORD_BYTES))
@@ -198,7 +206,7 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
 static uint64_t longest_extension(struct migration_context *context, const struct migration_part *part, uint64_t max_bytes)
 {
     const struct mcomp_region_info *info = &part->entry.info;
-    uint64_t end = info->address + info->bytes, limit = region_node_area(&context->directory, context->node->number).to;
+    uint64_t end = info->address + info->bytes, limit = migration_node_area(&context->directory, context->node->number).to;
     struct config_range difference;
     if (limit <= end)
         return info->bytes;

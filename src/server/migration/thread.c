@@ -7,6 +7,8 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "core/structures/dict_layout.h"
+#include "server/migration/balance.h"
+#include "server/migration/compact.h"
 #include "server/migration/policy.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
@@ -16,7 +18,8 @@
 #define STOP_GRACE_NS SECOND_NS
 #define CLEAN_UP_RETRY_NS (5 * SECOND_NS)
 #define REQUEST_TIMEOUT_MS 5000u
-#define PLANS_MAX 8u                 /* Attempts at one demand while the directory keeps changing. Then other demands get their turn. */
+#define BALANCE_NS (10 * SECOND_NS)  /* Time between two checks that find nothing to send to added nodes. */
+#define BUSY_PAUSE_NS (SECOND_NS / 500) /* Pause between two slices of background work. */
 
 struct migration_thread {
     pthread_t thread;
@@ -26,6 +29,10 @@ struct migration_thread {
     bool has_seen_memory;  /* the segment was checked for structures since the start or the last restore */
     uint64_t restore_id;   /* as of that check */
     uint64_t clean_up_ns;  /* no clean-up is retried before this time */
+    struct compactor compactor;
+    uint64_t balance_ns;     /* time of the next check of the balance */
+    uint32_t balanced_nodes; /* the node count at the last one */
+    uint32_t aborted_sends;  /* in a row */
 };
 
 /* ---- the connection ---- */
@@ -85,7 +92,7 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
 {
     struct migration_context *context = &thread->context;
     enum mcomp_status status = MCOMP_ABORTED;
-    for (uint32_t i = 0; i < PLANS_MAX && status == MCOMP_ABORTED; i++) {
+    for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++) {
         status = begin_work(context);
         if (status == MCOMP_OK)
             status = policy_meet_demand(context, demand);
@@ -109,19 +116,43 @@ static void clean_up_if_needed(struct migration_thread *thread)
     }
 }
 
+/** Sends structures to added nodes. Returns true if there may be more to send. */
+static bool balance_if_due(struct migration_thread *thread)
+{
+    struct migration_context *context = &thread->context;
+    const struct config *config = context->node->config;
+    uint32_t nodes = config_node_count(config);
+    if (config->migration != CONFIG_MIGRATION_FULL || nodes == config->nodes || restore_gate_is_closed(context->node->gate) ||
+        migration_is_stopping(context->shared) || (nodes == thread->balanced_nodes && clock_mono_ns() < thread->balance_ns))
+        return false;
+    enum mcomp_status status = begin_work(context);
+    if (status == MCOMP_OK)
+        status = balance_send(context);
+    thread->aborted_sends = status == MCOMP_ABORTED ? thread->aborted_sends + 1 : 0;
+    bool has_more = status == MCOMP_OK || (status == MCOMP_ABORTED && thread->aborted_sends < MIGRATION_PLANS_MAX);
+    bool retries_soon = status == MCOMP_ABORTED || nodes != thread->balanced_nodes; /* The count rises just before the new node serves. */
+    if (!has_more && status != MCOMP_NOT_FOUND)
+        log_line(LOG_DEBUG, "migration", "balance", "", "%s", thread->error.text);
+    thread->balanced_nodes = nodes;
+    thread->balance_ns = has_more ? 0 : clock_mono_ns() + (retries_soon ? TICK_NS : BALANCE_NS);
+    return has_more;
+}
+
 static void *migration_main(void *arg)
 {
     struct migration_thread *thread = arg;
     struct migration_context *context = &thread->context;
     (void)pthread_setname_np(pthread_self(), "migration");
-    while (!migration_is_stopping(context->shared)) {
+    for (bool is_busy = false; !migration_is_stopping(context->shared);) {
         struct space_demand demand;
-        bool has_demand = migration_take_demand(context->shared, clock_mono_ns() + TICK_NS, &demand);
+        bool was_busy = is_busy;
+        bool has_demand = migration_take_demand(context->shared, clock_mono_ns() + (is_busy ? BUSY_PAUSE_NS : TICK_NS), &demand);
         notice_new_memory(thread);
         if (has_demand)
             serve_demand(thread, &demand);
+        is_busy = has_demand || compact_slice(context, &thread->compactor) || balance_if_due(thread);
         clean_up_if_needed(thread);
-        if (!has_demand)
+        if (!is_busy && !was_busy)
             disconnect(context);
     }
     disconnect(context);

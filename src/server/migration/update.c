@@ -7,6 +7,8 @@
 
 #include "core/regions/entry_copy.h"
 
+#define COMPARE_BITS 32u /* in failed_compares */
+
 enum mcomp_status migration_fail(struct migration_context *context, enum mcomp_status code, const char *format, ...)
 {
     struct err err = {.code = code};
@@ -27,7 +29,8 @@ uint32_t update_compare(struct update *update, uint64_t address, const void *exp
 {
     if (update->status == MCOMP_OK)
         update->status = mcomp_txn_compare(update->txn, address, expected, length, update->context->call.error);
-    return UINT32_C(1) << update->compares++;
+    uint32_t index = update->compares++;
+    return index < COMPARE_BITS ? UINT32_C(1) << index : 0;
 }
 
 void update_write(struct update *update, uint64_t address, const void *data, size_t length)
@@ -69,7 +72,7 @@ enum mcomp_status update_commit(struct update *update)
     struct mcomp_txn_result result = {0};
     if (update->status == MCOMP_OK)
         update->status = mcomp_txn_commit(update->txn, call->timeout_ms, &result, call->error);
-    for (uint32_t i = 0; result.outcome == MCOMP_TXN_COMPARE_FAILED && i < update->compares; i++)
+    for (uint32_t i = 0; result.outcome == MCOMP_TXN_COMPARE_FAILED && i < update->compares && i < COMPARE_BITS; i++)
         if (mcomp_txn_compare_found(update->txn, i, NULL) == MCOMP_TXN_DIFFERED)
             update->failed_compares |= UINT32_C(1) << i;
     mcomp_txn_end(update->txn);

@@ -22,7 +22,7 @@ enum mcomp_status migration_fail(struct migration_context *context, enum mcomp_s
 
 void update_begin(struct update *update, struct migration_context *context);
 
-/** Adds a compare, and returns its bit in failed_compares. */
+/** Adds a compare, and returns its bit in failed_compares. Only the first 32 have one. */
 uint32_t update_compare(struct update *update, uint64_t address, const void *expected, size_t length);
 void update_write(struct update *update, uint64_t address, const void *data, size_t length);
 

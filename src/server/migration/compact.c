@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The steps ignore the seal. No migration of this node runs meanwhile, and a cutover that arrives late has a copy that is still marked for compaction. */
+#include "server/migration/compact.h"
+
+#include <semaphore.h>
+#include <stdlib.h>
+
+#include "server/journal/writer.h"
+#include "server/recovery/restore_gate.h"
+#include "server/request/workers.h"
+#include "server/structures/long_value/long_value_garbage.h"
+#include "server/structures/structure_clock.h"
+
+#define SLICE_BLOCKS 32u
+
+/** A slice of the work, as a task for a worker. */
+struct slice {
+    struct task task;
+    sem_t done;
+    struct compactor *compactor;
+    enum segment_outcome outcome;
+    struct structure_ref structure;
+    struct dict_lookup lookup;
+    struct err err;
+    uint8_t header[DICT_HEADER_BYTES];
+    struct long_garbage garbage;
+    struct dict_compaction compaction;
+};
+
+static enum step_result run_compact_block(struct segment_step *step, const uint8_t *bytes)
+{
+    struct slice *slice = step->arg;
+    const struct step_span *block = &step->span[1];
+    const struct dict_full_block full = {.from_block = bytes + block->offset, .released_ids = slice->garbage.id, .released_count = slice->garbage.count};
+    struct dict dict;
+    if (dict_lookup_parse_header(&slice->structure, bytes + slice->structure.offset, &dict, &slice->err) != MCOMP_OK ||
+        slice->structure.offset + dict_block_offset(&dict, slice->compactor->block) != block->offset ||
+        dict_discard_foreign_keys(&dict, &full, &slice->compaction) != DICT_DONE)
+        return STEP_NOTHING;
+    if (slice->compaction.from_bytes > 0)
+        step->store[step->store_count++] = (struct step_store){block->offset, slice->compaction.from_bytes, slice->compaction.from};
+    return STEP_DONE;
+}
+
+static enum step_result run_clear_flag(struct segment_step *step, const uint8_t *bytes)
+{
+    struct slice *slice = step->arg;
+    struct dict dict;
+    memcpy(slice->header, bytes + slice->structure.offset, sizeof slice->header);
+    if (dict_lookup_parse_header(&slice->structure, slice->header, &dict, &slice->err) != MCOMP_OK)
+        return STEP_NOTHING;
+    dict_clear_foreign_keys(slice->header);
+    step->store[step->store_count++] = (struct step_store){slice->structure.offset, DICT_RANGE_FIELDS_BYTES, slice->header};
+    return STEP_DONE;
+}
+
+static enum segment_outcome execute_step(const struct executor *executor, struct segment_step *step)
+{
+    struct segment_items items = {.step = step};
+    struct lane_view view;
+    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, true);
+}
+
+static enum segment_outcome compact_block(struct slice *slice, const struct executor *executor)
+{
+    const struct dict *dict = &slice->lookup.dict;
+    uint64_t offset = slice->structure.offset, block = offset + dict_block_offset(dict, slice->compactor->block);
+    struct segment_step step = {.span = {{offset, DICT_HEADER_BYTES, false}, {block, DICT_BLOCK_BYTES, true}},
+                                .span_count = 2, .store_bytes = DICT_BLOCK_BYTES, .run = run_compact_block, .arg = slice};
+    slice->garbage.count = 0;
+    enum segment_outcome outcome = SEGMENT_DONE;
+    if (dict->has_pieces)
+        outcome = long_garbage_find(&slice->lookup, slice->compactor->block, slice->compaction.from, &slice->garbage);
+    return outcome == SEGMENT_DONE ? execute_step(executor, &step) : outcome;
+}
+
+/* Blocks that come into use meanwhile need no pass: freeing space copies no foreign key. */
+static enum segment_outcome compact_blocks(struct slice *slice, const struct executor *executor)
+{
+    struct compactor *compactor = slice->compactor;
+    struct structure_time time = {0};
+    slice->structure = (struct structure_ref){.offset = compactor->part.offset, .length = compactor->part.length, .id = compactor->part.id};
+    slice->lookup = (struct dict_lookup){.executor = executor, .structure = &slice->structure, .err = &slice->err};
+    enum segment_outcome outcome = dictionary_read_header(executor, &slice->structure, &slice->lookup.dict, &slice->err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(executor, &slice->structure, &time);
+    slice->lookup.now_us = time.now_us;
+    for (uint32_t i = 0; outcome == SEGMENT_DONE && i < SLICE_BLOCKS && compactor->block < slice->lookup.dict.used; i++) {
+        outcome = compact_block(slice, executor);
+        compactor->block += outcome == SEGMENT_DONE;
+    }
+    if (outcome != SEGMENT_DONE || compactor->block < slice->lookup.dict.used)
+        return outcome;
+    struct segment_step step = {.span = {{slice->structure.offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .store_bytes = DICT_RANGE_FIELDS_BYTES,
+                                .run = run_clear_flag, .arg = slice};
+    outcome = execute_step(executor, &step);
+    compactor->part.id = outcome == SEGMENT_DONE ? 0 : compactor->part.id;
+    return outcome;
+}
+
+static void run_slice(struct task *task, const struct executor *executor)
+{
+    struct slice *slice = (struct slice *)task;
+    const struct node *node = executor->node;
+    uint32_t ticket = restore_gate_enter(node->gate, executor->writer);
+    bool is_same_memory = ticket && migration_restore_id(node) == slice->compactor->restore_id; /* A restore brings back keys in the finished blocks. */
+    slice->outcome = is_same_memory ? compact_blocks(slice, executor) : SEGMENT_UNDONE;
+    if (ticket)
+        restore_gate_leave(node->gate, executor->writer, ticket);
+    sem_post(&slice->done);
+}
+
+static bool needs_compaction(const struct node *node, const struct structure_record *record)
+{
+    uint8_t header[DICT_HEADER_BYTES];
+    struct dict dict;
+    struct err err;
+    if (segment_read(node->segment, record->offset, sizeof header, header, true) != SEGMENT_DONE ||
+        dict_parse_header(header, record->length, &dict, &err) != MCOMP_OK || dict.id != record->id || !dict.has_foreign_keys)
+        return false;
+    /* A user who may write only the header must not make the node remove keys from blocks that the user may only read. */
+    const struct migration_part part = {.entry.info = {.address = node->base + record->offset, .bytes = record->length}};
+    return migration_keeps_rights(&part, part.entry.info.address, part.entry.info.bytes);
+}
+
+/** Continues the search in the structure table. Returns false at its end, so that a part that cannot be compacted is tried only once per round. */
+static bool find_part(const struct node *node, struct compactor *compactor)
+{
+    compactor->restore_id = migration_restore_id(node);
+    compactor->block = 0;
+    while (compactor->index < STRUCTURES_MAX)
+        if (structure_table_get(node->structures, compactor->index++, &compactor->part) && needs_compaction(node, &compactor->part))
+            return true;
+    *compactor = (struct compactor){0};
+    return false;
+}
+
+bool compact_slice(struct migration_context *context, struct compactor *compactor)
+{
+    const struct node *node = context->node;
+    if (restore_gate_is_closed(node->gate) || journal_writer_refuses_changes(node->journal) || (!compactor->part.id && !find_part(node, compactor)))
+        return false;
+    struct slice *slice = malloc(sizeof *slice);
+    if (!slice)
+        return false;
+    slice->task = (struct task){.run = run_slice};
+    slice->compactor = compactor;
+    sem_init(&slice->done, 0, 0);
+    workers_submit(context->workers, &slice->task);
+    while (sem_wait(&slice->done) != 0) { /* interrupted by a signal */
+    }
+    sem_destroy(&slice->done);
+    enum segment_outcome outcome = slice->outcome;
+    free(slice);
+    if (outcome == SEGMENT_UNDONE) /* The part has changed or is damaged. */
+        compactor->part.id = 0;
+    return outcome == SEGMENT_DONE || outcome == SEGMENT_UNDONE;
+}

@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "server/migration/split.h"
+
+#include <stdlib.h>
+
+#include "base/log.h"
+#include "server/migration/peers.h"
+#include "server/migration/update.h"
+#include "server/structures/dict_lookup.h"
+#include "server/structures/structure_clock.h"
+
+#define PARTS_PER_NODE_MAX 16u
+#define PARTS_PER_GRID 128u /* On many nodes, each has fewer and longer parts, so that a dictionary fills the grid within its limit of parts. */
+#define PART_BYTES_MIN (UINT64_C(2) << 20)
+#define RESERVE_DIVISOR 16u /* A plan leaves this fraction of the dictionary's possible parts unused. */
+#define PLACES_MAX (2 * REGION_DICT_PARTS_MAX)
+#define SAMPLED_BLOCKS 64u
+#define FILLED_PERCENT 60u
+
+static uint32_t count_nodes(const struct region_directory *directory)
+{
+    return (uint32_t)(directory->grid_bytes / directory->segment_bytes) + directory->added_nodes;
+}
+
+uint64_t split_part_bytes(const struct region_directory *directory)
+{
+    uint64_t reserved = directory_bytes_for(directory->segment_bytes) + 2 * REGION_PART_ALIGNMENT; /* The placeholder may take one alignment. */
+    uint64_t usable = directory->segment_bytes > reserved ? directory->segment_bytes - reserved : 0, parts = PARTS_PER_GRID / count_nodes(directory);
+    parts = parts < PARTS_PER_NODE_MAX ? parts : PARTS_PER_NODE_MAX;
+    parts = parts < usable / PART_BYTES_MIN ? parts : usable / PART_BYTES_MIN;
+    return usable / (parts ? parts : 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+}
+
+bool split_is_well_filled(struct migration_context *context, const struct migration_part *part)
+{
+    const struct executor reader = {.node = context->node, .may_sleep = true}; /* Reads need no writer's slot. */
+    const struct structure_ref structure = {.offset = part->offset, .length = part->entry.info.bytes};
+    const struct dict *dict = &part->dict;
+    struct copy_source source = {&reader, part->offset, SEGMENT_DONE};
+    struct structure_usage usage = {0};
+    struct structure_time time;
+    uint8_t *copy = malloc(DICT_BLOCK_BYTES);
+    uint32_t samples = dict->used < SAMPLED_BLOCKS ? dict->used : SAMPLED_BLOCKS, counted = 0;
+    if (copy && structure_clock_read(&reader, &structure, &time) == SEGMENT_DONE) {
+        const struct structure_count_time when = {.now_us = time.now_us, .may_expire = !time.is_unused};
+        for (uint32_t i = 0; i < samples; i++)
+            counted += structure_count_block((struct structure_source){copy_source_read, &source}, dict, (uint32_t)((uint64_t)i * dict->used / samples), &when,
+                                             copy, &usage) == STRUCTURE_OK;
+    }
+    free(copy);
+    structure_finish_count(dict, &usage);
+    return counted > 0 && usage.used_bytes / counted * dict->used >= usage.room_bytes / 100 * FILLED_PERCENT;
+}
+
+/* ---- giving the parts their ranges ---- */
+
+static void find_base_name(const struct migration_part *part, char base_name[MCOMP_REGION_NAME_BYTES])
+{
+    if (region_part_number(&part->entry.info, base_name) == 0)
+        memcpy(base_name, part->entry.info.name, MCOMP_REGION_NAME_BYTES);
+}
+
+bool split_needs_ranges(const struct migration_part *part)
+{
+    return !hash_range_is_set(part->dict.range) && (part->dict.parts > 1 || region_part_number(&part->entry.info, NULL) > 0);
+}
+
+/** The transaction of split_assign_ranges(). Too large for the stack. */
+struct assignment {
+    struct region_parts parts;
+    uint32_t count; /* as the first part's header has it */
+    struct region_entry entry[REGION_DICT_PARTS_MAX];
+    uint8_t before[REGION_DICT_PARTS_MAX][DICT_HEADER_BYTES], after[REGION_DICT_PARTS_MAX][DICT_HEADER_BYTES];
+};
+
+static enum mcomp_status report_incomplete(struct migration_context *context)
+{
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "a part of the dictionary is missing, or is left from another one");
+}
+
+/** Reads the header of part `number`, and prepares its new header and entry. */
+static enum mcomp_status prepare_range(struct migration_context *context, const struct migration_part *part, struct assignment *assignment, uint32_t number)
+{
+    const struct region_call *call = &context->call;
+    struct dict dict;
+    struct err err;
+    if (number >= assignment->parts.count)
+        return report_incomplete(context);
+    const struct region_entry *entry = assignment->parts.entry[number];
+    if (region_parse_part_name(entry->info.name, NULL) != number || !migration_keeps_rights(part, entry->info.address, entry->info.bytes))
+        return report_incomplete(context);
+    enum mcomp_status status = mcomp_read(call->grid, entry->info.address, assignment->before[number], DICT_HEADER_BYTES, call->timeout_ms, call->error);
+    if (status != MCOMP_OK)
+        return status;
+    if (dict_parse_header(assignment->before[number], entry->info.bytes, &dict, &err) != MCOMP_OK || dict.attempts || dict.is_log ||
+        dict.seed != part->dict.seed)
+        return report_incomplete(context);
+    if (hash_range_is_set(dict.range))
+        return migration_fail(context, MCOMP_ABORTED, "another node has given its parts their ranges");
+    assignment->count = number == 0 ? dict.parts : assignment->count;
+    assignment->entry[number] = *entry;
+    assignment->entry[number].range = hash_range_of_equal_part(number, assignment->count);
+    memcpy(assignment->after[number], assignment->before[number], DICT_HEADER_BYTES);
+    dict_set_range(assignment->after[number], assignment->entry[number].range, false);
+    return MCOMP_OK;
+}
+
+/* No key changes its part, so nothing needs to be sealed. */
+static enum mcomp_status commit_ranges(struct migration_context *context, const struct assignment *assignment)
+{
+    struct update update;
+    update_begin(&update, context);
+    (void)update_directory(&update, assignment->entry, assignment->count);
+    for (uint32_t i = 0; i < assignment->count; i++) {
+        (void)update_compare(&update, assignment->entry[i].info.address, assignment->before[i], DICT_RANGE_FIELDS_BYTES);
+        update_write(&update, assignment->entry[i].info.address, assignment->after[i], DICT_RANGE_FIELDS_BYTES);
+        update_entry_copy(&update, assignment->entry, i);
+    }
+    return update_commit(&update);
+}
+
+static enum mcomp_status assign_ranges(struct migration_context *context, const struct migration_part *part, const char *base_name,
+                                       struct assignment *assignment)
+{
+    struct err err;
+    if (region_list_parts(&context->directory, base_name, &assignment->parts, &err) != MCOMP_OK || assignment->parts.is_ranged)
+        return report_incomplete(context);
+    enum mcomp_status status = MCOMP_OK;
+    assignment->count = 1;
+    for (uint32_t number = 0; number < assignment->count && status == MCOMP_OK; number++)
+        status = prepare_range(context, part, assignment, number);
+    if (status == MCOMP_OK && region_parse_part_name(part->entry.info.name, NULL) >= assignment->count)
+        return report_incomplete(context);
+    return status == MCOMP_OK ? commit_ranges(context, assignment) : status;
+}
+
+enum mcomp_status split_assign_ranges(struct migration_context *context, const struct migration_part *part)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES], keys[2 * MCOMP_REGION_NAME_BYTES];
+    enum mcomp_status status = peers_check_support(context);
+    if (status != MCOMP_OK)
+        return status;
+    struct assignment *assignment = malloc(sizeof *assignment);
+    if (!assignment)
+        return migration_fail(context, MCOMP_UNAVAILABLE, "the node is out of memory");
+    find_base_name(part, base_name);
+    status = assign_ranges(context, part, base_name, assignment);
+    free(assignment);
+    (void)snprintf(keys, sizeof keys, "region=%s", base_name);
+    if (status == MCOMP_OK)
+        log_line(LOG_INFO, "migration", "ranges", keys, "the parts of %s have hash ranges now, so programs need mcomp 0.4 or later to use it", base_name);
+    return status;
+}
+
+/* ---- planning ---- */
+
+/** Returns true if the entry is a part of the dictionary whose first region has this name. */
+static bool is_part_of(const struct region_entry *entry, const char *base_name)
+{
+    char base_of_entry[MCOMP_REGION_NAME_BYTES];
+    return entry->state == REGION_IN_USE && strcmp(region_part_number(&entry->info, base_of_entry) ? base_of_entry : entry->info.name, base_name) == 0;
+}
+
+/** Returns how many regions of `bytes` bytes fit into the memory that the part may move to. The regions of running migrations count as free, and so do the
+ *  parts of the dictionary `free_name`, unless that is NULL. */
+static uint32_t count_places(const struct region_directory *directory, const struct migration_part *part, uint64_t bytes, const char *free_name)
+{
+    const struct region_entry *next = directory->entries, *end = next + directory->count;
+    uint32_t places = 0;
+    for (uint32_t node = 0; node < count_nodes(directory); node++) {
+        const struct region_span area = migration_node_area(directory, node);
+        for (uint64_t at = area.from; at < area.to && bytes <= area.to - at && places < PLACES_MAX;) {
+            while (next < end && (next->info.address + next->info.bytes <= at || migration_is_target(next) || (free_name && is_part_of(next, free_name))))
+                next++;
+            bool is_taken = next < end && next->info.address < at + bytes;
+            places += !is_taken && migration_keeps_rights(part, at, bytes);
+            at = is_taken ? next->info.address + next->info.bytes : at + bytes;
+            at = (at + REGION_PART_ALIGNMENT - 1) / REGION_PART_ALIGNMENT * REGION_PART_ALIGNMENT;
+        }
+    }
+    return places;
+}
+
+static uint64_t count_hashes(struct hash_range range)
+{
+    return hash_range_is_set(range) ? (uint64_t)range.last - range.first + 1 : UINT64_C(1) << 32;
+}
+
+/** Returns how many of the dictionary's places are due to a range, rounded down. Ranges are inexact, so almost a whole one counts. */
+static uint64_t count_shares(struct hash_range range, uint64_t places)
+{
+    return (count_hashes(range) * places + (UINT64_C(1) << 26)) >> 32;
+}
+
+/** Returns how many parts of `bytes` bytes the dictionary has or could get. */
+static uint64_t count_all_places(const struct region_directory *directory, const struct migration_part *part, const struct region_parts *parts, uint64_t bytes)
+{
+    uint64_t total_bytes = 0;
+    for (uint32_t i = 0; i < (parts->is_ranged ? parts->count : 1); i++)
+        total_bytes += parts->entry[i]->info.bytes;
+    uint64_t places = (total_bytes + bytes / 2) / bytes + count_places(directory, part, bytes, NULL);
+    return places < REGION_DICT_PARTS_MAX ? places : REGION_DICT_PARTS_MAX;
+}
+
+/** Finds the unused name with the lowest part number. Returns false if there is none. */
+static bool find_part_name(const struct region_directory *directory, const char *base_name, char name[MCOMP_REGION_NAME_BYTES])
+{
+    struct err err;
+    for (uint32_t number = 1; number < REGION_DICT_PARTS_MAX && region_format_part_name(base_name, number, name, &err) == MCOMP_OK; number++)
+        if (!region_find(directory, name))
+            return true;
+    return false;
+}
+
+/* Parts fill at the same rate per hash, and the dictionary is full as soon as one of them is. Halving every range would leave up to half of the grid unused,
+ * because the number of parts would have to be a power of two. So the range is cut as if the dictionary already had all the parts that it can get. */
+bool split_plan(const struct migration_context *context, const struct migration_part *part, uint64_t bytes, struct split *split)
+{
+    const struct region_directory *directory = &context->directory;
+    const struct hash_range range = hash_range_is_set(part->dict.range) ? part->dict.range : (struct hash_range){0, UINT32_MAX};
+    char name[MCOMP_REGION_NAME_BYTES];
+    struct region_parts parts;
+    struct err err;
+    find_base_name(part, split->base_name);
+    if (!hash_range_equals(part->dict.range, part->entry.range) || region_find_free_slot(directory) == directory->header.slots ||
+        !find_part_name(directory, split->base_name, name) || region_list_parts(directory, split->base_name, &parts, &err) != MCOMP_OK ||
+        count_places(directory, part, bytes, NULL) == 0)
+        return false;
+    uint64_t width = count_hashes(range), places = count_all_places(directory, part, &parts, bytes);
+    uint64_t shares = (width * (places - places / RESERVE_DIVISOR) + (UINT64_C(1) << 31)) >> 32;
+    uint64_t kept = shares < 2 ? width / 2 : width * (shares / 2) / shares;
+    split->kept = (struct hash_range){range.first, (uint32_t)(range.first + kept - 1)};
+    split->moved = (struct hash_range){split->kept.last + 1, range.last};
+    split->is_worthwhile = count_shares(range, places) >= 2;
+    return kept >= 2;
+}
+
+uint64_t split_even_length(const struct migration_context *context, const struct migration_part *part)
+{
+    const struct region_directory *directory = &context->directory;
+    uint64_t bytes = part->entry.info.bytes, needed = count_nodes(directory); /* Each node needs a spare place, to move its parts around. */
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    struct region_parts parts;
+    struct err err;
+    find_base_name(part, base_name);
+    if (region_list_parts(directory, base_name, &parts, &err) != MCOMP_OK || !parts.is_ranged)
+        return 0;
+    uint64_t places = count_all_places(directory, part, &parts, bytes);
+    for (uint32_t i = 0; i < parts.count; i++) {
+        uint64_t shares = count_shares(parts.entry[i]->range, places);
+        needed += shares > 1 ? shares : 1;
+    }
+    uint64_t low = bytes / DICT_BLOCK_BYTES, high = 2 * low;
+    while (low < high) {
+        uint64_t middle = (low + high + 1) / 2;
+        if (count_places(directory, part, middle * DICT_BLOCK_BYTES, base_name) >= needed)
+            low = middle;
+        else
+            high = middle - 1;
+    }
+    return split_is_much_shorter(bytes, low * DICT_BLOCK_BYTES) ? low * DICT_BLOCK_BYTES : 0;
+}
+
+bool split_are_siblings(const struct migration_part *part, const struct region_entry *entry)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    find_base_name(part, base_name);
+    return hash_range_is_set(entry->range) && is_part_of(entry, base_name);
+}
+
+/* ---- the cutover ---- */
+
+enum mcomp_status split_amend_cutover(struct migration_cutover *cutover, void *arg, struct err *err)
+{
+    const struct split *split = arg;
+    struct region_entry *source = &cutover->entry[0], *target = &cutover->entry[1];
+    *source = cutover->source;
+    *target = cutover->target;
+    if (!find_part_name(cutover->directory, split->base_name, target->info.name))
+        return err_set(err, MCOMP_ABORTED, "the last name for a part has just been taken");
+    source->range = split->kept;
+    target->range = split->moved;
+    memcpy(cutover->source_header, cutover->live_header, DICT_HEADER_BYTES);
+    dict_set_range(cutover->source_header, split->kept, true);
+    dict_set_range(cutover->target_header, split->moved, true);
+    return MCOMP_OK;
+}

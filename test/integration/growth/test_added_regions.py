@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Regions on added nodes, and what the last initial node denies to legacy clients."""
+import mmap
+import shutil
+import struct
+import unittest
+
+from lib import case
+from lib.grid import SHARED_MEMORY
+from lib.splitting import (
+    DROPPED,
+    ENTRY_BYTES,
+    EXTENDED,
+    HEADER_BYTES,
+    MIB,
+    PLACEHOLDER,
+    PROTECTED,
+    SplittingGrid,
+    find_entry,
+    grow,
+    header_address,
+    is_migrating,
+    parts_of,
+    read_bytes,
+    read_directory,
+    slot_address,
+)
+from lib.waiting import wait_until
+from lib.wire import Connection
+
+K = 8 * MIB
+DIRECTORY_BYTES = 256 << 10
+COMMITTED, ABORTED = 1, 3
+
+
+def legacy_view(entry):
+    """Returns the entry as a legacy client writes it back: without the flags and fields that it does not know."""
+    stored = bytearray(entry.stored)
+    struct.pack_into("<I", stored, 12, entry.flags & 3)
+    stored[76:80], stored[208:] = bytes(4), bytes(48)
+    return stored
+
+
+class AddedRegions(unittest.TestCase):
+    def setUp(self):
+        self.grid = self.enterContext(SplittingGrid(nodes=2, segment_size=K))
+
+    def fails(self, *arguments):
+        done = self.grid.mcomp(*arguments, check=False)
+        self.assertNotEqual(done.returncode, 0, arguments)
+        return done.stderr.decode()
+
+    def legacy(self, node=1):
+        return self.enterContext(Connection(self.grid.port(node), hello="legacy"))
+
+    def assert_denied(self, response):
+        self.assertEqual(response["status"], "FAILED_PRECONDITION", response)
+        self.assertIn("needs a newer mcomp", response["message"])
+
+    def store_entry(self, connection, slot, stored, header=None):
+        """Changes the directory as every client does."""
+        header = header or read_bytes(self.grid, header_address(self.grid), HEADER_BYTES)
+        changed = header[:16] + struct.pack("<Q", struct.unpack_from("<Q", header, 16)[0] + 1) + header[24:]
+        return connection.call("execute", items={
+            "compares": [{"address": header_address(self.grid), "expected": header}],
+            "writes": [{"address": header_address(self.grid), "data": changed}, {"address": slot_address(self.grid, slot), "data": bytes(stored)}]})
+
+    def assert_legacy_cannot_change(self, entry):
+        dropped, grown = legacy_view(entry), legacy_view(entry)
+        struct.pack_into("<I", dropped, 8, DROPPED)
+        struct.pack_into("<Q", grown, 24, struct.unpack_from("<Q", grown, 24)[0] + 4096)
+        legacy, address = self.legacy(), slot_address(self.grid, entry.slot)
+        for stored in (dropped, grown, bytes(ENTRY_BYTES)):
+            self.assert_denied(self.store_entry(legacy, entry.slot, stored))
+        self.assert_denied(legacy.call("write", address=address + ENTRY_BYTES - 1, data=b"x"))
+        self.assert_denied(legacy.call("fetch_add", address=address + 24, delta=1))
+        self.assertEqual(find_entry(self.grid, entry.name).stored, entry.stored)
+
+    def test_create_grow_and_drop(self):
+        grid = self.grid
+        self.assertIn("there is no node 2", self.fails("region", "create", "far", "1MiB", "--node", "2"))
+        grid.add_node()
+        grid.mcomp("region", "create", "far", "1MiB", "--node", "2")
+        entry, placeholder = find_entry(grid, "far"), find_entry(grid, PLACEHOLDER)
+        self.assertEqual((entry.address, entry.length, entry.flags & (PROTECTED | EXTENDED)), (2 * K, MIB, PROTECTED | EXTENDED))
+        self.assertEqual(struct.unpack_from("<QQ", entry.stored, 16), (placeholder.address, 1))
+        self.assertEqual((placeholder.address // K, placeholder.length, placeholder.flags & PROTECTED), (1, 64, PROTECTED))
+        grid.mcomp("write", "far", "--text", "hello")
+        self.assertEqual(read_bytes(grid, 2 * K, 5), b"hello")
+
+        self.assertIn("cannot have more than", self.fails("region", "grow", "far", K - DIRECTORY_BYTES + 1))
+        grid.mcomp("region", "grow", "far", K - DIRECTORY_BYTES)
+        self.assertIn("must stay", self.fails("region", "drop", PLACEHOLDER))
+        self.fails("region", "grow", PLACEHOLDER, 128)
+        grid.mcomp("region", "drop", "far")
+        self.assertEqual(read_bytes(grid, 2 * K, 5), bytes(5))
+        grid.mcomp("region", "drop", PLACEHOLDER)
+        self.assertEqual(read_directory(grid), [])
+
+    def test_added_nodes_are_used_when_the_first_are_full(self):
+        grid = self.grid
+        old_file = shutil.copy(grid.config, grid.path("old.cfg"))
+        grid.mcomp("region", "create", "first", 2 * K - MIB // 2)
+        self.assertIn("in a row", self.fails("region", "create", "second", "1MiB"))
+        grid.add_node()
+        grid.add_node()
+        grid.mcomp_with(old_file, "region", "create", "small", "4KiB")
+        self.assertLess(find_entry(grid, "small").address, 2 * K)
+        grid.mcomp_with(old_file, "region", "create", "second", K + MIB)
+        self.assertEqual(find_entry(grid, "second").address, 2 * K)
+        grid.mcomp_with(old_file, "write", f"second+{K - 2}", "--text", "span")
+        self.assertEqual(read_bytes(grid, 3 * K, 2), b"an")
+        grid.mcomp_with(old_file, "dict", "put", "late", "key", "value")
+        self.assertEqual(find_entry(grid, "dict/late").address // K, 3)
+        self.assertEqual(grid.mcomp_with(old_file, "dict", "get", "late", "key").stdout.strip(), b"value")
+
+    def test_legacy_clients_and_an_extended_region(self):
+        grid = self.grid
+        grid.mcomp("region", "create", "near", "4KiB", "--node", "1")
+        header = read_bytes(grid, header_address(grid), HEADER_BYTES)
+        legacy = self.legacy()
+        grid.add_node()
+        grid.mcomp("region", "create", "far", "1MiB", "--node", "2")
+        far, placeholder, near = find_entry(grid, "far"), find_entry(grid, PLACEHOLDER), find_entry(grid, "near")
+        self.assert_legacy_cannot_change(far)
+        self.assert_legacy_cannot_change(placeholder)
+        at = placeholder.address
+        self.assert_denied(legacy.call("read", address=at, length=1))
+        self.assert_denied(legacy.call("read", address=K, length=MIB))
+        self.assert_denied(legacy.call("write", address=at, data=b"x"))
+        self.assert_denied(legacy.call("multi", reads=[{"address": at, "length": 1}]))
+        self.assert_denied(legacy.call("watch", address=at, length=1))
+        self.assert_denied(legacy.call("open_part", part={"address": at, "length": 1}))
+        with open(f"{SHARED_MEMORY}/mcomp.{grid.name}.1", "rb") as file, mmap.mmap(file.fileno(), 4096, access=mmap.ACCESS_READ) as segment:
+            self.assertEqual(struct.unpack_from("<Q", segment, 1416)[0], 1, "reading.needs must turn off direct reads")
+
+        self.assertEqual(legacy.call("write", address=near.address, data=b"x")["status"], "OK")
+        self.assertEqual(legacy.call("read", address=slot_address(grid, far.slot), length=ENTRY_BYTES)["read"]["data"], far.stored)
+        self.assertEqual(self.store_entry(legacy, near.slot, legacy_view(near))["transaction"]["outcome"], COMMITTED)
+        # A client that chose this slot while it was free must be told to read the directory again.
+        self.assertEqual(self.store_entry(legacy, far.slot, legacy_view(near), header)["transaction"]["outcome"], ABORTED)
+
+    def test_legacy_clients_and_a_split_dictionary(self):
+        grid = self.grid
+        grow(grid, "split", keys=800)
+        wait_until(lambda: not is_migrating(grid), what="the end of the split")
+        parts = parts_of(grid, "split")
+        self.assertGreater(len(parts), 1)
+        for part in parts:
+            self.assert_legacy_cannot_change(part)
+            for part_id in (0, 1):
+                self.assert_denied(self.legacy(part.address // K).call("open_part", part={"address": part.address, "length": part.length, "id": part_id}))
+
+
+if __name__ == "__main__":
+    case.main()

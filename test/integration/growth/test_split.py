@@ -1,0 +1,209 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Dictionaries that are split until they fill the grid, and that spread onto added nodes. MCOMP_TEST_LARGE=1 selects the tests with nodes of 1 GiB."""
+import json
+import os
+import subprocess
+import unittest
+import zlib
+
+from lib import case, snapshots
+from lib.grid import neighbours, program
+from lib.memory_loss import lose_memory
+from lib.splitting import GIB, IN_USE, MIB, SplittingGrid, find_entry, grow, growing, is_migrating, parts_of, read_bytes, read_directory
+from lib.waiting import wait_until
+from lib.wire import Connection
+
+LARGE = os.environ.get("MCOMP_TEST_LARGE") == "1"
+FOREIGN_KEYS = 2  # a bit of the options, at offset 32 of a dictionary's header
+
+
+def status(grid, name):
+    return json.loads(grid.mcomp("dict", "status", name, "--json").stdout)
+
+
+def keys_of(grid, name):
+    return sorted(json.loads(line)["key"] for line in grid.mcomp("dict", "save", name, "-").stdout.splitlines())
+
+
+def add_tenants(grid, count):
+    for number in range(count):
+        grid.mcomp("dict", "put", f"tenant{number}", "key", "value")
+        grid.mcomp("jobs", "put", f"tenant{number}", "job")
+
+
+def node_of(grid, entry):
+    return entry.address // grid.segment_size
+
+
+def loads(grid):
+    """Returns the bytes in structures on each node."""
+    entries = [entry for entry in read_directory(grid) if entry.state == IN_USE and entry.name.startswith(("dict", "jobs/", "log/"))]
+    return [sum(entry.length for entry in entries if node_of(grid, entry) == node) for node in range(grid.nodes)]
+
+
+def wait_until_balanced(grid):
+    def is_balanced():
+        found = loads(grid)
+        return min(found[grid.initial_nodes:]) >= sum(found) // len(found) // 4 * 3 and not is_migrating(grid)
+    wait_until(is_balanced, what="the added nodes to get their share")
+
+
+def wait_until_compacted(grid, name):
+    def is_compacted():
+        status(grid, name)  # Nodes compact the parts that clients use.
+        return not is_migrating(grid) and not any(read_bytes(grid, part.address + 32, 1)[0] & FOREIGN_KEYS for part in parts_of(grid, name))
+    wait_until(is_compacted, what="the compaction")
+
+
+class SplitTestCase(unittest.TestCase):
+    def open(self, segment_size, **options):
+        return self.enterContext(SplittingGrid(nodes=3, segment_size=segment_size, **options))
+
+    def assert_fills_two_thirds(self, grid, result):
+        share = result["payload"] / (grid.nodes * grid.segment_size)
+        print(f"{share:.1%} of the grid in {result['parts']} parts", flush=True)
+        self.assertTrue(result["is_full"])
+        self.assertGreaterEqual(share, 2 / 3)
+
+
+@unittest.skipIf(LARGE, "MCOMP_TEST_LARGE is set")
+class Splitting(SplitTestCase):
+    def test_one_dictionary_fills_the_grid_and_then_a_new_node(self):
+        grid = self.open(64 * MIB)
+        result = grow(grid, "all")
+        self.assert_fills_two_thirds(grid, result)
+        self.assertIn("add a node", result["refusal"])
+        grid.mcomp("dict", "remove", "all", "k0")
+        self.assertEqual(status(grid, "all")["entries"], result["entries"] - 1)
+
+        grid.add_node()
+        wait_until_balanced(grid)
+        # One node has too little space to split all parts, so they must get longer.
+        more = grow(grid, "all", keys=result["entries"] * 11 // 10)
+        self.assertFalse(more["is_full"], more)
+
+    def test_growth_to_three_nodes_under_counters_and_scans(self):
+        grid = self.open(16 * MIB)
+        across_splits = 0
+        while across_splits < 3:  # On a loaded machine, few scans may meet a split.
+            result = grow(grid, "busy", keys=5000, long=20, rate=4000, check=1)
+            self.assertEqual((result["entries"], result["is_full"]), (5000 + 64, False))
+            self.assertEqual({node_of(grid, part) for part in parts_of(grid, "busy")}, {0, 1, 2})
+            across_splits += result["scans_across_splits"]
+            grid.mcomp("region", "drop", "dict/busy")
+            self.assertEqual(parts_of(grid, "busy"), [])
+
+    def test_a_split_does_not_trigger_the_next(self):
+        grid = self.open(16 * MIB)
+        grow(grid, "steady", keys=2500, long=20)
+        wait_until_compacted(grid, "steady")
+        state = status(grid, "steady")
+        self.assertGreater(state["parts"], 3)
+        self.assertGreater(state["used_bytes"], state["room_bytes"] // 4)
+        self.assertLess(state["used_bytes"], 2500 * 4000, "the pieces of the other half's long values must be gone")
+
+        # Keys come and go, and keep filling blocks, but each part stays below the size at which it is split.
+        before = parts_of(grid, "steady")
+        part = max(before, key=lambda entry: entry.slot)
+        for _ in range(5):
+            lines = "".join(json.dumps({"key": f"brief{number}", "value": "x" * 3000}) + "\n" for number in range(400))
+            grid.mcomp("dict", "load", "steady", "-", "--expire", "1ms", stdin=lines.encode())
+        self.assertEqual(find_entry(grid, part.name).hashes, part.hashes)
+
+    def test_a_dictionary_that_began_on_several_nodes(self):
+        grid = self.open(16 * MIB)
+        grid.mcomp("dict", "create", "spread", "--nodes", "all")
+        self.assertEqual([part.hashes for part in parts_of(grid, "spread")], [(0, 0)] * 3)
+        result = grow(grid, "spread", keys=4000, check=1)
+        self.assertGreater(result["parts"], 3)
+        starts = {part.hashes[0] for part in parts_of(grid, "spread")}
+        self.assertLessEqual({0, 0x55555556, 0xaaaaaaab}, starts)
+
+    def test_a_name_too_long_for_parts_grows_on_one_node(self):
+        grid = self.open(16 * MIB)
+        result = grow(grid, "n" * 59, keys=1500)
+        self.assertEqual((result["entries"], result["parts"]), (1500, 1))
+
+    def test_added_nodes_take_their_share_under_load(self):
+        grid = self.open(32 * MIB)
+        add_tenants(grid, 9)
+        grid.mcomp("dict", "create", "cache", "3MiB", "--cache", "--nodes", "all")
+        grid.mcomp("dict", "put", "cache", "key", "value")
+        with growing(grid, "large", keys=4000, check=1) as grower:
+            grower.wait_for_puts()
+            grid.add_node()
+            grid.add_node()
+            wait_until_balanced(grid)
+        nodes = {entry.name: node_of(grid, entry) for entry in read_directory(grid)}
+        self.assertTrue(any(nodes[f"dict/tenant{number}"] >= 3 for number in range(9)), nodes)
+        for number in range(9):
+            wait_until(lambda name=f"tenant{number}": len({node_of(grid, find_entry(grid, f"{kind}/{name}")) for kind in ("dict", "jobs")}) == 1,
+                       what="a tenant's structures to share a node")
+            self.assertEqual(grid.mcomp("dict", "get", f"tenant{number}", "key").stdout.strip(), b"value")
+        self.assertEqual(grid.mcomp("dict", "get", "cache", "key").stdout.strip(), b"value")
+
+    def test_a_part_whose_node_lost_its_memory_starts_empty(self):
+        grid = self.open(16 * MIB)
+        grow(grid, "lossy", keys=4000)
+        wait_until_compacted(grid, "lossy")
+        lost = [part.hashes for part in parts_of(grid, "lossy") if node_of(grid, part) == 0]
+        self.assertTrue(lost)
+        lose_memory(grid, 0)
+        grid.start(0)
+        grid.mcomp("recover", "empty", "--yes")
+        survivors = sorted(key for key in (f"k{number}" for number in range(4000)) if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost))
+        self.assertEqual(keys_of(grid, "lossy"), survivors)
+        key = next(key for key in (f"k{number}" for number in range(4000)) if key not in survivors)
+        grid.mcomp("dict", "put", "lossy", key, "again")
+        self.assertEqual(status(grid, "lossy")["entries"], len(survivors) + 1)
+
+    def test_snapshots_of_a_split_dictionary(self):
+        grid = self.open(16 * MIB, snapd=True)
+        grow(grid, "saved", keys=3000, long=20)
+        keys = keys_of(grid, "saved")
+        self.assertEqual(snapshots.take(grid)["status"], "OK")
+        file = os.path.join(snapshots.directory(grid), snapshots.files(snapshots.directory(grid))[0][-1])
+
+        ports = neighbours(3)
+        served = grid.path("served.cfg")
+        arguments = [program("mcomp"), "serve", file, "--listen", f"127.0.0.1:{ports[0].number}", "--write-config", served]
+        for port in ports:
+            self.addCleanup(port.close)
+        with subprocess.Popen(arguments, stdout=subprocess.PIPE) as process:
+            try:
+                process.stdout.readline()
+                lines = grid.mcomp_with(served, "dict", "save", "saved", "-").stdout.splitlines()
+                self.assertEqual(sorted(json.loads(line)["key"] for line in lines), keys)
+                self.assertEqual(json.loads(grid.mcomp_with(served, "dict", "status", "saved", "--json").stdout)["entries"], 3000)
+                first = parts_of(grid, "saved")[0]
+                with Connection(ports[node_of(grid, first)].number, hello="legacy", tls=False) as legacy:
+                    self.assertIn("needs a newer mcomp", legacy.call("open_part", part={"address": first.address, "length": first.length})["message"])
+            finally:
+                process.kill()
+
+        grid.mcomp("dict", "remove", "saved", "k7")
+        grid.mcomp("dict", "put", "saved", "newer", "value")
+        restored = json.loads(grid.mcomp("snapshot", "restore", file, "dict/saved", "--yes", "--json").stdout)
+        self.assertEqual((restored["entries"], restored["stored"], restored["removed"]), (3000, 1, 1))
+        grid.mcomp("region", "drop", "dict/saved")
+        grid.mcomp("snapshot", "restore", file, "dict/saved", "--yes")
+        self.assertEqual(keys_of(grid, "saved"), keys)
+
+
+@unittest.skipUnless(LARGE, "needs 3 GiB of shared memory: set MCOMP_TEST_LARGE=1")
+class Large(SplitTestCase):
+    def test_one_dictionary_fills_the_grid(self):
+        grid = self.open(GIB)
+        self.assert_fills_two_thirds(grid, grow(grid, "all"))
+
+    def test_one_of_50_tenants_takes_1_gib(self):
+        grid = self.open(GIB)
+        add_tenants(grid, 50)
+        grid.mcomp("dict", "remove", "tenant17", "key")
+        result = grow(grid, "tenant17", keys=GIB // 3000 + 1)
+        self.assertGreaterEqual(result["payload"], GIB)
+
+
+if __name__ == "__main__":
+    case.main()
