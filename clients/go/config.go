@@ -50,6 +50,9 @@ type Config struct {
 
 	SecondSnapshotAddresses []string // of the snapshot processes beside these second servers, "" where there is none; may be nil
 
+	// AddedNodes are the nodes after those in Nodes, whether or not they have joined. They are optional: a Grid learns of added nodes when it needs them.
+	AddedNodes []NodeConfig `json:",omitempty"`
+
 	Hooks []Hook `json:"-"` // see what the Grid does, from its first connection on
 
 	// With SameMemory, a node that has lost its memory since this client first reached it, and so all that was written there, is refused: FailedPrecondition.
@@ -71,6 +74,26 @@ type Config struct {
 	// GRID.key in ~/.config/mcomp; and the file that $MCOMP_CA names, else CA. With one of these fields all connections have TLS, too.
 	Certificate *tls.Certificate `json:"-"`
 	Authorities *x509.CertPool   `json:"-"`
+}
+
+// A NodeConfig has the "host:port" addresses of one node, as in its section of mcomp.cfg. All but Address may be "".
+type NodeConfig struct {
+	Address, SnapshotAddress, SecondAddress, SecondSnapshotAddress string
+}
+
+// fields returns the addresses in the order of nodeKeys.
+func (n *NodeConfig) fields() []*string {
+	return []*string{&n.Address, &n.SnapshotAddress, &n.SecondAddress, &n.SecondSnapshotAddress}
+}
+
+// initialNode returns the addresses of one of Nodes.
+func (c *Config) initialNode(number int) (n NodeConfig) {
+	for i, list := range [][]string{c.Nodes, c.SnapshotAddresses, c.SecondAddresses, c.SecondSnapshotAddresses} {
+		if number < len(list) {
+			*n.fields()[i] = list[number]
+		}
+	}
+	return n
 }
 
 // ReadConfig reads a mcomp.cfg. The path "" stands for $MCOMP_CONFIG, else ./mcomp.cfg, else /etc/mcomp/mcomp.cfg. What concerns only the servers is ignored,
@@ -159,11 +182,8 @@ func parseConfig(text string) (*Config, error) {
 			return nil, wrongAt(strings.Count(strings.TrimSuffix(text, "\n"), "\n")+1, "%s is missing: a grid needs grid, segment_size and nodes", name)
 		}
 	}
-	for _, s := range settings {
-		var number int
-		if _, err := fmt.Sscanf(s.name, "node %d", &number); err == nil && number >= len(c.Nodes) {
-			return nil, wrongAt(s.line, "%s is outside a grid of %d nodes, which are numbered from 0", s.name, len(c.Nodes))
-		}
+	if err = c.readAddedNodes(settings, given); err != nil {
+		return nil, err
 	}
 	for i := range c.Nodes {
 		name := fmt.Sprintf("node %d", i)
@@ -189,6 +209,35 @@ func parseConfig(text string) (*Config, error) {
 		return nil, wrongAt(given[name].line, "%s", wrong)
 	}
 	return c, nil
+}
+
+// readAddedNodes checks the numbers of all nodes' sections, and fills AddedNodes.
+func (c *Config) readAddedNodes(settings []setting, given map[string]setting) error {
+	section := func(number int) string { return fmt.Sprint("added_node ", number) }
+	for number := len(c.Nodes); given[section(number)].line > 0; number++ {
+		var added NodeConfig
+		for i, field := range added.fields() {
+			*field = given[section(number)+" "+nodeKeys[i]].value
+		}
+		c.AddedNodes = append(c.AddedNodes, added)
+	}
+	initial, listed := len(c.Nodes), len(c.Nodes)+len(c.AddedNodes)
+	for _, s := range settings {
+		var kind string
+		var number int
+		_, err := fmt.Sscanf(s.name, "%s %d", &kind, &number)
+		switch {
+		case err != nil:
+		case kind == "node" && number >= initial:
+			return wrongAt(s.line, "%s is outside a grid of %d nodes, which are numbered from 0. To add it to a grid that has data, write %s instead", s.name,
+				initial, section(number))
+		case kind == "added_node" && number < initial:
+			return wrongAt(s.line, "%s is among the first %d nodes: nodes does not count added nodes, so keep the value that the grid began with", s.name, initial)
+		case kind == "added_node" && number >= listed:
+			return wrongAt(s.line, "%s leaves a gap, since there is no %s: number the added nodes from %d on, in order", s.name, section(listed), initial)
+		}
+	}
+	return nil
 }
 
 // set takes the value of what is more than an address. It returns what is wrong with it.
@@ -236,15 +285,16 @@ var (
 
 // check returns what is wrong, and with which setting. It puts addresses into their usual form, and defaults into place.
 func (c *Config) check() (name, wrong string) {
+	count := len(c.Nodes) + len(c.AddedNodes)
 	switch {
 	case !gridName.MatchString(c.Grid):
 		return "grid", fmt.Sprintf("grid = %q is no name for a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front", c.Grid)
-	case len(c.Nodes) < 1 || len(c.Nodes) > nodesMax:
+	case len(c.Nodes) < 1 || count > nodesMax:
 		return "nodes", fmt.Sprintf("nodes = %d: a grid has 1 to %d nodes", len(c.Nodes), nodesMax)
 	case c.SegmentSize == 0 || c.SegmentSize%pageBytes != 0:
 		return "segment_size", fmt.Sprintf("segment_size = %d is not a multiple of %d bytes, such as \"64MiB\"", c.SegmentSize, pageBytes)
-	case c.SegmentSize > gridMax/uint64(len(c.Nodes)):
-		return "segment_size", fmt.Sprintf("segment_size = %d on %d nodes is more than 2^63-1 bytes together", c.SegmentSize, len(c.Nodes))
+	case c.SegmentSize > gridMax/uint64(count):
+		return "segment_size", fmt.Sprintf("segment_size = %d on %d nodes is more than 2^63-1 bytes together", c.SegmentSize, count)
 	case c.MaxMessage != 0 && c.MaxMessage < messageMin:
 		return "server max_message", fmt.Sprintf("max_message = %d is too small: write at least %d", c.MaxMessage, messageMin)
 	}
@@ -260,26 +310,39 @@ func (c *Config) check() (name, wrong string) {
 	if c.MaxMessage > c.SegmentSize {
 		c.MaxMessage = c.SegmentSize
 	}
-	names := map[string]string{}
-	for _, list := range []struct {
-		key       string
-		addresses []string
-	}{{"address", c.Nodes}, {"snapshot_address", c.SnapshotAddresses}, {"second_address", c.SecondAddresses},
-		{"second_snapshot_address", c.SecondSnapshotAddresses}} {
-		for i, address := range list.addresses {
-			name = fmt.Sprintf("node %d %s", i, list.key)
-			if address == "" && list.key != "address" {
-				continue
-			}
-			usual, wrong := parseAddress(address)
-			if wrong != "" {
-				return name, fmt.Sprintf("%s = %q %s", name, address, wrong)
-			}
-			if names[usual] != "" {
-				return name, fmt.Sprintf("%s = %s is already %s: give each a host or a port of its own", name, usual, names[usual])
-			}
-			names[usual], list.addresses[i] = name, usual
+	return c.checkAddresses()
+}
+
+// checkAddresses is the part of check that validates and normalizes the nodes' addresses.
+func (c *Config) checkAddresses() (name, wrong string) {
+	type field struct {
+		name    string
+		address *string
+	}
+	var all []field
+	for key, list := range [][]string{c.Nodes, c.SnapshotAddresses, c.SecondAddresses, c.SecondSnapshotAddresses} {
+		for i := range list {
+			all = append(all, field{fmt.Sprintf("node %d %s", i, nodeKeys[key]), &list[i]})
 		}
+	}
+	for i := range c.AddedNodes {
+		for key, address := range c.AddedNodes[i].fields() {
+			all = append(all, field{fmt.Sprintf("added_node %d %s", len(c.Nodes)+i, nodeKeys[key]), address})
+		}
+	}
+	names := map[string]string{}
+	for _, f := range all {
+		if *f.address == "" && !strings.HasSuffix(f.name, " address") {
+			continue
+		}
+		usual, wrong := parseAddress(*f.address)
+		if wrong != "" {
+			return f.name, fmt.Sprintf("%s = %q %s", f.name, *f.address, wrong)
+		}
+		if names[usual] != "" {
+			return f.name, fmt.Sprintf("%s = %s is already %s: give each a host or a port of its own", f.name, usual, names[usual])
+		}
+		names[usual], *f.address = f.name, usual
 	}
 	return "", ""
 }

@@ -13,14 +13,18 @@ import (
 
 // What clients read from mcomp.cfg, outside of sections and in them. Everything else is the servers', and is ignored.
 var configKeys = map[string][]string{
-	"":         {"grid", "segment_size", "nodes"},
-	"node":     {"address", "second_address", "snapshot_address", "second_snapshot_address"},
-	"server":   {"max_message"},
-	"security": {"ca"},
+	"":           {"grid", "segment_size", "nodes"},
+	"node":       nodeKeys,
+	"added_node": nodeKeys,
+	"server":     {"max_message"},
+	"security":   {"ca"},
 }
 
+// The keys of a node's section, in the order of NodeConfig's fields.
+var nodeKeys = []string{"address", "snapshot_address", "second_address", "second_snapshot_address"}
+
 // All sections of mcomp.cfg.
-var sectionNames = []string{"node", "server", "snapshot", "oplog", "security", "user"}
+var sectionNames = []string{"node", "added_node", "server", "snapshot", "oplog", "security", "user"}
 
 // A setting is a key with its value, or the section of a node as such. Names are like "grid", "server max_message", "node 0", "node 0 address".
 // The sections node and security are settings themselves, without a value.
@@ -214,7 +218,7 @@ func readSettings(text string) (settings []setting, err error) {
 				return nil, wrongAt(line, "a section begins inside the one of line %d: close that with } first (sections do not nest)", opened)
 			}
 			opened = line
-			if section, err = openSection(name, title, line); strings.HasPrefix(section, "node ") || section == "security" && !secure {
+			if section, err = openSection(name, title, line); strings.Contains(section, "node ") || section == "security" && !secure {
 				settings = append(settings, setting{section, "", line})
 			}
 			secure = secure || section == "security"
@@ -249,16 +253,16 @@ func isOurs(name token, known []string) (bool, error) {
 
 // openSection returns the section's name for settings, "?" for what only servers read.
 func openSection(name, title token, line int) (section string, err error) {
-	ours, err := isOurs(name, []string{"node", "server", "security"})
+	ours, err := isOurs(name, []string{"node", "added_node", "server", "security"})
 	if !ours || err != nil {
 		return "?", err
 	}
-	if name.text != "node" {
+	if name.text != "node" && name.text != "added_node" {
 		return name.text, nil
 	}
 	number, err := parseCount(title.text)
 	if !title.isValue() || err != nil || number >= nodesMax {
 		return "?", wrongAt(line, "%q is not a node's number: write node I with I from 0 to N-1 (at most %d), as in node 0 { ... }", title.text, nodesMax-1)
 	}
-	return fmt.Sprintf("node %d", number), nil
+	return fmt.Sprintf("%s %d", name.text, number), nil
 }

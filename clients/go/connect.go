@@ -55,32 +55,39 @@ func (c *Config) discover(ctx context.Context) *Error {
 	if c.Grid, c.SegmentSize = hello.Grid, hello.SegmentSize; c.MaxMessage == 0 {
 		c.MaxMessage = hello.MaxMessage
 	}
-	isPair := hello.SecondAddress != ""
-	if uint32(len(c.Nodes)) == hello.Nodes && !isPair {
-		return nil
+	return c.discoverAddresses(ctx, first.node, hello)
+}
+
+// discoverAddresses gets the addresses of all nodes from the one that has responded.
+func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHelloResult) *Error {
+	initial, count, number, isPair := int(hello.Nodes), int(hello.NodeCount), int(hello.Node), hello.SecondAddress != ""
+	if count < initial {
+		count = initial
 	}
-	if hello.Nodes > nodesMax || hello.Node >= hello.Nodes {
-		return first.node.nonsense("it is node %d of %d", hello.Node, hello.Nodes)
+	if initial == 0 || count > nodesMax || number >= count {
+		return first.nonsense("it is node %d of %d", number, count)
 	}
-	if uint32(len(c.Nodes)) != hello.Nodes {
-		c.Nodes = make([]string, hello.Nodes)
+	nodes := make([]NodeConfig, count)
+	if len(c.Nodes) == count || len(c.Nodes) == initial && number < initial && c.Nodes[number] == first.address { // the caller has listed the nodes in order
+		for i, address := range c.Nodes {
+			nodes[i].Address = address
+		}
 	}
 	if isPair {
-		c.SecondAddresses = make([]string, hello.Nodes)
-		c.setAddresses(int(hello.Node), hello.Address, hello.SecondAddress)
+		nodes[number].merge(hello.Address, hello.SecondAddress)
 	} else {
-		c.Nodes[hello.Node] = first.node.address
+		nodes[number].merge(first.address, "")
 	}
 	var all sync.WaitGroup
-	fails := make([]*Error, hello.Nodes)
-	for i := range c.Nodes {
-		if uint32(i) != hello.Node {
+	fails := make([]*Error, count)
+	for i := range nodes {
+		if i != number && (isPair || nodes[i].Address == "") {
 			all.Add(1)
 			go func(i int) {
 				defer all.Done()
 				var owner *pbWrongNode
-				if owner, fails[i] = first.node.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
-					c.setAddresses(i, owner.Address, owner.SecondAddress)
+				if owner, fails[i] = first.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
+					nodes[i].merge(owner.Address, owner.SecondAddress)
 				}
 			}(i)
 		}
@@ -91,16 +98,23 @@ func (c *Config) discover(ctx context.Context) *Error {
 			return fail
 		}
 	}
+	if c.Nodes = nil; isPair {
+		c.SecondAddresses = nil
+	}
+	for _, n := range nodes[:initial] {
+		if c.Nodes = append(c.Nodes, n.Address); isPair {
+			c.SecondAddresses = append(c.SecondAddresses, n.SecondAddress)
+		}
+	}
+	c.AddedNodes = append([]NodeConfig(nil), nodes[initial:]...)
 	return nil
 }
 
-// setAddresses records the addresses that the grid reports for a node. If the caller gave a different address, that one is kept and the address of the node's
-// second server stays unknown.
-func (c *Config) setAddresses(number int, address, second string) {
-	if given := c.Nodes[number]; given == "" || given == address || given == second {
-		if c.Nodes[number] = address; second != "" && c.SecondAddresses != nil {
-			c.SecondAddresses[number] = second
-		}
+// merge records the addresses that the grid reports for a node. If the caller gave a different address, that one is kept and the address of the node's second
+// server stays unknown.
+func (n *NodeConfig) merge(address, second string) {
+	if n.Address == "" || n.Address == address || n.Address == second {
+		n.Address, n.SecondAddress = address, second
 	}
 }
 

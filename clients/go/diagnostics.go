@@ -52,7 +52,7 @@ func (g *Grid) checkMap(address, length, cellBytes uint64) *Error {
 	case (address|length|cellBytes)%pageBytes != 0 || length == 0 || cellBytes == 0:
 		return failf(InvalidArgument, "address, length and size of the cells must be multiples of %d, and the last two greater than 0", pageBytes)
 	case !g.holds(address, length):
-		return failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", length, address, g.Size())
+		return failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", length, address, g.addressLimit())
 	case length > g.config.SegmentSize-address%g.config.SegmentSize:
 		return failf(InvalidArgument, "the range lies on several nodes: ask for the part on each node by itself")
 	case (length-1)/cellBytes >= cellsMax:

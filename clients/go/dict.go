@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"time"
 )
 
@@ -33,14 +34,13 @@ type DictOption struct {
 // Expire sets the time to live of entries. Passed to Dict or Cache, it applies to every entry stored through that Dict.
 func Expire(after time.Duration) DictOption { return DictOption{expire: &after} }
 
-// DictSize sets the size of a new dictionary in bytes, summed over its nodes. The default is a sixteenth of each node's free memory, between 1 and 256 MiB, and
-// the dictionary grows as needed.
+// DictSize sets the initial size of a new dictionary in bytes, summed over its nodes. It is rarely needed: a dictionary grows by itself.
 func DictSize(bytes uint64) DictOption { return DictOption{size: bytes} }
 
-// AllNodes, passed to DictNodes, selects every node of the grid.
+// AllNodes, passed to DictNodes, selects every initial node of the grid.
 const AllNodes = -1
 
-// DictNodes shards a new dictionary across count nodes, for more capacity and throughput. Programs that open it later do not need this option.
+// DictNodes shards a new dictionary across count nodes, for more throughput. Programs that open it later do not need this option.
 func DictNodes(count int) DictOption { return DictOption{nodes: count} }
 
 // Conditions for Put. If the condition does not hold, Put fails with AlreadyExists or NotFound, respectively.
@@ -57,7 +57,8 @@ func (g *Grid) Dict(name string, options ...DictOption) *Dict {
 	return &Dict{newDictBase(g, name, false, 0, options)}
 }
 
-// Cache returns a dictionary of size bytes that evicts rarely read entries when it is full. A size of 0 selects the default size of a Dict.
+// Cache returns a dictionary of size bytes that evicts rarely read entries when it is full. A size of 0 selects a sixteenth of the node's free memory,
+// between 1 and 256 MiB.
 func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 	return &Dict{newDictBase(g, name, true, size, options)}
 }
@@ -68,8 +69,8 @@ func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 // *any receives a string, []byte, int64, float64, or the result of encoding/json, except that JSON integers beyond 2^53 stay exact: they become int64, uint64
 // or json.Number, whichever fits first. If into is nil, Get only checks that the key exists.
 func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err error) {
-	response, err := d.query(ctx, "dict_get", partSelector{key: key}, func(part *pbPart) *pbRequest {
-		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: part, Key: []byte(key)}}}
+	response, err := d.query(ctx, "dict_get", partSelector{key: key}, func(region *partRegion) *pbRequest {
+		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: region.part, Key: []byte(key)}}}
 	}, func(r *pbResponse) bool { return r.GetDictGet() != nil })
 	if err != nil || response.GetDictGet().Entry == nil {
 		return false, err
@@ -207,35 +208,40 @@ func (d *Dict) All(ctx context.Context) func(yield func(DictEntry, error) bool) 
 	return func(yield func(DictEntry, error) bool) { d.scan(ctx, false, yield) }
 }
 
-func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, error) bool) {
-	homes, err := d.partRegions(ctx)
-	if err != nil {
-		yield(DictEntry{}, err)
-		return
-	}
-	for number, more := 0, true; more && number < len(homes); number++ {
-		more = d.scanPart(ctx, number, onlyKeys, yield)
-	}
+// A scanRange has the keys that a scan has yet to return: those with these hashes, from the cursor on.
+type scanRange struct {
+	hashRange
+	cursor uint64
 }
 
-// scanPart yields the entries of one part, and reports whether iteration should continue.
-func (d *Dict) scanPart(ctx context.Context, number int, onlyKeys bool, yield func(DictEntry, error) bool) bool {
-	for from, more := uint64(0), true; more; more = from > 0 {
-		response, err := d.query(ctx, "dict_scan", partSelector{number: number}, func(part *pbPart) *pbRequest {
-			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: part, From: from, OnlyKeys: onlyKeys}}}
+// scan walks the hash ranges in order. The halves of a split part keep its slots, so both continue at the same cursor.
+func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, error) bool) {
+	for pending := []scanRange{{allHashes, 0}}; len(pending) > 0; {
+		r, scanned := pending[len(pending)-1], hashRange{}
+		response, err := d.query(ctx, "dict_scan", partSelector{hash: r.first}, func(region *partRegion) *pbRequest {
+			scanned = region.hashes
+			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: region.part, From: r.cursor, OnlyKeys: onlyKeys}}}
 		}, func(r *pbResponse) bool { return r.GetDictScan() != nil })
 		if err != nil {
 			yield(DictEntry{}, err)
-			return false
+			return
+		}
+		if pending = pending[:len(pending)-1]; scanned.last < r.last {
+			pending = append(pending, scanRange{hashRange{scanned.last + 1, r.last}, r.cursor})
+			r.last = scanned.last
+		}
+		if r.cursor = response.GetDictScan().Next; r.cursor > 0 {
+			pending = append(pending, r)
 		}
 		for _, e := range response.GetDictScan().Entries {
+			if scanned != r.hashRange && !r.contains(crc32.ChecksumIEEE(e.Key)) { // a restore has undone a split
+				continue
+			}
 			if !yield(DictEntry{string(e.Key), time.Duration(e.LeftMs) * time.Millisecond, e.Value}, nil) {
-				return false
+				return
 			}
 		}
-		from = response.GetDictScan().Next
 	}
-	return true
 }
 
 // ---- rate limits ----

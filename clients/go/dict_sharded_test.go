@@ -17,7 +17,11 @@ func TestPartOfKey(t *testing.T) {
 		Parts                    int
 		Key                      hexBytes
 	}](t, "dictionaries.json") {
-		number := partSelector{key: string(c.Key)}.index(c.Parts)
+		var parts []*partRegion
+		for number := 0; number < c.Parts; number++ {
+			parts = append(parts, newPartRegion(new(regionEntry), uint64(number), equalRange(number, c.Parts)))
+		}
+		number := int(partSelector{key: string(c.Key)}.find(parts).part.Id)
 		if region := partName(dictPrefix+c.Dictionary, number); region != c.Region {
 			t.Errorf("%s: %s instead of %s", c.Name, region, c.Region)
 		}

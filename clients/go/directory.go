@@ -26,12 +26,20 @@ const (
 	dirVersion    = 1
 	dimensionsMax = 8
 
+	dirSlotsReserved  = 16  // slots at the end of a full-size directory that only the servers' migrations use
+	extendedAddressAt = 208 // offset of the address in an extended entry
+
+	placeholderName  = "mcomp/placeholder" // the region at which older clients see all extended entries
+	placeholderBytes = 64
+
 	regionFree    = 0
 	regionInUse   = 1
 	regionDropped = 2 // dropped, but not yet zeroed
 
-	flagInPlace = 1
-	flagOneNode = 2
+	flagInPlace   = 1
+	flagOneNode   = 2
+	flagProtected = 4
+	flagExtended  = 8
 
 	dictPrefix = "dict/" // name prefix of regions that hold dictionaries
 	jobsPrefix = "jobs/" // name prefix of regions that hold job queues
@@ -94,10 +102,27 @@ func (r *RegionInfo) end() uint64 { return r.Address + r.Length }
 type regionEntry struct {
 	RegionInfo
 	slot, state uint32
+	hashes      hashRange // set for a part of a split dictionary
+	protected   bool      // older clients may not change the entry
+	extended    bool      // the region is on added nodes
+	placeholder uint64    // if extended, the address of the placeholder
 }
+
+// An entryLayout has the offsets of the fields that an extended entry stores elsewhere.
+type entryLayout struct{ address, length, elementType, dimensions int }
+
+func (e *regionEntry) layout() entryLayout {
+	if e.extended {
+		return entryLayout{extendedAddressAt, 216, 224, 76}
+	}
+	return entryLayout{16, 24, 48, 72}
+}
+
+func (e *regionEntry) isPlaceholder() bool { return e.protected && e.Name == placeholderName }
 
 type directory struct {
 	size, segment      uint64
+	addedBytes         uint64 // size of the added nodes on which regions may be placed
 	slots, used        uint32
 	generation, nextID uint64
 	header             []byte        // raw header as read from the grid
@@ -184,6 +209,24 @@ func (d *directory) headerAddress() uint64 { return d.size - dirPage }
 
 func (d *directory) start() uint64 {
 	return (d.headerAddress() - uint64(d.slots)*dirEntry) / dirPage * dirPage
+}
+
+// limitAt returns the address up to which a region that starts at address may extend. The end of the last added node stays free, because the directory moves
+// there when the data is restored into a grid that starts with all these nodes.
+func (d *directory) limitAt(address uint64) uint64 {
+	if address < d.size {
+		return d.start()
+	}
+	if d.addedBytes == 0 {
+		return d.size
+	}
+	return d.size + d.addedBytes - dirPage - uint64(initialSlots(d.segment))*dirEntry
+}
+
+// fits reports whether a region may have this range.
+func (d *directory) fits(address, length uint64) bool {
+	limit := d.limitAt(address)
+	return address < limit && length <= limit-address
 }
 
 func (d *directory) entryAddress(place uint32) uint64 {
@@ -291,15 +334,26 @@ func (d *directory) decodeEntry(data []byte) (e regionEntry, valid bool) {
 	if e.ID == 0 && e.state == regionFree {
 		return e, true
 	}
-	flags, dimensions := le.Uint32(data[12:]), le.Uint32(data[72:])
-	e.Address, e.Length, e.Alignment = le.Uint64(data[16:]), le.Uint64(data[24:]), le.Uint64(data[32:])
+	flags := le.Uint32(data[12:])
+	e.protected, e.extended = flags&flagProtected != 0, flags&flagExtended != 0
+	at := e.layout()
+	dimensions := le.Uint32(data[at.dimensions:])
+	e.Address, e.Length, e.Alignment = le.Uint64(data[at.address:]), le.Uint64(data[at.length:]), le.Uint64(data[32:])
+	if e.protected {
+		e.hashes = hashRange{le.Uint32(data[248:]), le.Uint32(data[252:])}
+	}
+	placed := e.Address < d.size && d.fits(e.Address, e.Length)
+	if e.extended {
+		e.placeholder = le.Uint64(data[16:])
+		placed = e.protected && e.placeholder < d.start() && e.Address >= d.size && e.end() > e.Address && (e.end()-1)/d.segment < nodesMax
+	}
 	e.Created = time.Unix(0, int64(le.Uint64(data[40:])))
 	e.InPlace, e.OneNode = flags&flagInPlace != 0, flags&flagOneNode != 0
 	var named, typed bool
-	e.Type, typed = decodeString(data[48:72])
+	e.Type, typed = decodeString(data[at.elementType:][:24])
 	e.Name, named = decodeString(data[80:144])
 	if e.ID == 0 || (e.state != regionInUse && e.state != regionDropped) || !named || !typed || !regionName.MatchString(e.Name) || dimensions > dimensionsMax ||
-		e.Length == 0 || e.Address >= d.start() || e.Length > d.start()-e.Address {
+		e.Length == 0 || !placed || (e.hashes.isSet() && e.hashes.first >= e.hashes.last) {
 		return e, false
 	}
 	for i := 0; i < int(dimensions); i++ {
@@ -320,16 +374,27 @@ func (e *regionEntry) encode() []byte {
 	if e.OneNode {
 		flags |= flagOneNode
 	}
+	if e.protected {
+		flags |= flagProtected
+	}
+	if e.extended { // older clients see one byte of the placeholder
+		flags |= flagExtended
+		le.PutUint64(out[16:], e.placeholder)
+		le.PutUint64(out[24:], 1)
+	}
+	at := e.layout()
 	le.PutUint64(out, e.ID)
 	le.PutUint32(out[8:], e.state)
 	le.PutUint32(out[12:], flags)
-	le.PutUint64(out[16:], e.Address)
-	le.PutUint64(out[24:], e.Length)
+	le.PutUint64(out[at.address:], e.Address)
+	le.PutUint64(out[at.length:], e.Length)
 	le.PutUint64(out[32:], e.Alignment)
 	le.PutUint64(out[40:], uint64(e.Created.UnixNano()))
-	copy(out[48:72], e.Type)
-	le.PutUint32(out[72:], uint32(len(e.Shape)))
+	copy(out[at.elementType:][:24], e.Type)
+	le.PutUint32(out[at.dimensions:], uint32(len(e.Shape)))
 	copy(out[80:144], e.Name)
+	le.PutUint32(out[248:], e.hashes.first)
+	le.PutUint32(out[252:], e.hashes.last)
 	for i, n := range e.Shape {
 		le.PutUint64(out[144+8*i:], n)
 	}
@@ -338,20 +403,36 @@ func (e *regionEntry) encode() []byte {
 
 // find returns the named region, or an error that suggests the closest existing name.
 func (d *directory) find(name string) (*regionEntry, *Error) {
+	if e := d.lookUp(name); e != nil {
+		return e, nil
+	}
 	nearest, least := "", len(name)/3+2
 	for i := range d.entries {
 		e := &d.entries[i]
 		if e.state != regionInUse {
 			continue
 		}
-		if e.Name == name {
-			return e, nil
-		}
 		if far := editDistance(name, e.Name); far < least {
 			nearest, least = ": did you mean "+e.Name+"?", far
 		}
 	}
 	return nil, failf(NotFound, "there is no region %q%s", name, nearest)
+}
+
+// lookUp returns the named region, or nil.
+func (d *directory) lookUp(name string) *regionEntry {
+	for i := range d.entries {
+		if e := &d.entries[i]; e.state == regionInUse && e.Name == name {
+			return e
+		}
+	}
+	return nil
+}
+
+// has reports whether the directory has this entry, unchanged.
+func (d *directory) has(e *regionEntry) bool {
+	there := d.lookUp(e.Name)
+	return there != nil && bytes.Equal(there.encode(), e.encode())
 }
 
 // editDistance returns the number of insertions, deletions, substitutions and adjacent transpositions that turn a into b.
@@ -390,7 +471,11 @@ func (d *directory) freeSlot() (place uint32, found bool) {
 	for _, e := range d.entries {
 		taken[e.slot] = true
 	}
-	for ; place < d.slots; place++ {
+	usable := d.slots
+	if usable >= dirSlotsMax {
+		usable -= dirSlotsReserved
+	}
+	for ; place < usable; place++ {
 		if !taken[place] {
 			return place, true
 		}
@@ -408,11 +493,45 @@ func (d *directory) firstOverlap(from, to uint64) *regionEntry {
 	return nil
 }
 
-// chooseAddress picks the address of a new region on the given node. If node is -1, it prefers any single node and otherwise spans nodes. used lists unnamed
-// ranges that are in use.
+// freeBytes returns the number of bytes on a node that are available to regions and belong to none.
+func (d *directory) freeBytes(node int) uint64 {
+	begin := uint64(node) * d.segment
+	end := begin + d.segment
+	if limit := d.limitAt(begin); end > limit {
+		end = limit
+	}
+	left := int64(end) - int64(begin)
+	for i := range d.entries {
+		from, to := d.entries[i].Address, d.entries[i].end()
+		if from < begin {
+			from = begin
+		}
+		if to > end {
+			to = end
+		}
+		if to > from {
+			left -= int64(to - from)
+		}
+	}
+	if left < 0 {
+		return 0
+	}
+	return uint64(left)
+}
+
+// chooseAddress picks the address of a new region on the given node. If node is -1, it prefers the initial nodes, and among those or the added ones any single
+// node. used lists unnamed ranges that are in use.
 func (d *directory) chooseAddress(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
-	end := d.start()
-	for first := uint64(0); first < end; first += d.segment {
+	if at, found := d.chooseFrom(0, length, alignment, node, used); found {
+		return at, true
+	}
+	return d.chooseFrom(d.size, length, alignment, node, used)
+}
+
+// chooseFrom is chooseAddress for the initial or the added nodes, which start at the address begin.
+func (d *directory) chooseFrom(begin, length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
+	end := d.limitAt(begin)
+	for first := begin; first < end; first += d.segment {
 		border := first + d.segment
 		if border > end {
 			border = end
@@ -427,7 +546,7 @@ func (d *directory) chooseAddress(length, alignment uint64, node int, used [][2]
 	if node >= 0 {
 		return 0, false
 	}
-	return d.firstFit(length, alignment, 0, end, used)
+	return d.firstFit(length, alignment, begin, end, used)
 }
 
 func (d *directory) firstFit(length, alignment, from, to uint64, used [][2]uint64) (uint64, bool) {

@@ -30,7 +30,7 @@ func (e epochs) record(node int, reported uint64) {
 
 // forRequest returns the value of Request.region_epoch for a node.
 func (e epochs) forRequest(node int) uint64 {
-	if e == nil {
+	if node >= len(e) {
 		return 0
 	}
 	if epoch := e[node].Load(); epoch != noEpoch {
@@ -63,7 +63,7 @@ func (g *Grid) advanceEpochs(ctx context.Context, from, to uint64) error {
 	ctx, cancel := g.withTimeout(ctx)
 	defer cancel()
 	for n := from / g.config.SegmentSize; from < to && n <= (to-1)/g.config.SegmentSize; n++ {
-		response, fail := g.nodes[n].ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: &pbNewRegionEpoch{}}},
+		response, fail := g.node(int(n)).ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: &pbNewRegionEpoch{}}},
 			func(r *pbResponse) bool { return r.GetNewRegionEpoch() != nil })
 		if fail != nil && fail.Status != Unimplemented {
 			return fail.of("region", nil, nil)
@@ -112,7 +112,7 @@ func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 	defer cancel()
 	fresh := make([]uint64, last-first+1)
 	for i := range fresh {
-		n := g.nodes[first+uint64(i)]
+		n := g.node(int(first) + i)
 		if _, fail := n.connect(ctx); fail != nil { // the handshake reports the epoch
 			return fail.within(ctx).of("region", nil, nil)
 		}
@@ -120,11 +120,11 @@ func (r *Region) revalidate(ctx context.Context, first, last uint64) error {
 	}
 	d := &directory{size: g.Size(), segment: g.config.SegmentSize}
 	header, data := make([]byte, dirHeader), make([]byte, dirEntry)
-	if err := g.Multi(ctx, Read(d.headerAddress(), header), Read(d.entryAddress(r.slot), data)); err != nil {
+	if err := g.Multi(ctx, Read(d.headerAddress(), header), Read(d.entryAddress(r.entry.slot), data)); err != nil {
 		return err
 	}
 	d, fail := decodeDirectory(g.Size(), g.config.SegmentSize, header)
-	if fail != nil || r.slot >= d.used {
+	if fail != nil || r.entry.slot >= d.used {
 		return r.droppedError(ctx)
 	}
 	length := r.currentLength(d, data)
@@ -193,9 +193,12 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) error {
 // Fence returns items that make a transaction fail with a CompareError if the region no longer exists.
 func (r *Region) Fence() []Item {
 	d := &directory{size: r.grid.Size(), segment: r.grid.config.SegmentSize}
-	e := regionEntry{RegionInfo: r.RegionInfo, state: regionInUse, slot: r.slot}
-	data, at := e.encode(), d.entryAddress(r.slot)
+	data, at := r.entry.encode(), d.entryAddress(r.entry.slot)
 	const identityBytes, createdAt = 24, 40 // length of id, state, flags and address; offset of the creation time
-	return []Item{{kind: compare, address: at, data: data[:identityBytes], fixed: true},
+	items := []Item{{kind: compare, address: at, data: data[:identityBytes], fixed: true},
 		{kind: compare, address: at + createdAt, data: data[createdAt : createdAt+8], fixed: true}}
+	if r.entry.extended {
+		items = append(items, Item{kind: compare, address: at + extendedAddressAt, data: data[extendedAddressAt:][:8], fixed: true})
+	}
+	return items
 }

@@ -68,7 +68,7 @@ func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
 	}
 	header := responses[holders[0]].GetPull().Header
 	if !soundHeader(header) {
-		return g.nodes[holders[0]].failf(DataLoss, nil, "its snapshot %s has an invalid header", name)
+		return g.node(holders[0]).failf(DataLoss, nil, "its snapshot %s has an invalid header", name)
 	}
 	return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
 		for address, complete := uint64(0), false; !complete; holders = holders[1:] {
@@ -137,7 +137,7 @@ func (g *Grid) preparePast(ctx context.Context, number int, name string) (*Snaps
 		}
 		if header := response.GetPull().Header; header != nil {
 			if header.FormatVersion = snapshotFormat; !soundHeader(header) { // the version is unset because the header does not come from a file
-				return nil, g.nodes[number].failf(DataLoss, nil, "its data of %s has an invalid header", name)
+				return nil, g.node(number).failf(DataLoss, nil, "its data of %s has an invalid header", name)
 			}
 			return header, nil
 		}
@@ -150,11 +150,13 @@ func (g *Grid) preparePast(ctx context.Context, number int, name string) (*Snaps
 }
 
 func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error {
+	g.tryRefreshNodes(ctx)
+	nodes := g.joinedNodes()
 	for {
 		name, earliest, pages := fmt.Sprintf("@%d", moment), int64(math.MaxInt64), uint64(0)
 		var header *SnapshotHeader
 		same := true
-		for i := range g.nodes {
+		for i := range nodes {
 			created, fail := g.preparePast(ctx, i, name)
 			if fail != nil {
 				return fail
@@ -172,7 +174,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 		}
 		header.PagesStored = pages
 		return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
-			for i := range g.nodes { // each node supplies its own segment
+			for i := range nodes { // each node supplies its own segment
 				if _, _, fail := g.pullChunks(ctx, i, w, name, uint64(i)*g.config.SegmentSize); fail != nil {
 					return fail
 				}

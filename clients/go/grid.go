@@ -19,9 +19,11 @@ const (
 // by side.
 type Grid struct {
 	config    Config
-	identity  *identity // nil: the grid is not secured
-	nodes     []*node
-	life      context.Context // ends with Close
+	identity  *identity               // nil: the grid is not secured
+	nodes     []*node                 // the initial nodes
+	added     atomic.Pointer[[]*node] // the added nodes whose addresses are known; replaced under mu
+	joined    atomic.Int32            // how many of those are known to have joined
+	life      context.Context         // ends with Close
 	stop      context.CancelFunc
 	lineLocks lineLocks
 	epochs    epochs          // as last told (epochs.go)
@@ -31,6 +33,7 @@ type Grid struct {
 
 	mu      sync.Mutex
 	closing bool
+	closed  bool                  // the nodes are being closed, so new ones start closed
 	held    map[*jobHold]struct{} // jobs that the program has
 	ballots sync.WaitGroup        // those that go on without a caller
 	work    sync.WaitGroup        // connections
@@ -62,6 +65,7 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 	config.SnapshotAddresses = append([]string(nil), c.SnapshotAddresses...)
 	config.SecondAddresses = append([]string(nil), c.SecondAddresses...)
 	config.SecondSnapshotAddresses = append([]string(nil), c.SecondSnapshotAddresses...)
+	config.AddedNodes = append([]NodeConfig(nil), c.AddedNodes...)
 	if _, limited := ctx.Deadline(); !limited {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, openTimeout)
@@ -97,16 +101,18 @@ func (c *Config) Open(ctx context.Context) (*Grid, error) {
 }
 
 func newGrid(config Config, id *identity) *Grid {
-	g := &Grid{config: config, identity: id, memory: make([]atomic.Uint64, len(config.Nodes)), epochs: make(epochs, len(config.Nodes))}
+	g := &Grid{config: config, identity: id, memory: make([]atomic.Uint64, nodesMax), epochs: make(epochs, nodesMax)}
 	g.life, g.stop = context.WithCancel(context.Background())
-	for i, address := range config.Nodes {
-		n := &node{grid: g, number: i, address: address, turns: make(chan struct{}, lanesUsual)}
-		if i < len(config.SecondAddresses) {
-			n.pair = newServerPair(address, config.SecondAddresses[i])
-		}
-		g.nodes = append(g.nodes, n)
+	for i := range config.Nodes {
+		g.nodes = append(g.nodes, g.newNode(i, config.initialNode(i)))
 	}
+	g.recordGrowth(0, config.AddedNodes)
 	return g
+}
+
+func (g *Grid) newNode(number int, config NodeConfig) *node {
+	return &node{grid: g, number: number, config: config, address: config.Address, pair: newServerPair(config.Address, config.SecondAddress), closed: g.closed,
+		turns: make(chan struct{}, lanesUsual)}
 }
 
 // greet asks one node after the other, from any on, until one answers.
@@ -143,8 +149,11 @@ func (g *Grid) Close() error {
 	case <-ballots:
 	case <-timer.C: // the nodes finish them among themselves
 	}
-	for _, n := range g.nodes {
-		n.close()
+	g.mu.Lock()
+	g.closed = true
+	g.mu.Unlock()
+	for number := 0; number < g.listedNodes(); number++ {
+		g.node(number).close()
 	}
 	g.stop()
 	g.work.Wait()
@@ -161,7 +170,7 @@ func (g *Grid) beginBallot() bool {
 	return !g.closing
 }
 
-// Size is the number of bytes of the whole array.
+// Size is the number of bytes of the initial nodes. It does not change when nodes are added; see TotalSize.
 func (g *Grid) Size() uint64 { return g.config.SegmentSize * uint64(len(g.nodes)) }
 
 // Config is what the grid was opened with.
@@ -254,13 +263,13 @@ func (g *Grid) Status(ctx context.Context, node int) (*StatusResult, error) {
 
 // askNode makes a call of a question to a node, which may be asked twice.
 func (g *Grid) askNode(ctx context.Context, op string, node int, query *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
-	if node < 0 || node >= len(g.nodes) {
-		return nil, failf(OutOfRange, "node %d does not exist; the last one is %d", node, len(g.nodes)-1).of(op, nil, nil)
+	if node < 0 || node >= g.listedNodes() {
+		return nil, failf(OutOfRange, "node %d does not exist; the last one is %d", node, g.listedNodes()-1).of(op, nil, nil)
 	}
 	var response *pbResponse
 	ask := func(ctx context.Context) (err error) {
 		var fail *Error
-		if response, fail = g.nodes[node].ask(ctx, query, accept); fail != nil {
+		if response, fail = g.node(node).ask(ctx, query, accept); fail != nil {
 			err = fail.of(op, nil, nil)
 		}
 		return err

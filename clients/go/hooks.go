@@ -74,8 +74,8 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 	if first == last {
 		call.Node = int(first)
 	}
-	if call.Node >= 0 && call.Node < len(g.nodes) {
-		call.Address = g.nodes[call.Node].address
+	if call.Node >= 0 && call.Node < g.listedNodes() {
+		call.Address = g.node(call.Node).address
 	}
 	hooks := *g.hooks.Load()
 	for i := len(hooks) - 1; i >= 0; i-- {

@@ -84,7 +84,8 @@ func (p part) cut(bytes uint64) (part, part) {
 
 // holds says whether a range lies in the grid. One of no length may begin at the very end.
 func (g *Grid) holds(address, length uint64) bool {
-	return address <= g.Size() && length <= g.Size()-address
+	limit := g.addressLimit()
+	return address <= limit && length <= limit-address
 }
 
 // check says what is wrong with the items, before anything is sent: nil is nothing.
@@ -94,7 +95,7 @@ func (g *Grid) check(items []Item) *Error {
 		item := &items[i]
 		length := item.length()
 		if !g.holds(item.address, length) {
-			return failf(OutOfRange, "%v of %d bytes at %#x does not fit in the grid of %d bytes", item.kind, length, item.address, g.Size())
+			return failf(OutOfRange, "%v of %d bytes at %#x does not fit in the grid of %d bytes", item.kind, length, item.address, g.addressLimit())
 		}
 		if item.kind == add && item.address%g.config.SegmentSize+wordBytes > g.config.SegmentSize {
 			return failf(InvalidArgument, "the 64-bit word at %#x spans two nodes; it must be on a single node", item.address)
@@ -146,7 +147,7 @@ func (g *Grid) shareOf(shares *[]share, number int) *share {
 	if at == len(all) || all[at].node.number != number {
 		all = append(all, share{})
 		copy(all[at+1:], all[at:])
-		all[at] = share{node: g.nodes[number]}
+		all[at] = share{node: g.node(number)}
 		*shares = all
 	}
 	return &all[at]

@@ -112,8 +112,8 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 // Failed returns the failed jobs, oldest first. Call Retry to restart one, or Done to remove it.
 func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 	for from, more := uint64(0), true; more; more = from > 0 {
-		response, err := q.query(ctx, "job_scan", partSelector{}, func(part *pbPart) *pbRequest {
-			return &pbRequest{Op: &pbRequest_JobScan{JobScan: &pbJobScan{Part: part, From: from}}}
+		response, err := q.query(ctx, "job_scan", partSelector{}, func(region *partRegion) *pbRequest {
+			return &pbRequest{Op: &pbRequest_JobScan{JobScan: &pbJobScan{Part: region.part, From: from}}}
 		}, func(r *pbResponse) bool { return r.GetJobScan() != nil })
 		if err != nil {
 			return nil, err

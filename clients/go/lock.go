@@ -86,7 +86,7 @@ func (g *Grid) LockAt(ctx context.Context, address uint64, options *LockOptions)
 	var lock *Lock
 	err := g.observed(ctx, "lock", number, func(ctx context.Context) error {
 		var fail *Error
-		if lock, fail = g.nodes[number].lockOwner().acquire(ctx, take); fail != nil {
+		if lock, fail = g.node(number).lockOwner().acquire(ctx, take); fail != nil {
 			return fail.within(ctx).of("lock", nil, nil)
 		}
 		return nil
@@ -162,7 +162,7 @@ func (g *Grid) checkLock(address uint64) *Error {
 		return failf(InvalidArgument, "a lock cannot be at %#x: its address must be a multiple of %d", address, wordBytes)
 	}
 	if !g.holds(address, wordBytes) {
-		return failf(OutOfRange, "the lock at %#x does not fit in the grid of %d bytes", address, g.Size())
+		return failf(OutOfRange, "the lock at %#x does not fit in the grid of %d bytes", address, g.addressLimit())
 	}
 	return nil
 }
@@ -229,7 +229,7 @@ func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*Loc
 		}
 		query := &pbHolders{Address: address, WaitMs: uint32(lockPollWait.Milliseconds())}
 		for {
-			response, fail := g.nodes[address/g.config.SegmentSize].ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
+			response, fail := g.nodeAt(address).ask(ctx, &pbRequest{Op: &pbRequest_Holders{Holders: query}},
 				func(r *pbResponse) bool { return r.GetHolders() != nil })
 			if fail != nil {
 				yield(nil, fail.within(ctx).of("watch_lock", nil, nil))

@@ -120,8 +120,9 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 		if needsTime {
 			part = 0
 		}
-		response, err := l.query(ctx, "log_read", partSelector{}, func(place *pbPart) *pbRequest {
-			read := &pbLogRead{Part: place, After: at.number, AfterTimeMs: at.timeMs, WaitMs: uint32(delayMs(part))}
+		until := stepWait{until: time.Now().Add(part)} // the wait does not start over when the log moves
+		response, err := l.query(ctx, "log_read", partSelector{}, func(region *partRegion) *pbRequest {
+			read := &pbLogRead{Part: region.part, After: at.number, AfterTimeMs: at.timeMs, WaitMs: until.ms()}
 			return &pbRequest{Op: &pbRequest_LogRead{LogRead: read}}
 		}, func(r *pbResponse) bool { return r.GetLogRead() != nil })
 		if errors.Is(err, OutOfRange) { // after this error, the caller may read the new log from any position

@@ -14,6 +14,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
@@ -32,8 +33,11 @@ const (
 type node struct {
 	grid    *Grid
 	number  int // -1: not known yet
+	config  NodeConfig
 	address string
 	pair    *serverPair // where it has two server processes, the first of them at address; nil: it has one
+
+	migrates atomic.Bool // its server migrates structures that run out of space, as of the last Hello
 
 	mu       sync.Mutex
 	attempt  *attempt // the latest; nil before the first
@@ -199,7 +203,7 @@ func (c *conn) hello(unixKey uint64) *Error {
 	config, n := c.node.grid.config, c.node
 	request := &pbRequest{Id: 1, Op: &pbRequest_Hello{Hello: &pbHello{
 		ProtocolVersion: protocolVersion, Grid: config.Grid, SegmentSize: config.SegmentSize, Nodes: uint32(len(config.Nodes)),
-		NodePlusOne: uint32(n.number + 1), Client: config.Client, TakesFarewell: true, UnixKey: unixKey,
+		NodePlusOne: uint32(n.number + 1), Client: config.Client, TakesFarewell: true, SupportsGrowth: true, UnixKey: unixKey,
 		Program: strings.TrimPrefix(config.Client, clientPrefix), Library: library, ProcessId: uint64(os.Getpid()),
 	}}}
 	if n.grid.end.Load() == endOwn {
@@ -242,6 +246,8 @@ func (c *conn) compare(theirs *pbHelloResult) *Error {
 		return differ("the node uses protocol version %d, this client uses %d", theirs.ProtocolVersion, protocolVersion)
 	case theirs.MaxMessage < messageMin:
 		return differ("the node's max_message is %d, less than the minimum of %d", theirs.MaxMessage, messageMin)
+	case n.number < 0 && theirs.NodeCount != 0 && theirs.Node >= theirs.NodeCount:
+		return n.failf(Unavailable, nil, "it is node %d, which has not joined the grid yet", theirs.Node)
 	case n.number < 0:
 	case theirs.Grid != config.Grid:
 		return differ("the node's grid is %q, this client's is %q", theirs.Grid, config.Grid)
@@ -255,6 +261,8 @@ func (c *conn) compare(theirs *pbHelloResult) *Error {
 		return n.failf(FailedPrecondition, nil, "it has lost its memory since this client first reached it, and all that was written there")
 	}
 	n.grid.epochs.record(n.number, theirs.RegionEpoch)
+	n.migrates.Store(theirs.Migration >= pbMigrationMode_MIGRATION_MODE_COMPATIBLE)
+	n.grid.recordGrowth(int(theirs.NodeCount), nil)
 	c.maxMessage = config.MaxMessage
 	if theirs.MaxMessage < c.maxMessage {
 		c.maxMessage = theirs.MaxMessage

@@ -38,7 +38,7 @@ func (g *Grid) Reader(ctx context.Context, address, size uint64) *Reader {
 	r := &Reader{bytes: g, at: address, end: address + size, length: aheadFirst}
 	r.ctx, r.stop = context.WithCancel(ctx)
 	if !g.holds(address, size) {
-		r.fail(failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", size, address, g.Size()).of("read", nil, nil))
+		r.fail(failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", size, address, g.addressLimit()).of("read", nil, nil))
 	}
 	return r
 }

@@ -3,14 +3,11 @@
 package mcomp
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
 	"time"
 )
-
-const scanBytes = 1 << 20 // read size when scanning for bytes in use
 
 // A Region is a named range of the grid. Accesses beyond its end fail with OutOfRange. If the region is dropped, or an older snapshot without it is restored,
 // calls fail with NotFound and change nothing, since its bytes may belong to another region. Addresses returned by At do not have this protection.
@@ -18,8 +15,8 @@ type Region struct {
 	RegionInfo
 	bytes  atomic.Uint64 // current length; less than Length if a restored snapshot had a shorter region
 	grid   *Grid
-	slot   uint32 // slot of the region's directory entry
-	epochs epochs // node epochs when the region was last seen in the directory (see epochs.go)
+	entry  regionEntry // the directory entry when the region was opened
+	epochs epochs      // node epochs when the region was last seen in the directory (see epochs.go)
 }
 
 // A NewRegion specifies a region to create.
@@ -51,7 +48,7 @@ func (g *Grid) Region(ctx context.Context, name string) (*Region, error) {
 
 // regionOf returns a Region for a directory entry.
 func (g *Grid) regionOf(e *regionEntry) *Region {
-	r := &Region{RegionInfo: e.RegionInfo, grid: g, slot: e.slot, epochs: make(epochs, len(g.nodes))}
+	r := &Region{RegionInfo: e.RegionInfo, grid: g, entry: *e, epochs: make(epochs, g.listedNodes())}
 	r.bytes.Store(r.Length)
 	return r
 }
@@ -75,38 +72,39 @@ func (g *Grid) Regions(ctx context.Context) (all []RegionInfo, err error) {
 
 // CreateRegion allocates and names a range of unnamed, zero bytes. Errors: AlreadyExists, InvalidArgument, and ResourceExhausted if there is no space.
 func (g *Grid) CreateRegion(ctx context.Context, spec NewRegion) (*Region, error) {
-	return g.createRegion(ctx, spec, nil)
-}
-
-// createRegion implements CreateRegion. For a later part of a dictionary, first is the first part, and errMoved is returned if that was dropped.
-func (g *Grid) createRegion(ctx context.Context, spec NewRegion, first *partRegion) (*Region, error) {
 	e, fail := g.newEntry(&spec)
 	if fail != nil {
 		return nil, fail.of("create region", nil, nil)
 	}
+	return g.createRegion(ctx, &spec, e, nil)
+}
+
+// createRegion implements CreateRegion. For a later part of a dictionary, first is the first part, and errMoved is returned if that has changed.
+func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regionEntry) (*Region, error) {
+	if (spec.OnNode && spec.Node >= len(g.nodes)) || (spec.InPlace && spec.At >= g.Size()) {
+		if err := g.RefreshNodes(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if spec.OnNode && spec.Node >= g.TotalNodes() {
+		return nil, failf(InvalidArgument, "there is no node %d: the grid has %d", spec.Node, g.TotalNodes()).of("create region", nil, nil)
+	}
 	var used [][2]uint64
 	for {
-		d, err := g.directory(ctx)
-		if errors.Is(err, NotFound) {
-			if err = g.createDirectory(ctx); err == nil {
-				continue
-			}
-		}
+		d, err := g.ensureDirectory(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if first != nil {
-			if there, _ := d.find(first.region); there == nil || there.ID != first.id {
-				return nil, errMoved
-			}
+		if first != nil && !d.has(first) {
+			return nil, errMoved
 		}
-		if there, _ := d.find(e.Name); there != nil {
+		if there := d.lookUp(e.Name); there != nil {
 			if spec.OrOpen && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
 				return g.regionOf(there), nil
 			}
 			return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
 		}
-		if done, err := g.tryCreate(ctx, d, &spec, e, &used); err != nil || done {
+		if done, err := g.tryCreate(ctx, d, spec, e, &used); err != nil || done {
 			return g.regionOf(e), err
 		}
 	}
@@ -118,8 +116,9 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 	e.slot = place
 	if spec.InPlace {
 		other := d.firstOverlap(e.Address, e.end())
-		if e.Address >= d.start() || e.Length > d.start()-e.Address {
-			return false, failf(OutOfRange, "a region may extend up to %#x: only the region directory follows", d.start()).of("create region", nil, nil)
+		if !d.fits(e.Address, e.Length) {
+			return false, failf(OutOfRange, "a region may extend up to %#x: the bytes after that are for the region directory, or beyond the end of the grid",
+				d.limitAt(e.Address)).of("create region", nil, nil)
 		}
 		if other != nil && other.state == regionInUse {
 			return false, failf(AlreadyExists, "region %s has bytes of this range", other.Name).of("create region", nil, nil)
@@ -133,16 +132,10 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 		e.Address, found = d.chooseAddress(e.Length, e.Alignment, node, *used)
 	}
 	if !found {
-		if !d.hasDropped() {
-			hint := ""
-			if len(*used) > 0 {
-				hint = " (bytes that are not zero count as in use, also where they have no name)"
-			}
-			fail := failf(ResourceExhausted, "there are no %d bytes in a row that are free%s, or the directory is full: drop a region that is not needed",
-				e.Length, hint)
-			return false, fail.of("create region", nil, nil)
-		}
-		return false, g.clearDropped(ctx, d, 0)
+		return false, g.findMoreSpace(ctx, d, e, len(*used) > 0)
+	}
+	if ready, err := g.prepareEntry(ctx, d, e); !ready {
+		return false, err
 	}
 	if err = g.advanceEpochs(ctx, e.Address, e.end()); err != nil {
 		return false, err
@@ -153,13 +146,61 @@ func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *
 			return false, err
 		}
 		if at < e.end() { // the range has unnamed data
-			to, err := g.findUnused(ctx, at+1, d.start(), e.Length)
+			to, err := g.findUnused(ctx, at+1, d.limitAt(at), e.Length)
 			*used = append(*used, [2]uint64{at / dirPage * dirPage, to})
 			return false, err
 		}
 	}
 	e.ID = d.nextID
 	return g.storeEntries(ctx, d, e)
+}
+
+// findMoreSpace is called when directory d has no slot or no space for a new region. It completes pending drops, or looks for added nodes, and returns nil if
+// another attempt may succeed.
+func (g *Grid) findMoreSpace(ctx context.Context, d *directory, e *regionEntry, sawUnnamedData bool) error {
+	if d.hasDropped() {
+		return g.clearDropped(ctx, d, 0)
+	}
+	if _, hasSlot := d.freeSlot(); !hasSlot {
+		fail := failf(ResourceExhausted, "the region directory is full: drop one that is not needed, or keep several things in one region")
+		return fail.of("create region", nil, nil)
+	}
+	if !e.OneNode {
+		if err := g.RefreshNodes(ctx); err != nil || g.TotalSize() > d.size+d.addedBytes {
+			return err
+		}
+	}
+	hint := ""
+	if sawUnnamedData {
+		hint = " (bytes that are not zero count as in use, also where they have no name)"
+	}
+	fail := failf(ResourceExhausted, "there are no %d bytes in a row that are free%s: drop a region that is not needed, or add a node", e.Length, hint)
+	return fail.of("create region", nil, nil)
+}
+
+// prepareEntry makes a new entry extended if its address is on an added node. If that needs a placeholder and directory d has none, it creates one and returns
+// false.
+func (g *Grid) prepareEntry(ctx context.Context, d *directory, e *regionEntry) (ready bool, err error) {
+	if e.Address < d.size {
+		e.protected, e.extended = e.protected && !e.extended, false // an earlier attempt may have chosen an added node
+		return true, nil
+	}
+	switch placeholder := d.lookUp(placeholderName); {
+	case placeholder == nil:
+		spec := &NewRegion{Name: placeholderName, Length: placeholderBytes, OnNode: true, Node: len(g.nodes) - 1}
+		placeholder, _ = g.newEntry(spec)
+		placeholder.protected = true
+		if _, err = g.createRegion(ctx, spec, placeholder, nil); errors.Is(err, AlreadyExists) {
+			err = nil
+		}
+		return false, err
+	case !placeholder.protected:
+		fail := failf(FailedPrecondition, "regions on added nodes need the name %s, and a program has taken it: drop that region", placeholderName)
+		return false, fail.of("create region", nil, nil)
+	default:
+		e.protected, e.extended, e.placeholder = true, true, placeholder.Address
+		return true, nil
+	}
 }
 
 // newEntry validates a region's specification and builds its directory entry.
@@ -194,16 +235,21 @@ func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
 		return nil, failf(InvalidArgument, "the alignment of %d is not a power of 2, or the address %#x no multiple of it", e.Alignment, e.Address)
 	}
 	k := g.config.SegmentSize
-	if spec.OnNode && (spec.Node < 0 || spec.Node >= len(g.nodes) ||
-		(e.InPlace && (e.Address/k != uint64(spec.Node) || e.Length > k-e.Address%k))) {
+	if spec.OnNode && (spec.Node < 0 || (e.InPlace && (e.Address/k != uint64(spec.Node) || e.Length > k-e.Address%k))) {
 		return nil, failf(InvalidArgument, "there is no node %d, or the bytes do not all lie there", spec.Node)
 	}
 	return e, nil
 }
 
-// GrowRegion extends a region to length bytes. If the bytes after it are not free, it fails with ResourceExhausted and reports the maximum length. The data
-// does not move and remains usable throughout. An array grows along its first dimension.
+// GrowRegion extends a region to length bytes. An array grows along its first dimension. The data remains usable throughout. If the bytes after the region are
+// not free, the servers move a dictionary, queue or log to where it fits. Other regions never move: the call fails with ResourceExhausted and reports the
+// maximum length.
 func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Region, error) {
+	return g.growOrMigrate(ctx, name, length, false)
+}
+
+// growInPlace extends a region without moving it.
+func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Region, error) {
 	for {
 		d, err := g.directory(ctx)
 		if err != nil {
@@ -227,23 +273,9 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 		if length == e.Length {
 			return g.regionOf(&e), nil
 		}
-		limit := d.start()
-		next := d.firstOverlap(e.end(), limit)
-		if next != nil {
-			limit = next.Address
-		}
-		if border := (e.Address/d.segment + 1) * d.segment; border < limit {
-			stays, head := e.OneNode, make([]byte, 5)
-			// check the contents too: an application may use such a name for its own data
-			if !stays && e.end() <= border && holdsStructure(e.Name) && e.Type == "" {
-				if err = g.Read(ctx, e.Address, head); err != nil {
-					return nil, err
-				}
-				stays = string(head) == "mcomp"
-			}
-			if stays {
-				limit = border
-			}
+		limit, next, err := g.growthLimit(ctx, d, &e, length)
+		if err != nil {
+			return nil, err
 		}
 		fits := length <= limit-e.Address
 		if !fits && next != nil && next.state == regionDropped {
@@ -272,6 +304,45 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 			return g.regionOf(&e), err
 		}
 	}
+}
+
+// growthLimit returns the address up to which the directory lets a region extend, and the next region, if any. length is the requested length.
+func (g *Grid) growthLimit(ctx context.Context, d *directory, e *regionEntry, length uint64) (limit uint64, next *regionEntry, err error) {
+	if e.isPlaceholder() {
+		return 0, nil, failf(FailedPrecondition, "region %s stands for the regions on added nodes, and cannot grow", e.Name).of("grow region", nil, nil)
+	}
+	if e.extended && !d.fits(e.Address, length) {
+		if err = g.RefreshNodes(ctx); err != nil {
+			return 0, nil, err
+		}
+		d.addedBytes = g.TotalSize() - d.size
+	}
+	if limit = d.limitAt(e.Address); limit < e.end() {
+		limit = e.end()
+	}
+	if next = d.firstOverlap(e.end(), limit); next != nil {
+		limit = next.Address
+	}
+	if border := (e.Address/d.segment + 1) * d.segment; border < limit {
+		stays := e.OneNode
+		if !stays && e.end() <= border {
+			stays, err = g.holdsStructure(ctx, e)
+		}
+		if stays {
+			limit = border
+		}
+	}
+	return limit, next, err
+}
+
+// holdsStructure reports whether a region holds a dictionary, queue or log. It checks the contents too: an application may use such a name for its own data.
+func (g *Grid) holdsStructure(ctx context.Context, e *regionEntry) (bool, error) {
+	magic := make([]byte, 5)
+	if !holdsStructure(e.Name) || e.Type != "" || e.Length < uint64(len(magic)) {
+		return false, nil
+	}
+	err := g.Read(ctx, e.Address, magic)
+	return err == nil && string(magic) == "mcomp", err
 }
 
 // DropRegion removes a region and zeroes its bytes, unless it was created InPlace. The name can be reused immediately. Dropping "dict/NAME" also drops the
@@ -314,6 +385,11 @@ func (d *directory) markDropped(name string) (all []*regionEntry, fail *Error) {
 			return nil, failf(FailedPrecondition, "region %s is a part of the dictionary in %s: drop that", name, whole)
 		}
 	}
+	for i := 0; found.isPlaceholder() && i < len(d.entries); i++ {
+		if d.entries[i].extended {
+			return nil, failf(FailedPrecondition, "region %s stands for the regions on added nodes: drop those first", name)
+		}
+	}
 	for i := range d.entries {
 		if e := &d.entries[i]; e.state == regionInUse && (e.Name == name || e.partOf() == name) {
 			if e.state = regionDropped; e.InPlace {
@@ -323,6 +399,15 @@ func (d *directory) markDropped(name string) (all []*regionEntry, fail *Error) {
 		}
 	}
 	return all, nil
+}
+
+func sameShape(a, b []uint64) bool {
+	for i := range a {
+		if len(a) != len(b) || a[i] != b[i] {
+			return false
+		}
+	}
+	return len(a) == len(b)
 }
 
 // ---- accessing a region ----
@@ -367,265 +452,4 @@ func (r *Region) Section(ctx context.Context) *Section {
 	section := r.grid.Section(ctx, r.Address, int64(r.Length))
 	section.bytes = regionBytes{r}
 	return section
-}
-
-// ---- directory I/O ----
-
-// directory reads a consistent copy of the region directory.
-func (g *Grid) directory(ctx context.Context) (*directory, error) {
-	header, again := make([]byte, dirHeader), make([]byte, dirHeader)
-	read := func(address uint64, into []byte) error {
-		err := g.Read(ctx, address, into)
-		var denied *Error
-		if errors.As(err, &denied) && denied.Status == PermissionDenied {
-			denied.Text = "you may not read the region directory, which has the names: " + denied.Text
-		}
-		return err
-	}
-	if err := read(g.Size()-dirPage, header); err != nil {
-		return nil, err
-	}
-	for {
-		d, fail := decodeDirectory(g.Size(), g.config.SegmentSize, header)
-		if fail != nil {
-			return nil, fail.of("region", nil, nil)
-		}
-		data := make([]byte, int(d.used)*dirEntry)
-		piece := int(g.config.MaxMessage / dirEntry * dirEntry) // never split an entry across requests
-		for at := 0; at < len(data); at += piece {
-			end := at + piece
-			if end > len(data) {
-				end = len(data)
-			}
-			if err := read(d.headerAddress()-uint64(len(data)-at), data[at:end]); err != nil {
-				return nil, err
-			}
-		}
-		if err := read(d.headerAddress(), again); err != nil {
-			return nil, err
-		}
-		if bytes.Equal(header, again) {
-			if fail = d.decode(data); fail != nil {
-				return nil, fail.of("region", nil, nil)
-			}
-			return d, nil
-		}
-		header, again = again, make([]byte, dirHeader)
-	}
-}
-
-// Values of Grid.end: what the end of the grid is known to be used for.
-const (
-	endUnknown = iota
-	endKnown   // the directory is there, or the last node is not responding
-	endOwn     // a Section uses it, so nodes refuse to create a directory there; only a restore can add one
-)
-
-// checkDirectoryOverlap is called before a Section write that may overlap the directory area. It protects an existing directory, or else reserves the area for
-// the Section.
-func (g *Grid) checkDirectoryOverlap(ctx context.Context, address uint64, data []byte) error {
-	reaches, end := address+uint64(len(data)) > g.directoryStart(), g.end.Load()
-	if end != endUnknown && !reaches {
-		return nil
-	}
-	d, err := g.directory(ctx)
-	if errors.Is(err, NotFound) {
-		if end == endOwn || len(bytes.Trim(data, "\x00")) == 0 { // writing zeros may be meant to clear space for a directory
-			return nil
-		}
-		g.end.Store(endOwn)
-		client := newGrid(g.config, g.identity) // the reservation is sent in the handshake
-		client.end.Store(endOwn)
-		defer client.Close()
-		ctx, cancel := g.withTimeout(ctx)
-		defer cancel()
-		return client.Read(ctx, g.directoryStart(), make([]byte, 1))
-	}
-	g.end.Store(endKnown)
-	if err != nil || !reaches { // if the last node is down, the others are still writable
-		return nil
-	}
-	for i := range d.entries {
-		if d.entries[i].state == regionInUse {
-			return failf(FailedPrecondition, "the grid has the names of its regions and locks from %#x on, and this would overwrite them: let the section end "+
-				"there, or create a region", d.start()).of("write", nil, nil)
-		}
-	}
-	return nil
-}
-
-// directoryStart returns the address at which a new directory starts.
-func (g *Grid) directoryStart() uint64 {
-	return g.Size() - dirPage - uint64(initialSlots(g.config.SegmentSize))*dirEntry
-}
-
-// commit runs a transaction, and reports whether its compares succeeded.
-func (g *Grid) commit(ctx context.Context, items ...Item) (bool, error) {
-	err := g.Transact(ctx, items...)
-	if failedCompares(err) != nil {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// storeEntries atomically writes entries to their slots. It returns false, and changes nothing, if the directory was modified since d was read.
-func (g *Grid) storeEntries(ctx context.Context, d *directory, entries ...*regionEntry) (bool, error) {
-	next := *d
-	next.generation++
-	var items []Item
-	for _, e := range entries {
-		if e.slot >= next.used {
-			next.used = e.slot + 1
-		}
-		if e.ID >= next.nextID {
-			next.nextID = e.ID + 1
-		}
-		items = append(items, Write(d.entryAddress(e.slot), e.encode()))
-	}
-	return g.commit(ctx, append([]Item{Compare(d.headerAddress(), d.header), Write(d.headerAddress(), next.encodeHeader())}, items...)...)
-}
-
-// createDirectory creates an empty directory if there is none. Other clients may do so concurrently.
-func (g *Grid) createDirectory(ctx context.Context) error {
-	places := initialSlots(g.config.SegmentSize)
-	if g.config.SegmentSize < uint64(places)*dirEntry+dirPage {
-		fail := failf(FailedPrecondition, "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more")
-		return fail.of("create region", nil, nil)
-	}
-	d := &directory{size: g.Size(), slots: places, generation: 1, nextID: 1}
-	used, err := g.findUsed(ctx, d.start(), g.Size())
-	if err != nil {
-		return err
-	}
-	if used < g.Size() {
-		if _, err = g.directory(ctx); !errors.Is(err, NotFound) {
-			return err
-		}
-		return failf(FailedPrecondition, "the region directory needs the grid from %#x on, and the byte at %#x there is not zero: move what is in use, "+
-			"and overwrite it with zeros", d.start(), used).of("create region", nil, nil)
-	}
-	_, err = g.commit(ctx, Compare(d.headerAddress(), make([]byte, dirHeader)), Write(d.headerAddress(), d.encodeHeader()))
-	return err
-}
-
-func (d *directory) hasDropped() bool {
-	for _, e := range d.entries {
-		if e.state == regionDropped {
-			return true
-		}
-	}
-	return false
-}
-
-// clearDropped completes pending drops: it zeroes the dropped region with this id, or all of them if id is 0, and frees their slots.
-func (g *Grid) clearDropped(ctx context.Context, d *directory, id uint64) error {
-	most := g.config.MaxMessage / 2
-	if most > scanBytes {
-		most = scanBytes
-	}
-	zeros := make([]byte, most)
-	for i := range d.entries {
-		e := &d.entries[i]
-		if e.state != regionDropped || (id != 0 && e.ID != id) {
-			continue
-		}
-		at, err := uint64(0), g.advanceEpochs(ctx, e.Address, e.end())
-		if err == nil {
-			at, err = g.findUsed(ctx, e.Address, e.end())
-		}
-		for there := true; there && err == nil && at < e.end(); {
-			length := most
-			for _, limit := range []uint64{e.end() - at, d.segment - at%d.segment} {
-				if limit < length {
-					length = limit
-				}
-			}
-			there, err = g.commit(ctx, Compare(d.entryAddress(e.slot), e.encode()[:dirID]), Write(at, zeros[:length]))
-			if there {
-				at, err = g.findUsed(ctx, at+length, e.end())
-			}
-		}
-		if err == nil {
-			err = g.removeEntry(ctx, e.ID)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (g *Grid) removeEntry(ctx context.Context, id uint64) error {
-	for {
-		d, err := g.directory(ctx)
-		if err != nil {
-			return err
-		}
-		done := true
-		for i := range d.entries {
-			if e := &d.entries[i]; e.ID == id {
-				e.state = regionFree
-				done, err = g.storeEntries(ctx, d, e)
-			}
-		}
-		if done || err != nil {
-			return err
-		}
-	}
-}
-
-// findUsed returns the address of the first non-zero byte in [at, end), or end.
-func (g *Grid) findUsed(ctx context.Context, at, end uint64) (uint64, error) {
-	return g.scanRange(ctx, at, end, func(data []byte) int { return len(data) - len(bytes.TrimLeft(data, "\x00")) })
-}
-
-// findUnused returns the start of the first run of zero pages that is long enough for length bytes, or end.
-func (g *Grid) findUnused(ctx context.Context, at, end, length uint64) (uint64, error) {
-	zeros := make([]byte, dirPage)
-	at = (at + dirPage - 1) / dirPage * dirPage
-	first, next := at, at
-	stopped, err := g.scanRange(ctx, at, end, func(data []byte) int {
-		for page := 0; page < len(data); page += dirPage {
-			next += dirPage
-			if !bytes.HasPrefix(zeros, data[page:page+dirPage]) {
-				first = next
-			} else if next-first >= length/dirPage*dirPage {
-				return page
-			}
-		}
-		return len(data)
-	})
-	if err != nil || stopped == end {
-		return end, err
-	}
-	return first, nil
-}
-
-// scanRange reads the range in chunks until find returns an offset within a chunk. It returns the corresponding address, or end.
-func (g *Grid) scanRange(ctx context.Context, at, end uint64, find func([]byte) int) (uint64, error) {
-	buffer := make([]byte, scanBytes)
-	for at < end {
-		data := buffer
-		if end-at < scanBytes {
-			data = buffer[:end-at]
-		}
-		if err := g.Read(ctx, at, data); err != nil {
-			return 0, err
-		}
-		found := find(data)
-		at += uint64(found)
-		if found < len(data) {
-			return at, nil
-		}
-	}
-	return end, nil
-}
-
-func sameShape(a, b []uint64) bool {
-	for i := range a {
-		if len(a) != len(b) || a[i] != b[i] {
-			return false
-		}
-	}
-	return len(a) == len(b)
 }

@@ -36,6 +36,16 @@ type regionCase struct {
 		InPlace                        bool `json:"in_place"`
 		OneNode                        bool `json:"one_node"`
 	}
+	Split *struct {
+		Region string
+		Seed   number
+		Keys   []struct {
+			Key    hexBytes
+			Region string
+			ID     number
+		}
+	}
+	AddedNodes        uint64 `json:"added_nodes"`
 	Places            uint32
 	Taken             []struct{ Address, Length number }
 	Length, Alignment number
@@ -58,6 +68,7 @@ func TestRegionVectors(t *testing.T) {
 			checkDirectory(t, &c)
 		} else if c.Taken != nil {
 			d := &directory{size: uint64(c.SegmentSize) * uint64(c.Nodes), segment: uint64(c.SegmentSize), slots: c.Places}
+			d.addedBytes = c.AddedNodes * d.segment
 			for _, taken := range c.Taken {
 				d.entries = append(d.entries, regionEntry{RegionInfo: RegionInfo{Address: uint64(taken.Address), Length: uint64(taken.Length)}})
 			}
@@ -119,6 +130,25 @@ func checkDirectory(t *testing.T, c *regionCase) {
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%s: got %v, want %v", c.Name, got, want)
+	}
+	if c.Split != nil {
+		checkSplit(t, c, d)
+	}
+}
+
+func checkSplit(t *testing.T, c *regionCase, d *directory) {
+	entries, fail := d.splitParts(c.Split.Region)
+	if (fail == nil) != (c.Split.Keys != nil) {
+		t.Fatalf("%s: %v", c.Name, fail)
+	}
+	var parts []*partRegion
+	for _, e := range entries {
+		parts = append(parts, newPartRegion(e, e.hashes.toggleID(uint64(c.Split.Seed)), e.hashes))
+	}
+	for _, want := range c.Split.Keys {
+		if got := (partSelector{key: string(want.Key)}).find(parts); got.entry.Name != want.Region || got.part.Id != uint64(want.ID) {
+			t.Errorf("%s: key %x is in %s with id %d, want %+v", c.Name, want.Key, got.entry.Name, got.part.Id, want)
+		}
 	}
 }
 

@@ -46,7 +46,7 @@ func (r *restoreRun) wrapError(ctx context.Context, g *Grid, fail *Error) error 
 	whole := fail.within(ctx).of("restore_snapshot", nil, nil)
 	switch {
 	case r.serving > 0:
-		whole.Text += fmt.Sprintf("; %d of %d nodes serve the snapshot, the others refuse requests: restore it again to finish", r.serving, len(g.nodes))
+		whole.Text += fmt.Sprintf("; %d of %d nodes serve the snapshot, the others refuse requests: restore it again to finish", r.serving, len(r.previous))
 	case r.begun:
 		whole.Text += "; the nodes refuse requests until a restore completes: restore it again"
 	default:
@@ -63,7 +63,7 @@ type restoreRun struct {
 	begun    bool // the nodes' data may have been modified
 	serving  int  // number of nodes that have resumed serving
 	result   Restored
-	previous []uint64 // id of each node's previous restore
+	previous []uint64 // id of the previous restore of each node that takes part
 	patches  []patch  // patches that relocate the directory, sorted by address
 
 	mu   sync.Mutex
@@ -71,11 +71,13 @@ type restoreRun struct {
 }
 
 func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
-	if r.snapshot.Size() > int64(g.Size()) {
-		return failf(OutOfRange, "%s: its array of %d bytes does not fit into this grid of %d: raise segment_size or nodes in mcomp.cfg", r.snapshot.path,
-			r.snapshot.Size(), g.Size())
+	fail := g.refreshNodes(ctx)
+	if fail == nil {
+		fail = r.checkFit(g)
 	}
-	fail := r.findResumable(ctx, g)
+	if fail == nil {
+		fail = r.findResumable(ctx, g)
+	}
 	if fail != nil {
 		return fail
 	}
@@ -92,9 +94,11 @@ func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 	own := newGrid(g.config, g.identity) // a separate client: closing its connections reopens the nodes whose data is still unmodified
 	own.hooks.Store(g.hooks.Load())
 	defer own.Close()
+	own.copyAddedNodes(g)
+	nodes := own.joinedNodes()[:len(r.previous)]
 	if r.id != 0 {
 		r.begun, r.result.FinishedEarlierRun = true, true
-		return r.end(ctx, own.nodes, pbRestoreEnd_PHASE_SERVE)
+		return r.end(ctx, nodes, pbRestoreEnd_PHASE_SERVE)
 	}
 	for r.id == 0 {
 		var random [8]byte
@@ -102,23 +106,42 @@ func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 		r.id = binary.LittleEndian.Uint64(random[:])
 	}
 	// Start with the first node alone, so that one of two concurrent restores is rejected there before it blocks any other node.
-	if fail = r.begin(ctx, own.nodes[:1]); fail == nil {
-		fail = r.begin(ctx, own.nodes[1:])
+	if fail = r.begin(ctx, nodes[:1]); fail == nil {
+		fail = r.begin(ctx, nodes[1:])
 	}
 	if fail != nil {
 		return fail
 	}
 	r.begun = true
-	if fail = r.forEachNode(ctx, own.nodes, r.loadNode); fail == nil {
-		fail = r.end(ctx, own.nodes, pbRestoreEnd_PHASE_SERVE)
+	if fail = r.forEachNode(ctx, nodes, r.loadNode); fail == nil {
+		fail = r.end(ctx, nodes, pbRestoreEnd_PHASE_SERVE)
 	}
 	return fail
+}
+
+// hasSameShape reports whether the snapshot has the grid's segment size and initial nodes, so that the region directory stays in place.
+func (r *restoreRun) hasSameShape(g *Grid) bool {
+	return r.snapshot.header.SegmentSize == g.config.SegmentSize && r.snapshot.initialSize() == g.Size()
+}
+
+// checkFit fails if the snapshot is larger than the grid, or if regions would have to move to or from added nodes.
+func (r *restoreRun) checkFit(g *Grid) *Error {
+	size := uint64(r.snapshot.Size())
+	if size > g.TotalSize() {
+		return failf(OutOfRange, "%s: its array of %d bytes does not fit into this grid of %d: raise segment_size or nodes in mcomp.cfg, or add nodes",
+			r.snapshot.path, size, g.TotalSize())
+	}
+	if !r.hasSameShape(g) && (size > r.snapshot.initialSize() || g.TotalSize() > g.Size()) {
+		return failf(FailedPrecondition, "%s: its segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp snapshot restore'",
+			r.snapshot.path)
+	}
+	return nil
 }
 
 // moveRegions relocates the region directory if the snapshot comes from a grid of another shape.
 func (r *restoreRun) moveRegions(g *Grid) *Error {
 	old := r.snapshot.header
-	if r.id != 0 || (old.SegmentSize == g.config.SegmentSize && int(old.Nodes) == len(g.nodes)) {
+	if r.id != 0 || r.hasSameShape(g) {
 		return nil
 	}
 	size, header := uint64(r.snapshot.Size()), make([]byte, dirHeader)
@@ -174,7 +197,7 @@ func (r *restoreRun) forEachRun(from, to uint64, put func(address uint64, data [
 // node is complete or serving, all were loaded.
 func (r *restoreRun) findResumable(ctx context.Context, g *Grid) *Error {
 	id, waiting, same := uint64(0), false, true
-	for i, n := range g.nodes {
+	for i, n := range g.joinedNodes() {
 		response, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_Status{Status: &pbStatusQuery{}}}, func(r *pbResponse) bool { return r.GetNodeStatus() != nil })
 		if fail != nil {
 			return fail
@@ -223,7 +246,8 @@ func (r *restoreRun) begin(ctx context.Context, nodes []*node) *Error {
 }
 
 func (r *restoreRun) beginOne(ctx context.Context, n *node) *Error {
-	request := &pbRequest{Op: &pbRequest_RestoreBegin{RestoreBegin: &pbRestoreBegin{RestoreId: r.id, File: r.snapshot.identity, Round: r.snapshot.header.Round}}}
+	begin := &pbRestoreBegin{RestoreId: r.id, File: r.snapshot.identity, Round: r.snapshot.header.Round, NodeCount: uint32(len(r.previous))}
+	request := &pbRequest{Op: &pbRequest_RestoreBegin{RestoreBegin: begin}}
 	_, fail := n.ask(ctx, request, func(answer *pbResponse) bool { return answer.GetRestoreBegin() != nil })
 	return fail
 }

@@ -50,7 +50,7 @@ func (s *Section) ReadAt(p []byte, off int64) (int, error) {
 // WriteAt is that of io.WriterAt. What does not fit in is left out, with the error io.ErrShortWrite.
 func (s *Section) WriteAt(p []byte, off int64) (int, error) {
 	write := s.bytes.Write
-	if s.bytes == mover(s.grid) && s.grid.holds(s.address, uint64(s.size)) && s.address+uint64(s.size) > s.grid.directoryStart() {
+	if s.bytes == mover(s.grid) && s.grid.holds(s.address, uint64(s.size)) && s.grid.overlapsDirectory(s.address, uint64(s.size)) {
 		write = func(ctx context.Context, address uint64, data []byte) error {
 			if err := s.grid.checkDirectoryOverlap(ctx, address, data); err != nil {
 				return err

@@ -43,6 +43,7 @@ func (g *Grid) TakeSnapshot(ctx context.Context) (file *SnapshotFile, err error)
 }
 
 func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
+	g.tryRefreshNodes(ctx)
 	leader, fail := g.findLeader(ctx)
 	for moves := 0; fail == nil; moves++ {
 		var file *SnapshotFile
@@ -81,7 +82,7 @@ func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotF
 		return nil, 0, fail
 	}
 	reported := response.GetTakeSnapshot()
-	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && int(reported.Leader) != leader && int(reported.Leader) < len(g.nodes) {
+	if response.Status == snapStatus_STATUS_ABORTED && reported != nil && int(reported.Leader) != leader && int(reported.Leader) < g.TotalNodes() {
 		return nil, int(reported.Leader), nil
 	}
 	if fail = order.checkResponse(response, reported != nil); fail != nil {
@@ -129,11 +130,11 @@ func (g *Grid) monitorSnapd(ctx context.Context, number int) *Error {
 
 // findLeader asks each node in turn for the leader, and confirms the result with the node that it names.
 func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
-	silent := make([]bool, len(g.nodes))
+	silent := make([]bool, g.TotalNodes())
 	var first *Error
 	responded := false
-	for queried := range g.nodes {
-		for step, number := 0, queried; step < 2 && number < len(g.nodes) && !silent[number]; step++ {
+	for queried := range silent {
+		for step, number := 0, queried; step < 2 && number < len(silent) && !silent[number]; step++ {
 			limited, cancel := context.WithTimeout(ctx, snapdTimeout)
 			response, fail := g.callSnapd(limited, number, &snapRequest{Op: &snapRequest_RoundQuery{RoundQuery: &snapRoundQuery{}}},
 				func(r *snapResponse) bool { return r.GetRoundStatus() != nil })
@@ -213,11 +214,12 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 // PastSince returns the earliest time that the journals of all nodes cover, and that FetchPast can therefore fetch. It fails with NotFound if there is none.
 func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 	err = g.observed(ctx, "snapshots", -1, func(ctx context.Context) error {
-		for i := range g.nodes {
+		g.tryRefreshNodes(ctx)
+		for i := range g.joinedNodes() {
 			response, fail := g.callSnapd(ctx, i, &snapRequest{Op: &snapRequest_List{List: &snapList{}}},
 				func(r *snapResponse) bool { return r.GetList() != nil })
 			if fail == nil && response.GetList().PastSinceNs == 0 {
-				fail = g.nodes[i].failf(NotFound, nil, "its journal shows no earlier moment: docs/run/snapshots.md says what that needs")
+				fail = g.node(i).failf(NotFound, nil, "its journal shows no earlier moment: docs/run/snapshots.md says what that needs")
 			}
 			if fail != nil {
 				return fail.within(ctx).of("snapshots", nil, nil)
@@ -233,11 +235,13 @@ func (g *Grid) PastSince(ctx context.Context) (since time.Time, err error) {
 
 // callAllSnapd sends a request to all snapshot processes concurrently. Once one has responded, the others get only a short time to do so.
 func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, accept func(*snapResponse) bool) ([]*snapResponse, []*Error) {
+	g.tryRefreshNodes(ctx)
 	inner, cancel := context.WithCancel(ctx)
 	defer cancel()
-	responses, fails := make([]*snapResponse, len(g.nodes)), make([]*Error, len(g.nodes))
+	nodes := g.joinedNodes()
+	responses, fails := make([]*snapResponse, len(nodes)), make([]*Error, len(nodes))
 	came := make(chan int)
-	for i := range g.nodes {
+	for i := range nodes {
 		go func(i int) {
 			responses[i], fails[i] = g.callSnapd(inner, i, request(), accept)
 			came <- i
@@ -246,13 +250,13 @@ func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, ac
 	late := time.NewTimer(stragglerTimeout)
 	defer late.Stop()
 	patient, any := true, false
-	for left := len(g.nodes); left > 0; {
+	for left := len(nodes); left > 0; {
 		select {
 		case i := <-came:
 			left--
 			any = any || responses[i] != nil
 			if fails[i] != nil && inner.Err() != nil && ctx.Err() == nil {
-				fails[i] = g.nodes[i].failf(DeadlineExceeded, nil, "its snapshot process has not answered within %v", stragglerTimeout)
+				fails[i] = nodes[i].failf(DeadlineExceeded, nil, "its snapshot process has not answered within %v", stragglerTimeout)
 			}
 		case <-late.C:
 			patient = false
@@ -294,17 +298,13 @@ type snapdConn struct {
 // openSnapd connects to a node's snapshot process. If the node has two, it picks the active one, or any reachable one if neither becomes active within the
 // timeout.
 func (g *Grid) openSnapd(ctx context.Context, number int, timeout time.Duration) (*snapdConn, *Error) {
-	var addresses []string
-	for _, list := range [][]string{g.config.SnapshotAddresses, g.config.SecondSnapshotAddresses} {
-		if number < len(list) && list[number] != "" {
-			addresses = append(addresses, list[number])
-		}
-	}
-	if number >= len(g.config.SnapshotAddresses) || g.config.SnapshotAddresses[number] == "" {
+	config := g.node(number).config
+	addresses := []string{config.SnapshotAddress, config.SecondSnapshotAddress}
+	if config.SnapshotAddress == "" {
 		return nil, failf(FailedPrecondition, "node %d has no snapshot_address: give each node one in mcomp.cfg, as in node %d { address = \"HOST:PORT\" "+
 			"snapshot_address = \"HOST:PORT\" }, or in Config.SnapshotAddresses", number, number)
 	}
-	if len(addresses) == 2 {
+	if config.SecondSnapshotAddress != "" {
 		x, fallback := g.findActive(ctx, number, addresses, timeout)
 		if x != nil {
 			return x, nil

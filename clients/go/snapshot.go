@@ -93,6 +93,14 @@ func (s *Snapshot) Header() *SnapshotHeader { return s.header }
 // Size is the number of bytes of the array.
 func (s *Snapshot) Size() int64 { return int64(s.header.SegmentSize * uint64(s.header.Nodes)) }
 
+// initialSize returns the number of bytes of the initial nodes. The region directory ends at this address.
+func (s *Snapshot) initialSize() uint64 {
+	if s.header.InitialNodes == 0 {
+		return uint64(s.Size())
+	}
+	return s.header.SegmentSize * uint64(s.header.InitialNodes)
+}
+
 // ReadAt is that of io.ReaderAt: the offset is an address of the grid.
 func (s *Snapshot) ReadAt(p []byte, off int64) (n int, err error) {
 	if off < 0 || off > s.Size() {
@@ -223,7 +231,7 @@ func decodeRecord(raw []byte) *snapRecord {
 
 func soundHeader(h *SnapshotHeader) bool {
 	return h.FormatVersion == snapshotFormat && h.PageBytes == pageBytes && h.ChunkBytes == windowBytesMost && h.Nodes >= 1 && h.Nodes <= nodesMax &&
-		h.SegmentSize > 0 && h.SegmentSize%pageBytes == 0 && h.SegmentSize <= gridMax/uint64(h.Nodes)
+		h.InitialNodes <= h.Nodes && h.SegmentSize > 0 && h.SegmentSize%pageBytes == 0 && h.SegmentSize <= gridMax/uint64(h.Nodes)
 }
 
 func (s *Snapshot) soundIndex() bool {

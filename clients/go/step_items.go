@@ -185,6 +185,9 @@ func (g *Grid) resolveSteps(ctx context.Context, items []Item) ([]Item, error) {
 		if err != nil {
 			return nil, err
 		}
+		if s.target.grid != g { // the part may be on an added node
+			g.copyAddedNodes(s.target.grid)
+		}
 		s.region, s.step = in, &pbStep{Part: in.part, Step: s.step.Step}
 		placed[i] = Item{kind: step, address: in.part.Address, delta: in.part.Length, step: &s}
 	}

@@ -68,13 +68,14 @@ func (s *structure) step(ctx context.Context, op string, at partSelector, step *
 }
 
 // query sends a read-only request to the structure, reopening it if it has moved.
-func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*pbPart) *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
+func (s *structure) query(ctx context.Context, op string, at partSelector, query func(*partRegion) *pbRequest,
+	accept func(*pbResponse) bool) (*pbResponse, error) {
 	for {
 		region, err := s.partRegion(ctx, at)
 		if err != nil {
 			return nil, err
 		}
-		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), query(region.part), accept)
+		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), query(region), accept)
 		if !errors.Is(err, NotFound) {
 			return response, err
 		}
@@ -88,7 +89,7 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *stepWait) (
 		transaction
 		one [1]share
 	})
-	t.one[0] = share{node: g.nodes[step.Part.Address/g.config.SegmentSize], step: step}
+	t.one[0] = share{node: g.nodeAt(step.Part.Address), step: step}
 	t.shares, t.waitMs = t.one[:], w.ms()
 	if w != nil {
 		t.late = w.late

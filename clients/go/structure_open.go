@@ -5,105 +5,40 @@ package mcomp
 import (
 	"context"
 	"errors"
-	"hash/crc32"
-	"sync"
 )
 
-const (
-	partAlignment = 64 << 10  // alignment of a part's region and of its default length
-	partBytesMin  = 1 << 20   // minimum length in bytes
-	partBytesMax  = 256 << 20 // maximum default length in bytes
-	partOfFree    = 16        // the default length is the node's free memory divided by this
-	partGrowth    = 4         // if possible, leave space for a part to grow by this factor
-	partNameMax   = 55        // maximum name length of a sharded dictionary
-)
+// Opens the parts of a structure, and creates those that are missing. docs/reference/protocol.md has the rules.
 
-// A structure is a dictionary, queue or log stored in its own region, which is looked up on first use. A sharded dictionary has one region per node.
-type structure struct {
-	grid   *Grid
-	name   string
-	region string         // region name of the first part
-	size   uint64         // initial size in bytes, or 0 to derive it from the free memory
-	dict   *pbDictOptions // set for a dictionary
-	jobs   *pbJobOptions  // set for a queue
-	log    *pbLogOptions  // set for a log
-	cache  *partCache
-}
+// errMoved reports that a region was dropped, resized, moved or split since it was looked up.
+var errMoved = errors.New("the region is another one now")
 
-// A partCache caches the regions of a structure. Copies of a Dict or Queue share it.
-type partCache struct {
-	mu    sync.Mutex
-	parts []*partRegion // one element per part, or nil if not looked up yet
-}
-
-// A partRegion is the region that backs one part of a structure.
-type partRegion struct {
-	region string // region name
-	id     uint64 // region id
-	part   *pbPart
-}
-
-// A partSelector selects a part of a dictionary by key or, if the key is empty, by number.
-type partSelector struct {
-	key    string
-	number int
-}
-
-func (s partSelector) index(parts int) int {
-	if s.key == "" || parts == 1 {
-		return s.number
-	}
-	return int(uint64(crc32.ChecksumIEEE([]byte(s.key))) * uint64(parts) >> 32)
-}
-
-// partRegions returns the regions of all parts, opening the structure if they are not cached.
-func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
-	for {
-		s.cache.mu.Lock()
-		all := s.cache.parts
-		s.cache.mu.Unlock()
-		if all != nil {
-			return all, nil
-		}
-		if _, err := s.open(ctx, false); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// partRegion returns the region of the selected part.
-func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegion, error) {
-	all, err := s.partRegions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	number := at.index(len(all))
-	if number >= len(all) {
-		return nil, failf(Aborted, "%s was dropped, and is on fewer nodes now", s.name).of("open_part", nil, nil)
-	}
-	return all[number], nil
-}
-
-// invalidate clears the cached regions if they include old. It is called when a part was missing or full.
-func (s *structure) invalidate(old *partRegion) {
-	s.cache.mu.Lock()
-	defer s.cache.mu.Unlock()
-	for _, h := range s.cache.parts {
-		if h == old {
-			s.cache.parts = nil
-			return
-		}
-	}
+// An opener is one attempt to open a structure. Its methods return errMoved if it must start over.
+type opener struct {
+	*structure
+	count         bool     // the nodes count the contents
+	suspects      []uint32 // hashes whose parts must be opened even if the dictionary is split, since they may be missing
+	directory     *directory
+	first         *regionEntry
+	expectedBytes map[string]uint64 // OpenPart.expected_bytes for the regions that this attempt has created
 }
 
 // open opens the structure, creating it if necessary. If count is set, the result includes the number of entries.
 func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, error) {
 	for {
-		all, found, err := s.openAll(ctx, count)
+		o := &opener{structure: s, count: count, expectedBytes: map[string]uint64{}}
+		s.cache.mu.Lock()
+		for hash := range s.cache.suspects {
+			o.suspects = append(o.suspects, hash)
+		}
+		s.cache.mu.Unlock()
+		all, found, err := o.openAll(ctx)
 		if err == nil {
 			s.cache.mu.Lock()
 			defer s.cache.mu.Unlock()
 			s.cache.parts = all
+			for _, hash := range o.suspects {
+				delete(s.cache.suspects, hash)
+			}
 			return found, nil
 		}
 		if !errors.Is(err, errMoved) {
@@ -112,308 +47,254 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 	}
 }
 
-// errMoved reports that a region was dropped or has grown since it was looked up.
-var errMoved = errors.New("the region is another one now")
+func (o *opener) openAll(ctx context.Context) (all []*partRegion, found *pbOpenPartResult, err error) {
+	if o.directory, err = o.grid.directory(ctx); errors.Is(err, NotFound) { // the grid has no regions yet
+		o.directory, err = new(directory), nil
+	}
+	if err == nil {
+		o.first, err = o.findRegion(ctx, 0)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if o.first.hashes.isSet() {
+		return o.openSplit(ctx)
+	}
+	return o.openUnsplit(ctx)
+}
 
-// openAll makes one attempt to open all parts. It returns errMoved if a region changed concurrently.
-func (s *structure) openAll(ctx context.Context, count bool) ([]*partRegion, *pbOpenPartResult, error) {
-	d, err := s.grid.directory(ctx)
-	if errors.Is(err, NotFound) { // the grid has no regions yet
-		d, err = new(directory), nil
-	}
+func (o *opener) openUnsplit(ctx context.Context) ([]*partRegion, *pbOpenPartResult, error) {
+	found, err := o.openFirst(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	first, found, err := s.openPart(ctx, d, 0, nil, count)
-	if err != nil {
-		return nil, nil, err
+	parts := int(found.GetDict().GetOptions().GetParts())
+	if parts == 0 {
+		parts = 1
 	}
-	if fail := s.checkKind(found); fail != nil {
-		return nil, nil, fail.of("open_part", nil, nil)
-	}
-	all := []*partRegion{first}
-	for number := 1; number < int(found.GetDict().GetOptions().GetParts()); number++ {
-		later, state, err := s.openPart(ctx, d, number, first, count)
+	all := []*partRegion{newPartRegion(o.first, found.Id, equalRange(0, parts))}
+	for number := 1; number < parts; number++ {
+		var later *pbOpenPartResult
+		e, err := o.findRegion(ctx, number)
+		if err == nil {
+			later, err = o.send(ctx, e, found.Id, nil)
+		}
+		if err == nil && later == nil {
+			later, err = o.createLater(ctx, e, found)
+		}
 		if err != nil {
 			return nil, nil, err
 		}
-		found.Dict.Entries += state.GetDict().GetEntries()
-		all = append(all, later)
+		found.Dict.Entries += later.GetDict().GetEntries()
+		all = append(all, newPartRegion(e, found.Id, equalRange(number, parts)))
 	}
 	return all, found, nil
 }
 
-// openPart opens or creates one part; first is nil for part 0. A later part can be missing if the dictionary's creator has not finished. It returns errMoved if
-// a region changed concurrently.
-func (s *structure) openPart(ctx context.Context, d *directory, number int, first *partRegion, count bool) (*partRegion, *pbOpenPartResult, error) {
-	var region *Region
-	name := partName(s.region, number)
-	if there, _ := d.find(name); there != nil {
-		region = s.grid.regionOf(there)
-	} else {
-		var err error
-		if region, err = s.create(ctx, number, first); errors.Is(err, NotFound) { // another client created the region and has already dropped it
-			err = errMoved
+// openSplit opens as few parts of a split dictionary as possible. The id of one gives those of all.
+func (o *opener) openSplit(ctx context.Context) (all []*partRegion, total *pbOpenPartResult, err error) {
+	entries, fail := o.directory.splitParts(o.region)
+	if fail != nil {
+		return nil, nil, fail.of("open_part", nil, nil)
+	}
+	ids, seed := map[*regionEntry]uint64{}, uint64(0)
+	for _, e := range entries {
+		if !o.mustOpen(e.hashes) {
+			continue
 		}
+		found, err := o.openSplitPart(ctx, e)
 		if err != nil {
 			return nil, nil, err
 		}
-	}
-	k := s.grid.config.SegmentSize
-	if region.Address/k != (region.end()-1)/k {
-		return nil, nil, failf(FailedPrecondition, "the region %s extends to a second node, and it has to be on one: save the region to a file, drop it, "+
-			"create it again with --node, and load the file", name).of("open_part", nil, nil)
-	}
-	h := &partRegion{name, region.ID, &pbPart{Address: region.Address, Length: region.Length}}
-	open, dict := &pbOpenPart{Part: h.part, Count: count}, s.dict
-	if first != nil {
-		h.part.Id, dict = first.part.Id, &pbDictOptions{Cache: s.dict.Cache}
-	}
-	// The epoch keeps the node from opening or creating a structure in bytes that now belong to another region.
-	err := region.confirm(ctx, region.Address, region.Length)
-	if errors.Is(err, NotFound) {
-		err = errMoved
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	found, err := s.sendOpen(ctx, open, region.epochs)
-	if errors.Is(err, NotFound) {
-		if first == nil && dict != nil {
-			if dict, err = s.firstPartOptions(ctx, region, open.Part); err != nil {
-				return nil, nil, err
-			}
+		if ids[e], seed = found.Id, e.hashes.toggleID(found.Id); total == nil {
+			total = found
+		} else {
+			total.Dict.Entries += found.Dict.Entries
 		}
-		open.Dict, open.Jobs, open.Log = dict, s.jobs, s.log
-		found, err = s.sendOpen(ctx, open, region.epochs)
 	}
-	if errors.Is(err, NotFound) || errors.Is(err, Aborted) {
-		err = s.explainMissing(ctx, first, h, err)
+	for _, e := range entries {
+		id, opened := ids[e]
+		if !opened {
+			id = e.hashes.toggleID(seed)
+		}
+		all = append(all, newPartRegion(e, id, e.hashes))
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	h.part = &pbPart{Address: region.Address, Length: region.Length, Id: found.Id}
-	return h, found, nil
+	return all, total, nil
 }
 
-// firstPartOptions returns the options for creating a missing part 0. If its node lost its memory, the other parts, whose regions are newer, still belong to
-// the dictionary, so part 0 inherits their id and the part count.
-func (s *structure) firstPartOptions(ctx context.Context, region *Region, first *pbPart) (*pbDictOptions, error) {
-	d, err := s.grid.directory(ctx)
+func (o *opener) mustOpen(hashes hashRange) bool {
+	for _, hash := range o.suspects {
+		if hashes.contains(hash) {
+			return true
+		}
+	}
+	return o.count || (len(o.suspects) == 0 && hashes.first == 0)
+}
+
+func (o *opener) openSplitPart(ctx context.Context, e *regionEntry) (*pbOpenPartResult, error) {
+	if e == o.first {
+		return o.openFirst(ctx)
+	}
+	found, err := o.send(ctx, e, 0, nil)
 	if err != nil {
 		return nil, err
 	}
-	created := &pbDictOptions{Cache: s.dict.Cache, Parts: s.dict.Parts}
-	rest := map[string]*regionEntry{}
-	for i := range d.entries {
-		if e := &d.entries[i]; e.state == regionInUse && e.partOf() == s.region && e.ID > region.ID {
-			rest[e.Name] = e
-		}
+	if found != nil {
+		return found, o.checkKind(found)
 	}
-	for number := 1; number < nodesMax && len(rest) > 0; number++ {
-		there := rest[partName(s.region, number)]
-		if there == nil {
-			continue
+	if found, err = o.openFirst(ctx); err != nil {
+		return nil, err
+	}
+	return o.createLater(ctx, e, found)
+}
+
+// findRegion returns the entry of a part, creating the region if there is none. That of a later part is missing if the dictionary's creator has not finished.
+func (o *opener) findRegion(ctx context.Context, number int) (*regionEntry, error) {
+	name := partName(o.region, number)
+	e := o.directory.lookUp(name)
+	if e == nil {
+		region, expected, err := o.create(ctx, number, o.first)
+		if errors.Is(err, NotFound) || (err == nil && region.entry.hashes.isSet()) { // another client created the region, and it has already changed
+			err = errMoved
 		}
-		created.Parts = uint32(number) + 1
-		if first.Id != 0 {
-			continue
-		}
-		found, err := s.sendOpen(ctx, &pbOpenPart{Part: &pbPart{Address: there.Address, Length: there.Length}}, nil)
-		if err == nil {
-			first.Id, created.Cache = found.Id, found.GetDict().GetOptions().GetCache()
-		} else if !errors.Is(err, NotFound) { // NotFound means that this part was lost too
+		if err != nil {
 			return nil, err
 		}
+		e, o.expectedBytes[name] = &region.entry, expected
 	}
-	return created, nil
+	if k := o.grid.config.SegmentSize; e.Address/k != (e.end()-1)/k {
+		return nil, failf(FailedPrecondition, "the region %s extends to a second node, and it has to be on one: save the region to a file, drop it, "+
+			"create it again with --node, and load the file", name).of("open_part", nil, nil)
+	}
+	return e, nil
 }
 
-// sendOpen sends an OpenPart request to the region's node. If epochs is nil, the node does not check the epoch.
-func (s *structure) sendOpen(ctx context.Context, open *pbOpenPart, epochs epochs) (*pbOpenPartResult, error) {
-	node := int(open.Part.Address / s.grid.config.SegmentSize)
-	response, err := s.grid.askNode(ctx, "open_part", node, &pbRequest{RegionEpoch: epochs.forRequest(node), Op: &pbRequest_OpenPart{OpenPart: open}},
-		func(r *pbResponse) bool { return r.GetOpenPart() != nil })
-	if errors.Is(err, Unimplemented) {
-		err = s.grid.nodes[node].oldServerError()
+// openFirst opens or creates the part in the structure's first region.
+func (o *opener) openFirst(ctx context.Context) (*pbOpenPartResult, error) {
+	found, err := o.send(ctx, o.first, 0, nil)
+	if err == nil && found == nil {
+		id, create := uint64(0), &pbOpenPart{Jobs: o.jobs, Log: o.log}
+		if o.dict != nil {
+			id, create.Dict, err = o.planFirst(ctx)
+		}
+		if err == nil {
+			found, err = o.send(ctx, o.first, id, create)
+		}
 	}
-	return response.GetOpenPart(), err
-}
-
-// explainMissing determines why a node did not find a part in its region. It returns errMoved if the open should be retried.
-func (s *structure) explainMissing(ctx context.Context, first, missing *partRegion, reason error) error {
-	d, err := s.grid.directory(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, h := range []*partRegion{first, missing} {
-		if h == nil {
+	return found, o.checkKind(found)
+}
+
+// planFirst returns the id and options for creating a dictionary's missing first part. If its node lost its memory, the other parts still belong to the
+// dictionary, so it inherits their seed and count.
+func (o *opener) planFirst(ctx context.Context) (id uint64, options *pbDictOptions, err error) {
+	d, err := o.grid.directory(ctx)
+	if err != nil {
+		return 0, nil, err
+	}
+	hashes, hasSeed := o.first.hashes, false
+	options = &pbDictOptions{Cache: o.dict.Cache, Parts: o.dict.Parts, HashFirst: hashes.first, HashLast: hashes.last}
+	for number := 1; number < nodesMax; number++ {
+		e := d.lookUp(partName(o.region, number))
+		if e == nil || e.partOf() == "" || e.hashes.isSet() != hashes.isSet() || (!hashes.isSet() && e.ID < o.first.ID) {
 			continue
 		}
-		if there, _ := d.find(h.region); there == nil || there.ID != h.id || there.Length != h.part.Length {
-			return errMoved
+		if options.Parts = uint32(number) + 1; hasSeed {
+			continue
+		}
+		found, err := o.send(ctx, e, 0, nil)
+		if err != nil {
+			return 0, nil, err
+		}
+		if hasSeed = found != nil; hasSeed { // otherwise this part was lost too
+			id, options.Cache = hashes.toggleID(e.hashes.toggleID(found.Id)), found.GetDict().GetOptions().GetCache()
 		}
 	}
-	if errors.Is(reason, Aborted) { // other regions on the node have changed
-		return errMoved
+	if hashes.isSet() {
+		options.Parts = 1
 	}
-	if first == nil {
-		return reason
-	}
-	return failf(FailedPrecondition, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, too",
-		missing.region, s.name, s.region).of("open_part", nil, nil)
+	return id, options, nil
 }
 
-// checkStructureSupport checks that the node supports structures, to avoid creating a useless region. A node that does rejects the empty probe with
-// InvalidArgument.
-func (n *node) checkStructureSupport(ctx context.Context) error {
-	ctx, cancel := n.grid.withTimeout(ctx)
-	defer cancel()
-	_, fail := n.ask(ctx, &pbRequest{Op: &pbRequest_OpenPart{OpenPart: new(pbOpenPart)}}, func(*pbResponse) bool { return true })
+// createLater creates a later part, given the state of the first.
+func (o *opener) createLater(ctx context.Context, e *regionEntry, first *pbOpenPartResult) (*pbOpenPartResult, error) {
+	options := &pbDictOptions{Cache: o.dict.Cache, HashFirst: e.hashes.first, HashLast: e.hashes.last}
+	found, err := o.send(ctx, e, e.hashes.toggleID(o.first.hashes.toggleID(first.Id)), &pbOpenPart{Dict: options})
+	if errors.Is(err, NotFound) {
+		return nil, failf(FailedPrecondition, "the region %s is left from an earlier dictionary %s: run 'mcomp region drop %s', which drops this one, too",
+			e.Name, o.name, o.region).of("open_part", nil, nil)
+	}
+	return found, err
+}
+
+// send sends OpenPart, with the options in create if the part may be created. Without them, it returns nil if the node does not find the part.
+func (o *opener) send(ctx context.Context, e *regionEntry, id uint64, create *pbOpenPart) (*pbOpenPartResult, error) {
+	open := new(pbOpenPart)
+	if create != nil {
+		open, create.ExpectedBytes = create, o.expectedBytes[e.Name]
+	}
+	open.Count = o.count
+	found, err := o.grid.sendOpen(ctx, e, id, open)
+	options := found.GetDict().GetOptions()
+	if err == nil && e.hashes != (hashRange{options.GetHashFirst(), options.GetHashLast()}) {
+		err = failf(DataLoss, "the region %s holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it",
+			e.Name).of("open_part", nil, nil)
+	} else if !isRegionGone(err) {
+		return found, err
+	}
+	d, problem := o.grid.directory(ctx)
 	switch {
-	case fail == nil || fail.Status == InvalidArgument:
-		return nil
-	case fail.Status == Unimplemented:
-		return n.oldServerError()
+	case errors.Is(problem, NotFound) || (problem == nil && !(d.has(e) && d.has(o.first))):
+		return nil, errMoved
+	case problem != nil:
+		return nil, problem
+	case create == nil && errors.Is(err, NotFound):
+		return nil, nil
 	}
-	return fail.of("open_part", nil, nil)
+	return nil, err
 }
 
-func (n *node) oldServerError() error {
-	return n.failf(Unimplemented, nil, "its server is of an earlier release, which has no dictionaries, queues and logs: upgrade it").of("open_part", nil, nil)
+// isRegionGone reports whether an error of sendOpen may mean that the region was dropped or moved, or that a restore removed or shortened it.
+func isRegionGone(err error) bool { return errors.Is(err, NotFound) || errors.Is(err, OutOfRange) }
+
+// sendOpen sends an OpenPart request to a region's node. The epoch keeps the node from acting on bytes that now belong to another region.
+func (g *Grid) sendOpen(ctx context.Context, e *regionEntry, id uint64, open *pbOpenPart) (*pbOpenPartResult, error) {
+	region, n := g.regionOf(e), g.nodeAt(e.Address)
+	open.Part = &pbPart{Address: e.Address, Length: e.Length, Id: id}
+	for {
+		if err := region.confirm(ctx, e.Address, e.Length); err != nil {
+			return nil, err
+		}
+		request := &pbRequest{RegionEpoch: region.epochs.forRequest(n.number), Op: &pbRequest_OpenPart{OpenPart: open}}
+		response, err := g.askNode(ctx, "open_part", n.number, request, func(r *pbResponse) bool { return r.GetOpenPart() != nil })
+		if errors.Is(err, Unimplemented) {
+			err = n.oldServerError()
+		}
+		if !errors.Is(err, Aborted) || !g.epochs.differ(region.epochs) {
+			return response.GetOpenPart(), err
+		}
+	}
 }
 
 // checkKind returns an error if the region holds a different kind of structure.
-func (s *structure) checkKind(found *pbOpenPartResult) *Error {
+func (s *structure) checkKind(found *pbOpenPartResult) error {
 	is, spec := found.Dict.GetOptions().GetCache(), s.dict.GetCache()
+	fail := func(format, name string) error {
+		return failf(FailedPrecondition, format, name).of("open_part", nil, nil)
+	}
 	switch {
 	case s.jobs != nil && found.Jobs == nil:
-		return failf(FailedPrecondition, "the region %s holds no job queue", s.region)
+		return fail("the region %s holds no job queue", s.region)
 	case s.log != nil && found.Log == nil:
-		return failf(FailedPrecondition, "the region %s holds no log", s.region)
+		return fail("the region %s holds no log", s.region)
 	case s.dict != nil && found.Dict == nil:
-		return failf(FailedPrecondition, "the region %s holds no dictionary", s.region)
+		return fail("the region %s holds no dictionary", s.region)
 	case is && !spec:
-		return failf(FailedPrecondition, "%s is a cache: open it with grid.Cache", s.name)
+		return fail("%s is a cache: open it with grid.Cache", s.name)
 	case spec && !is:
-		return failf(FailedPrecondition, "%s is a dictionary: open it with grid.Dict", s.name)
+		return fail("%s is a dictionary: open it with grid.Dict", s.name)
 	}
 	return nil
-}
-
-// checkNew validates the options of a new structure.
-func (s *structure) checkNew() *Error {
-	parts := int(s.dict.GetParts())
-	switch {
-	case s.size > 0 && s.size < partBytesMin:
-		return failf(InvalidArgument, "%d bytes are too few for %s: use 1 MiB or more", s.size, s.name)
-	case parts > len(s.grid.nodes):
-		return failf(InvalidArgument, "%s cannot be on %d nodes: the grid has %d", s.name, parts, len(s.grid.nodes))
-	case parts > 1 && len(s.name) > partNameMax:
-		return failf(InvalidArgument, "the name of a dictionary on several nodes has up to %d characters", partNameMax)
-	}
-	return nil
-}
-
-// create creates the region of a part, or opens it if another client created it first. The node is chosen from the name and the part number, to spread
-// structures evenly; if it is full, the next node is tried. It returns errMoved if the first part was dropped.
-func (s *structure) create(ctx context.Context, number int, first *partRegion) (region *Region, err error) {
-	if fail := s.checkNew(); fail != nil {
-		return nil, fail.of("create region", nil, nil)
-	}
-	g, name := s.grid, partName(s.region, number)
-	d, err := g.directory(ctx)
-	for errors.Is(err, NotFound) {
-		if err = g.createDirectory(ctx); err == nil {
-			d, err = g.directory(ctx)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	preferred := int(crc32.ChecksumIEEE([]byte(s.name))%uint32(len(g.nodes))) + number
-	for i := 0; i < 2*len(g.nodes); i++ { // two attempts per node
-		node := (preferred + i/2) % len(g.nodes)
-		if err = g.nodes[node].checkStructureSupport(ctx); err != nil {
-			return nil, err
-		}
-		spec := NewRegion{Name: name, Length: s.lengthOfPart(d.freeBytes(node)), Alignment: partAlignment, OnNode: true, Node: node}
-		for s.size == 0 && i%2 == 0 && spec.Alignment < partGrowth*spec.Length { // all clients use the same alignment, which leaves each part space to grow
-			spec.Alignment *= 2
-		}
-		if region, err = g.createRegion(ctx, spec, first); !errors.Is(err, ResourceExhausted) {
-			break
-		}
-	}
-	if errors.Is(err, AlreadyExists) {
-		return g.Region(ctx, name)
-	}
-	return region, err
-}
-
-// lengthOfPart returns the length of a new part on a node with `free` unused bytes.
-func (s *structure) lengthOfPart(free uint64) uint64 {
-	parts := uint64(s.dict.GetParts())
-	if parts <= 1 && s.size > 0 {
-		return s.size
-	}
-	length := free / partOfFree / partAlignment * partAlignment
-	if length > partBytesMax {
-		length = partBytesMax
-	}
-	if s.size > 0 {
-		length = (s.size/parts + partAlignment - 1) / partAlignment * partAlignment
-	}
-	if length < partBytesMin {
-		length = partBytesMin
-	}
-	return length
-}
-
-// freeBytes returns the number of bytes on a node that belong to no region.
-func (d *directory) freeBytes(node int) uint64 {
-	begin := uint64(node) * d.segment
-	end := begin + d.segment
-	if end > d.start() {
-		end = d.start()
-	}
-	left := int64(end) - int64(begin)
-	for i := range d.entries {
-		from, to := d.entries[i].Address, d.entries[i].end()
-		if from < begin {
-			from = begin
-		}
-		if to > end {
-			to = end
-		}
-		if to > from {
-			left -= int64(to - from)
-		}
-	}
-	if left < 0 {
-		return 0
-	}
-	return uint64(left)
-}
-
-// grow extends the region of a part by half, unless another client has already done so.
-func (s *structure) grow(ctx context.Context, full *partRegion) error {
-	length := full.part.Length
-	_, reason := s.grid.GrowRegion(ctx, full.region, (length*3/2+partAlignment-1)/partAlignment*partAlignment)
-	if reason == nil {
-		return nil
-	}
-	region, err := s.grid.Region(ctx, full.region)
-	if errors.Is(err, NotFound) || (err == nil && region.Length != length) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if !errors.Is(reason, ResourceExhausted) {
-		return reason
-	}
-	fail := failf(ResourceExhausted, "%s is full, and its region %s of %d bytes cannot grow: %v", s.name, region.Name, length, reason)
-	return fail.of("grow region", nil, nil)
 }

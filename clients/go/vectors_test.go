@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -107,6 +108,7 @@ func TestConfigVectors(t *testing.T) {
 		SecondSnapshotAddresses []*address `json:"second_snapshot_addresses"`
 		MaxMessage              uint64     `json:"max_message,string"`
 		CA                      string
+		AddedNodes              [][4]string `json:"added_nodes"`
 	}
 	for _, c := range load[struct {
 		Name, File string
@@ -142,6 +144,13 @@ func TestConfigVectors(t *testing.T) {
 			}
 			if config.CA != "" && !filepath.IsAbs(config.CA) || filepath.Clean("/"+config.CA) != filepath.Clean("/"+c.Ok.CA) {
 				t.Errorf("%s: CA %q, want %q", c.Name, config.CA, c.Ok.CA)
+			}
+			var added []NodeConfig
+			for _, a := range c.Ok.AddedNodes {
+				added = append(added, NodeConfig{a[0], a[1], a[2], a[3]})
+			}
+			if fmt.Sprintf("%q", config.AddedNodes) != fmt.Sprintf("%q", added) {
+				t.Errorf("%s: added nodes %q, want %q", c.Name, config.AddedNodes, added)
 			}
 			for i := range c.Ok.Addresses {
 				if config.Nodes[i] != join(&c.Ok.Addresses[i]) {

@@ -104,7 +104,7 @@ func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region
 
 func (g *Grid) checkWatch(address, length uint64) *Error {
 	if !g.holds(address, length) {
-		return failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", length, address, g.Size())
+		return failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", length, address, g.addressLimit())
 	}
 	if length == 0 || length > WatchMax {
 		return failf(InvalidArgument, "cannot watch %d bytes: the length must be at least 1 and at most %d", length, WatchMax)
@@ -136,7 +136,7 @@ func (g *Grid) watchPart(address, length uint64) *watchedPart {
 			length = limit
 		}
 	}
-	p := &watchedPart{node: g.nodes[address/g.config.SegmentSize], bytes: make([]byte, length)}
+	p := &watchedPart{node: g.nodeAt(address), bytes: make([]byte, length)}
 	p.request.Address, p.request.Length, p.request.WaitMs = address, length, uint32(watchTimeout.Milliseconds()/3)
 	p.request.Seen = make([]uint64, (address+length-1)/pageBytes-address/pageBytes+1)
 	return p

@@ -31,7 +31,7 @@ type pendingWrite struct {
 func (g *Grid) Writer(ctx context.Context, address, size uint64) *Writer {
 	w := &Writer{bytes: g, ctx: ctx, at: address, end: address + size}
 	if !g.holds(address, size) {
-		w.err = failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", size, address, g.Size()).of("write", nil, nil)
+		w.err = failf(OutOfRange, "%d bytes at %#x do not fit in the grid of %d bytes", size, address, g.addressLimit()).of("write", nil, nil)
 	}
 	return w
 }

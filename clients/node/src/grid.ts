@@ -13,11 +13,12 @@ import type {RegionInfo} from "./regions/directory.js";
 import {Dictionary, type DictionaryOptions, type Key, Limiter, type LimiterOptions} from "./structures/dictionary.js";
 import {discover, provisionalConfig} from "./conn/discover.js";
 import {DictionaryStore} from "./structures/entries.js";
+import {refreshNodes} from "./conn/growth.js";
 import {Epochs} from "./base/epochs.js";
 import {McompError, type StatusName} from "./base/errors.js";
 import type {Op} from "./wire/frame.js";
 import type {Response, StatusResult} from "./gen/mcomp_pb.js";
-import type {GridAccess} from "./structures/backing_regions.js";
+import type {GridAccess} from "./structures/access.js";
 import {type ConnectionInfo, operationName, publishConnectionEvent} from "./base/hooks.js";
 import {Queue, type QueueOptions, QueueStore} from "./structures/jobs.js";
 import {withJSON} from "./base/json.js";
@@ -28,12 +29,13 @@ import {checkLockAddress, decodeLockState, type Lock, type LockOptions, Locks, t
 import {checkMapRequest, decodeDiagnosis, decodePrepared, decodeStats, decodeWriteMap, type Diagnosis, type Fields, fieldsOf, type OperationStats,
     type PreparedTransaction, type WriteMap} from "./data/stats.js";
 import {MessagePiece, type MultiPart, MultiPiece, ReadPiece, WritePiece} from "./conn/piece.js";
-import {NodeEndpoints} from "./conn/endpoints.js";
+import {NodeTable} from "./conn/endpoints.js";
+import {growRegion} from "./structures/placement.js";
 import {Plan} from "./txn/plan.js";
 import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
 import type {Region} from "./regions/region.js";
-import {type NewRegion, Regions, type SingleNodeOptions} from "./regions/regions.js";
+import {type NewRegion, Regions} from "./regions/regions.js";
 import {Restore, type Restored} from "./snapshots/restore.js";
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
@@ -131,7 +133,7 @@ const CLOSE_TIME = 1000; // ms: that close() waits for nodes to acknowledge tran
  *  All calls fail with {@link McompError}; its text has the statuses that all of them share. There is one connection to each node that is used; they do
  *  not keep the process alive, calls under way do. */
 export class Grid extends EventEmitter {
-    /** Bytes of the whole array, k·N. */
+    /** Bytes of the initial nodes, k·N. It does not change when nodes are added; see {@link totalSize}. */
     readonly size: bigint;
     readonly #options: GridOptions; // hidden from whoever logs a grid: they may have a private key
     readonly #files: CertificateFiles;
@@ -152,12 +154,16 @@ export class Grid extends EventEmitter {
         this.#files = files;
         this.size = config.segmentSize * BigInt(config.nodes.length);
         this.timeoutMs = checkTimeout(timeoutMs);
+        const nodes = new NodeTable(config);
         this.context = {
             config, isKnown: config.segmentSize > 0n, clientName, program: options.clientName ?? basename(process.argv[1] ?? process.argv0),
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
-            segmentSize: config.segmentSize, size: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(), turns: new LineLocks(),
-            places: config.nodes.map((_, node) => new NodeEndpoints(config, node)),
+            segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
+            turns: new LineLocks(), nodes,
+            get size() {
+                return nodes.addressLimit;
+            },
             onConnection: (node, why, address) => config.segmentSize > 0n
                 && publishConnectionEvent(config, node, address, why, (event, info) => this.emit(event as keyof GridEvents, info)),
             conn: (node) => (this.conns[node] ??= new Connection(this.context, node)),
@@ -197,7 +203,9 @@ export class Grid extends EventEmitter {
             clientName: given.clientName ?? clientName};
         const asking = new Grid(provisionalConfig(url), options, url.files);
         try {
-            return new Grid(await discover(asking.context, asking.timeoutMs), options, url.files);
+            const grid = new Grid(await discover(asking.context, asking.timeoutMs), options, url.files), {nodes} = grid.context;
+            nodes.recordGrowth(nodes.listed.length); // discovery lists only nodes that have joined
+            return grid;
         } finally {
             await asking.close();
         }
@@ -209,6 +217,24 @@ export class Grid extends EventEmitter {
 
     override once<Event extends keyof GridEvents>(event: Event, listener: GridEvents[Event]): this {
         return super.once(event, listener);
+    }
+
+    /** The number of nodes, including the added ones that are known to have joined. For the current value, call {@link refreshNodes} first. */
+    get totalNodes(): number {
+        return this.context.nodes.count;
+    }
+
+    /** Bytes of {@link totalNodes} nodes. */
+    get totalSize(): bigint {
+        return this.config.segmentSize * BigInt(this.totalNodes);
+    }
+
+    /** Ask the grid which nodes have been added, and return {@link totalNodes}. Regions and structures do this themselves. Call it before using raw addresses
+     *  on a node that the configuration does not list. */
+    async refreshNodes(options: CallOptions = {}): Promise<number> {
+        this.checkOpen();
+        await refreshNodes(this.context, options, this.timeoutMs);
+        return this.totalNodes;
     }
 
     private checkOpen(): void {
@@ -340,8 +366,9 @@ export class Grid extends EventEmitter {
         options: CommitOptions, conn?: Connection): Promise<{value: Value; roundTripMs: number}> {
         const call = this.begin(operationName(op!.case!), [], options);
         let value: Value | undefined, end = 0;
-        if (!this.config.nodes[node])
-            throw new McompError({status: "OUT_OF_RANGE", text: `there is no node ${node}: the grid has ${this.config.nodes.length}, numbered from 0`});
+        const {listed} = this.context.nodes;
+        if (!listed[node])
+            throw new McompError({status: "OUT_OF_RANGE", text: `there is no node ${node}: the grid has ${listed.length}, numbered from 0`});
         const piece = new MessagePiece(call, op, (result) => {
             value = result.case === kind ? take(result.value as ResultOf<Kind>) : undefined;
             end = now();
@@ -497,18 +524,18 @@ export class Grid extends EventEmitter {
      *  Here and in the next three, timeoutMs is how long a node may be silent, not how long the work takes, and each node needs a `snapshot_address` in
      *  mcomp.cfg. When a signal ends this, the snapshot may be taken all the same. */
     async takeSnapshot(options: CallOptions = {}): Promise<SnapshotInfo> {
-        return this.snapshotsWith(options).take();
+        return (await this.snapshotsWith(options)).take();
     }
 
     /** The snapshot files that the nodes have. */
     async snapshots(options: CallOptions = {}): Promise<SnapshotList> {
-        return this.snapshotsWith(options).list();
+        return (await this.snapshotsWith(options)).list();
     }
 
     /** Copy a file that {@link snapshots} lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If
      *  the grid has a journal, a Date names the data of that moment. Errors: NOT_FOUND. */
     async fetchSnapshot(file: SnapshotInfo | Date | string, path = ".", options: CallOptions = {}): Promise<string> {
-        return this.snapshotsWith(options).fetch(typeof file === "string" || file instanceof Date ? file : file.name, path);
+        return (await this.snapshotsWith(options)).fetch(typeof file === "string" || file instanceof Date ? file : file.name, path);
     }
 
     /** Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is an open file, the
@@ -537,7 +564,9 @@ export class Grid extends EventEmitter {
         }
     }
 
-    private snapshotsWith(options: CallOptions): Snapshots {
+    private async snapshotsWith(options: CallOptions): Promise<Snapshots> {
+        const timeoutMs = Math.min(options.timeoutMs ?? this.timeoutMs, this.context.connectTimeoutMs);
+        await this.refreshNodes({...options, timeoutMs}).catch(() => {}); // snapshot processes also work while all servers are down
         this.checkOpen();
         return new Snapshots(this.context, options, this.timeoutMs);
     }
@@ -545,8 +574,9 @@ export class Grid extends EventEmitter {
     private async restore(file: SnapshotFile, options: CallOptions): Promise<Restored> {
         const own = new Grid(this.config, this.#options, this.#files); // whose connections end with it: that opens nodes which were only closed
         const messageBytes = (node: number) => Math.min(this.config.maxMessage, Number(own.context.conn(node).hello!.maxMessage));
-        const work = new Restore(file, this.config, messageBytes, (node, op, kind) => own.ask(node, op, kind!, () => true, options));
         try {
+            const count = await own.refreshNodes(options);
+            const work = new Restore(file, this.config, count, messageBytes, (node, op, kind) => own.ask(node, op, kind!, () => true, options));
             return await work.run((node) => own.nodeStatus(node, options));
         } finally {
             await own.close();
@@ -586,9 +616,10 @@ export class Grid extends EventEmitter {
     }
 
     /** Make a region longer, to so many bytes in all, if those behind it are free. What it holds stays where it is, and can be used meanwhile. Of an array, the
-     *  first dimension grows. Errors: RESOURCE_EXHAUSTED, with how long it can be. */
+     *  first dimension grows. Otherwise the servers move a dictionary, queue or log to where it fits.
+     *  Errors: RESOURCE_EXHAUSTED, with how long it can be. */
     async growRegion(name: string, length: Integer, options: CallOptions = {}): Promise<Region> {
-        return this.names(options).grow(name, toBigInt(length, "length"));
+        return growRegion(this.access(), name, toBigInt(length, "length"), options);
     }
 
     /** Remove a region, and overwrite its bytes with zeros unless it was created with `at`. */
@@ -650,13 +681,8 @@ export class Grid extends EventEmitter {
 
     private access(): GridAccess {
         this.checkOpen();
-        return {grid: this, context: this.context, defaultMs: this.timeoutMs, checkOpen: () => this.checkOpen(),
+        return {grid: this, context: this.context, defaultMs: this.timeoutMs, checkOpen: () => this.checkOpen(), regions: (call) => this.names(call),
             request: async (node, op, kind, call) => (await this.ask(node, op, kind, (result) => result as object, call)).value};
-    }
-
-    /** @internal Create a region on one node, or find that of a faster program. */
-    createOnOneNode(name: string, wanted: SingleNodeOptions, options: CallOptions): Promise<Region> {
-        return this.names(options).createOnOneNode(name, wanted);
     }
 
     /** A stream of bytes [address, address + length), read ahead in chunks of up to 1 MiB, each of which is atomic. A read that fails destroys it.

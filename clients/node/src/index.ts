@@ -5,7 +5,7 @@
  *  @packageDocumentation */
 import "./inspect.js";
 export type {CallOptions} from "./conn/call.js";
-export {type Endpoint, type GridConfig, loadConfig, parseConfig} from "./base/config.js";
+export {type Endpoint, type GridConfig, loadConfig, type NodeConfig, parseConfig} from "./base/config.js";
 export type {Allowance, Dictionary, DictionaryOptions, Key, Limiter, LimiterOptions, SetOptions} from "./structures/dictionary.js";
 export {CompareFailed, McompError, type Mismatch, type Outcome, type RangeOutcome, type StatusName} from "./base/errors.js";
 export {Grid, type GridEvents, type GridOptions, type McasWord, type NodeStatus, type ReadRange, type SwapResult, type WriteRange} from "./grid.js";

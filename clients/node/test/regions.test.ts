@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import {describe, test} from "node:test";
 import {canonicalType, Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, isValidName, PAGE, State, typeBytes} from "../src/regions/directory.js";
+import {crc32} from "../src/base/crc32.js";
+import {findPart, listSplitParts, toggleId} from "../src/structures/parts.js";
 import {Grid, McompError, type Region} from "../src/index.js";
 import {failure, TestGrid, unhex, vectors} from "./lib.js";
 
@@ -11,7 +13,8 @@ interface RegionJson { name: string; type: string; address: string; length: stri
 interface RegionCase { name: string; segment_size: string; nodes: number; tail?: string; error?: string; regions?: RegionJson[]; places: number;
     taken?: {address: string; length: string}[]; length: string; alignment: string; node: number | null; address: string | null;
     names?: {name: string; valid: boolean}[]; types?: {type: string; bytes: string}[];
-    type_names?: {name: string; type: string}[] }
+    type_names?: {name: string; type: string}[]; added_nodes?: number;
+    split?: {region: string; seed: string; keys?: {key: string; region: string; id: string}[]} }
 
 function toVectorJson(entry: Entry): RegionJson {
     const {name, type, address, length, id, alignment, createdNs, shape, inPlace, oneNode} = entry;
@@ -19,7 +22,16 @@ function toVectorJson(entry: Entry): RegionJson {
         created_ns: `${createdNs}`, shape: shape.map(String)};
 }
 
-function checkDirectory({segment_size, nodes, error, regions}: RegionCase, tail: Buffer): void {
+function checkSplit(entries: readonly Entry[], {region, seed, keys}: NonNullable<RegionCase["split"]>): void {
+    if (!keys)
+        assert.throws(() => listSplitParts(region, entries), {status: "DATA_LOSS"});
+    for (const wanted of keys ?? []) {
+        const {entry} = findPart(listSplitParts(region, entries).map((item) => ({...item.hashes!, entry: item})), crc32(unhex(wanted.key)))!;
+        assert.deepEqual({key: wanted.key, region: entry.name, id: `${toggleId(BigInt(seed), entry)}`}, wanted);
+    }
+}
+
+function checkDirectory({segment_size, nodes, error, regions, split}: RegionCase, tail: Buffer): void {
     const k = BigInt(segment_size), headerAt = tail.length - Number(PAGE);
     const decode = () => Directory.fromHeader(k * BigInt(nodes), k, tail.subarray(headerAt, headerAt + HEADER_BYTES)).decode(tail.subarray(0, headerAt));
     if (error) {
@@ -31,6 +43,8 @@ function checkDirectory({segment_size, nodes, error, regions}: RegionCase, tail:
     for (const entry of directory.entries)
         encodeEntry(entry).copy(again, headerAt - (entry.slot + 1) * ENTRY_BYTES);
     assert.deepEqual(Buffer.concat([again, directory.header()]), tail.subarray(0, headerAt + HEADER_BYTES));
+    if (split)
+        checkSplit(directory.entries, split);
 }
 
 describe("regions.json", () => {
@@ -41,6 +55,7 @@ describe("regions.json", () => {
             if (vector.taken) {
                 const k = BigInt(vector.segment_size), directory = new Directory(k * BigInt(vector.nodes), k, vector.places);
                 directory.entries = vector.taken.map(({address, length}) => ({address: BigInt(address), length: BigInt(length)}) as Entry);
+                directory.addedBytes = k * BigInt(vector.added_nodes ?? 0);
                 const found = directory.findSpace(BigInt(vector.length), BigInt(vector.alignment), vector.node ?? undefined);
                 assert.equal(found === undefined ? null : `${found}`, vector.address);
             }

@@ -88,7 +88,7 @@ async function assertSplitRestore(file: SnapshotFile, pages: number): Promise<vo
 async function restoreToFakeGrid(file: SnapshotFile, pages: number, count: number): Promise<{found: Buffer; regionsLost?: string}> {
     const bytes = pages * PAGE, found = Buffer.alloc(count * bytes, "?");
     const config = (nodes: number) => ({grid: "", segmentSize: BigInt(bytes), nodes: new Array<Endpoint>(nodes).fill({host: "", port: 1}), maxMessage: 1});
-    const state = {restoreState: 0, restoreId: 0n, restoreFile: 0n}, restore = new Restore(file, config(count), () => 2 * PAGE + 1, (node, op) => {
+    const state = {restoreState: 0, restoreId: 0n, restoreFile: 0n}, restore = new Restore(file, config(count), count, () => 2 * PAGE + 1, (node, op) => {
         if (op?.case === "restoreData") {
             const {address, data, zeros} = op.value as RestoreData, at = Number(address), end = at + data.length + Number(zeros);
             assert.ok(data.length <= 2 * PAGE && at >= node * bytes && end <= (node + 1) * bytes);
@@ -98,7 +98,7 @@ async function restoreToFakeGrid(file: SnapshotFile, pages: number, count: numbe
         return Promise.resolve();
     });
     const {regionsLost} = await restore.run(() => Promise.resolve(state));
-    assert.throws(() => new Restore(file, config(1), () => PAGE, () => Promise.resolve()), {status: "OUT_OF_RANGE"});
+    assert.throws(() => new Restore(file, config(1), 1, () => PAGE, () => Promise.resolve()), {status: "OUT_OF_RANGE"});
     return {found, regionsLost};
 }
 
@@ -133,7 +133,7 @@ async function testResumedRestore(grid: Grid, servers: TestGrid): Promise<void> 
     await grid.write(MIB - 2, Buffer.from("abcd"));
     const taken = await takeSnapshot(grid), file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), client = await servers.open();
     await grid.write(MIB - 2, Buffer.from("lost"));
-    const first = new Restore(file, grid.config, () => PAGE, (node, op, kind) => {
+    const first = new Restore(file, grid.config, grid.totalNodes, () => PAGE, (node, op, kind) => {
         if (op?.case === "restoreEnd" && op.value.phase === Phase.SERVE)
             return Promise.reject(new McompError({status: "UNAVAILABLE", text: "killed"}));
         return client["ask"](node, op, kind!, () => true, {});
@@ -153,7 +153,7 @@ async function testServerRestart(grid: Grid, servers: TestGrid): Promise<void> {
     // number of messages after which each node is killed
     const file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)), left = [8, 12];
     await grid.write(0, randomBytes(2 * MIB));
-    const restore = new Restore(file, grid.config, () => 16 * PAGE, async (node, op, kind) => {
+    const restore = new Restore(file, grid.config, grid.totalNodes, () => 16 * PAGE, async (node, op, kind) => {
         if (op?.case === "restoreData" && --left[node]! === 0) {
             await servers.do("kill", node);
             await servers.do("start", node);

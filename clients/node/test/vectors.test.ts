@@ -13,7 +13,8 @@ import {decodeResponse, encodeRange, FrameReader, getVarint} from "../src/wire/f
 import {type Request, RequestSchema, ResponseSchema} from "../src/gen/mcomp_pb.js";
 import {HeaderSchema} from "../src/gen/snapshot_pb.js";
 import {loadConfig, McompError, SnapshotFile} from "../src/index.js";
-import {firstPartOf, partOf, regionOfPart} from "../src/structures/parts.js";
+import {crc32} from "../src/base/crc32.js";
+import {equalRange, findPart, firstPartOf, regionOfPart} from "../src/structures/parts.js";
 import {splitRange} from "../src/base/split.js";
 import {parseUrl} from "../src/base/url.js";
 import {SOURCE, unhex, vectors} from "./lib.js";
@@ -31,7 +32,8 @@ function hasStatus(status: string, ...words: string[]): (error: unknown) => true
 test("the region that has a key of a dictionary on several nodes", () => {
     for (const {name, dictionary, parts, key, region} of vectors<{name: string; dictionary: string; parts: number; key: string; region: string}>(
         "dictionaries.json")) {
-        const part = partOf(unhex(key), parts), first = `dict/${dictionary}`;
+        const ranges = Array.from({length: parts}, (_, number) => ({...equalRange(number, parts), number}));
+        const part = findPart(ranges, crc32(unhex(key)))!.number, first = `dict/${dictionary}`;
         assert.equal(regionOfPart(first, part), region, name);
         assert.equal(firstPartOf(region), part === 0 ? undefined : first, name);
     }
@@ -112,7 +114,7 @@ describe("split.json", () => {
 // ---- configurations ----
 
 interface Wanted { grid: string; segment_size: string; nodes: number; addresses: object[]; max_message: string; ca?: string;
-    snapshot_addresses?: object[]; second_addresses?: object[]; second_snapshot_addresses?: object[] }
+    snapshot_addresses?: object[]; second_addresses?: object[]; second_snapshot_addresses?: object[]; added_nodes?: string[][] }
 interface ConfigCase { name: string; file: string; error: {line: number; contains: string[]}; ok?: Wanted; client?: Wanted }
 
 describe("config.json", () => {
@@ -129,6 +131,8 @@ describe("config.json", () => {
             for (const [found, wanted] of [[config.snapshotAddresses, client.snapshot_addresses], [config.secondAddresses, client.second_addresses],
                 [config.secondSnapshotAddresses, client.second_snapshot_addresses]])
                 assert.deepEqual(wanted && found!.map((one) => one ?? null), wanted);
+            const added = (config.addedNodes ?? []).map((node) => [node.address, node.snapshotAddress, node.secondAddress, node.secondSnapshotAddress]);
+            assert.deepEqual(added.map((node) => node.map((one) => (one ? formatEndpoint(one) : ""))), client.added_nodes ?? []);
             assert.equal(`${config.maxMessage}`, client.max_message);
             assert.equal(config.ca, client.ca === undefined ? undefined : resolve(dirname(path), client.ca));
             assert.match(formatEndpoint(config.nodes[0]!), /^([^:]+|\[.*\]):[0-9]+$/);

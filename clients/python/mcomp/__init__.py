@@ -29,7 +29,7 @@ from ._structures.dicts import Allowance, Dictionary, Limiter
 from ._structures.jobs import Job, JobCounts, Queue
 from ._structures.logs import Log, LogEntry, LogState
 from ._version import VERSION
-from .config import Config, Endpoint
+from .config import Config, Endpoint, NodeConfig
 from .snapshot import Snapshot, SnapshotHeader
 from .errors import (Aborted, AlreadyExists, Closed, CompareFailed, ConfigError, Conflict, DataLoss, Error, FailedPrecondition, InvalidArgument,
                      KeyNotFound, Mismatch, NotFound, Outcome, OutOfRange, PermissionDenied, ProtocolError, ReadOnly, ResourceExhausted, Span, Status,
@@ -46,10 +46,10 @@ __version__ = VERSION
 __all__ = [
     "Aborted", "Allowance", "AlreadyExists", "CallInfo", "Change", "ChangeKind", "Closed", "Committed", "CompareFailed", "Config", "ConfigError", "Conflict",
     "ConnectedUser", "DataLoss", "Diagnosis", "Dictionary", "Endpoint", "Error", "FailedPrecondition", "Grid", "Hook", "hooks", "InvalidArgument", "Job",
-    "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch", "NodeStatus",
-    "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction", "ProtocolError", "Queue",
-    "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Snapshot", "SnapshotHeader", "Span", "Status", "StepRefused", "Swap",
-    "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
+    "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch", "NodeConfig",
+    "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
+    "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Snapshot", "SnapshotHeader", "Span", "Status",
+    "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
 
 _LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "SnapshotArray": "mcomp._arrays.variants",
          "Restored": "mcomp._snapshots.restore", "SnapshotFile": "mcomp._snapshots.files",

@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import math
 import os
@@ -35,6 +36,7 @@ from ._conn.line_locks import LineLocks
 from ._conn.ops import Op, Why
 from ._data import calls
 from ._data import epochs
+from ._data import growth
 from ._data import locks
 from ._data import regions as named
 from ._data.calls import Call, Committed, Data, Swap
@@ -49,6 +51,7 @@ from ._structures.aio_jobs import AsyncQueueMixin
 from ._structures.dicts import AsyncDictMixin
 from ._structures.leases import has_jobs, is_failing, return_jobs
 from ._structures.logs import AsyncLogMixin
+from ._structures.placement import grow_region
 from ._structures.transaction import TransactionItems
 from ._txn.transact import inherit
 from .config import Config
@@ -360,8 +363,27 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
 
     @property
     def size(self) -> int:
-        """Bytes of the whole array."""
+        """As :attr:`mcomp.Grid.size`."""
         return self.config.size
+
+    @property
+    def total_size(self) -> int:
+        """As :attr:`mcomp.Grid.total_size`."""
+        return self.config.total_size
+
+    @property
+    def total_nodes(self) -> int:
+        """As :attr:`mcomp.Grid.total_nodes`."""
+        return self.config.total_nodes
+
+    async def refresh_nodes(self, *, timeout: float | None = None) -> int:
+        """As :meth:`mcomp.Grid.refresh_nodes`."""
+        return await self._run(growth.refresh_nodes(), timeout)
+
+    async def _try_refresh_nodes(self, timeout: float | None) -> None:
+        """Refreshes the nodes if a server responds soon. Snapshot processes also work while all servers are down."""
+        with contextlib.suppress(Error):
+            await self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 
     async def _run(self, call: Call[T], timeout: float | None) -> T:
         if self._options.hooks and not call.is_told:
@@ -449,17 +471,20 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
 
     async def take_snapshot(self, *, timeout: float | None = None) -> SnapshotFile:
         """As :meth:`mcomp.Grid.take_snapshot`. If the task is cancelled, the snapshot may be taken all the same."""
+        await self._try_refresh_nodes(timeout)
         with self._options.hook_scope("take_snapshot"):
             return await snapshots.take_snapshot(self._options, self._options.resolve_timeout(timeout))
 
     async def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
         """As :meth:`mcomp.Grid.snapshots`."""
+        await self._try_refresh_nodes(timeout)
         with self._options.hook_scope("snapshots"):
             return await snapshots.list_snapshots(self._options, self._options.resolve_timeout(timeout))
 
     async def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
         """As :meth:`mcomp.Grid.fetch_snapshot`."""
         name, path = snapshots.resolve_paths(file, path, self.config.grid)
+        await self._try_refresh_nodes(timeout)
         with self._options.hook_scope("fetch_snapshot"):
             await snapshots.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout))
         return path
@@ -472,9 +497,10 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
                 return await self.restore_snapshot(opened, timeout=timeout)
+        count = await self.refresh_nodes(timeout=timeout)
         restoring.check_fits(snapshot, self.config)
         async with copy.copy(self) as own:
-            nodes = await asyncio.gather(*(own.status(node, timeout=timeout) for node in range(self.config.nodes)))
+            nodes = await asyncio.gather(*(own.status(node, timeout=timeout) for node in range(count)))
             if not restoring.find_interrupted_restore(snapshot, nodes):
                 await asyncio.get_running_loop().run_in_executor(None, snapshot.verify)
             return await own._run(restoring.restore(snapshot, nodes), timeout)
@@ -575,7 +601,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
 
     async def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
         """As :meth:`mcomp.Grid.grow_region`."""
-        return Region(self, await self._steps(named.grow(self.config, name, length), timeout))
+        return Region(self, await self._steps(grow_region(self, name, length), timeout))
 
     async def drop_region(self, name: str, *, timeout: float | None = None) -> None:
         """As :meth:`mcomp.Grid.drop_region`."""

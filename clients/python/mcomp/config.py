@@ -19,10 +19,11 @@ FILE_BYTES_MAX = 1 << 20
 PATH_BYTES_MAX = 4095
 DEFAULT_PATH, SYSTEM_PATH = "mcomp.cfg", "/etc/mcomp/mcomp.cfg"
 DEFAULT_CA = "tls/ca.crt"  #: beside the file
-OURS = {"": ("grid", "segment_size", "nodes"), "node": ("address", "second_address", "snapshot_address", "second_snapshot_address"),
+NODE_KEYS = ("address", "snapshot_address", "second_address", "second_snapshot_address")
+OURS = {"": ("grid", "segment_size", "nodes"), "node": NODE_KEYS, "added_node": NODE_KEYS,
         "server": ("max_message",),
         "security": ("ca",)}  #: sections and keys for clients
-SECTIONS = ("node", "server", "snapshot", "oplog", "security", "user")  #: of all programs
+SECTIONS = ("node", "added_node", "server", "snapshot", "oplog", "security", "user")  #: of all programs
 _UNITS = {"": 1, "b": 1}
 for _power, _letter in enumerate("kmgtpe", 1):
     _UNITS.update({_letter: 1 << 10 * _power, _letter + "ib": 1 << 10 * _power, _letter + "b": 1000 ** _power})
@@ -56,6 +57,15 @@ class Endpoint(NamedTuple):
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+class NodeConfig(NamedTuple):
+    """The addresses of one node, as in its section of mcomp.cfg."""
+
+    address: Endpoint
+    snapshot_address: Endpoint | None = None
+    second_address: Endpoint | None = None
+    second_snapshot_address: Endpoint | None = None
 
 
 def _whole(digits: str) -> int:
@@ -126,21 +136,26 @@ class Config:
 
     ``ca`` names a file with the certificate of the grid's authority. With it all connections have TLS, and need a certificate of one's own.
 
+    ``added_nodes`` lists the nodes after those, each as an address or a :class:`NodeConfig`. It is optional: a grid learns of added nodes when it needs
+    them, and records them here.
+
     Raises ValueError. Not to be changed once made.
     """
 
     def __init__(self, grid: str, segment_size: int | str, addresses: Sequence[str | Endpoint],
                  max_message: int | str = "4MiB", ca: str | None = None, snapshot_addresses: Sequence[str | Endpoint | None] = (),
-                 second_addresses: Sequence[str | Endpoint | None] = (), second_snapshot_addresses: Sequence[str | Endpoint | None] = ()) -> None:
+                 second_addresses: Sequence[str | Endpoint | None] = (), second_snapshot_addresses: Sequence[str | Endpoint | None] = (),
+                 added_nodes: Sequence[str | NodeConfig] = ()) -> None:
         if not _NAME.fullmatch(grid):
             raise _BadValue("grid", f'"{grid}" is no name: write 1 to 64 letters, digits and . _ -, without a dot in front')
         size, longest = _size("segment_size", segment_size), _size("max_message", max_message)
         if size <= 0 or size % PAGE_BYTES:
             raise _BadValue("segment_size", f'"{segment_size}" is no multiple of {PAGE_BYTES} bytes')
-        if not 1 <= len(addresses) <= NODES_MAX:
-            raise _BadValue("nodes", f"{len(addresses)}: a grid has 1 to {NODES_MAX}")
-        if size * len(addresses) > INT64_MAX:
-            raise _BadValue("segment_size", f'"{segment_size}" on {len(addresses)} nodes makes more than 2^63-1 bytes')
+        count = len(addresses) + len(added_nodes)
+        if not addresses or count > NODES_MAX:
+            raise _BadValue("nodes", f"{count if addresses else 0}: a grid has 1 to {NODES_MAX}")
+        if size * count > INT64_MAX:
+            raise _BadValue("segment_size", f'"{segment_size}" on {count} nodes makes more than 2^63-1 bytes')
         if not MESSAGE_BYTES_MIN <= longest <= MESSAGE_BYTES_MAX:
             raise _BadValue("max_message", f'"{max_message}" is not between 4KiB and 1GiB')
         self.grid = grid  #: name
@@ -154,16 +169,46 @@ class Config:
         #: of the snapshot processes beside these; None: the node has none
         self.second_snapshot_addresses = _others("second_snapshot_addresses", second_snapshot_addresses, len(addresses))
         self.ca = os.path.join(os.getcwd(), ca) if ca else None  #: path of the authority's certificate; None: the grid has no TLS
+        initial = map(NodeConfig, self.addresses, self.snapshot_addresses, self.second_addresses, self.second_snapshot_addresses)
+        # These two only grow, by single operations, so threads need no lock.
+        self._listed = dict(enumerate([*initial, *(NodeConfig(parse_endpoint(one)) if isinstance(one, str) else one for one in added_nodes)]))
+        self._joined = set(range(len(addresses)))
 
     @property
     def nodes(self) -> int:
-        """N, the number of nodes."""
+        """N, the number of initial nodes. Added nodes do not count."""
         return len(self.addresses)
 
     @property
     def size(self) -> int:
-        """N·k, bytes of the whole array."""
+        """N·k, bytes of the initial nodes."""
         return self.segment_size * len(self.addresses)
+
+    @property
+    def added_nodes(self) -> tuple[NodeConfig, ...]:
+        """The addresses of the nodes from number N on, whether or not they have joined."""
+        return tuple(self._listed.values())[self.nodes:]
+
+    @property
+    def total_nodes(self) -> int:
+        """The number of nodes, including the added ones that are known to have joined. See :meth:`Grid.refresh_nodes`."""
+        return len(self._joined)
+
+    @property
+    def total_size(self) -> int:
+        """The size of :attr:`total_nodes` nodes in bytes."""
+        return self.segment_size * len(self._joined)
+
+    @property
+    def _address_limit(self) -> int:
+        """The end of the valid addresses: those of every node whose address is known."""
+        return self.segment_size * len(self._listed)
+
+    def _record_growth(self, count: int, added: Sequence[NodeConfig] = ()) -> None:
+        """Records the node count and the added nodes that a server has reported. Known addresses stay, and nodes without one do not count."""
+        for number, node in enumerate(added, self.nodes):
+            self._listed.setdefault(number, node)
+        self._joined.update(range(min(count, len(self._listed))))
 
     def by_node(self, address: int, length: int) -> Iterator[tuple[int, int, int]]:
         """A range cut at the borders of nodes: (node, address, length) in the order of addresses; nothing for no bytes."""
@@ -179,7 +224,7 @@ class Config:
             ("snapshot_addresses", self.snapshot_addresses), ("second_addresses", self.second_addresses),
             ("second_snapshot_addresses", self.second_snapshot_addresses)) if any(given))
         return f"Config({self.grid!r}, {self.segment_size}, {[str(one) for one in self.addresses]}, max_message={self.max_message}" + \
-            (f", ca={self.ca!r}" if self.ca else "") + f"{others})"
+            (f", ca={self.ca!r}" if self.ca else "") + others + (f", added_nodes={list(self.added_nodes)})" if self.added_nodes else ")")
 
     @classmethod
     def load(cls, path: str | os.PathLike[str] | None = None) -> Config:
@@ -240,7 +285,7 @@ class _Reader:
     def __init__(self, name: str, data: bytes) -> None:
         self.name = name
         self.values: dict[tuple[str, str], _Token] = {}  # by section ("", "node 0", "server") and key, those of clients only
-        self.nodes: dict[int, int] = {}  # lines of their sections
+        self.nodes: dict[int, tuple[str, int]] = {}  # name and line of their sections
         self.secure = False  # there is a section security
         if data.startswith((b"\xff\xfe", b"\xfe\xff")):
             self.fail(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)")
@@ -346,9 +391,9 @@ class _Reader:
 
     def open(self, name: _Token, title: _Token | None, line: int) -> str:
         """The section as :attr:`values` has it; "?" for one of the servers."""
-        if not self.is_ours(name, ("node", "server", "security")):
+        if not self.is_ours(name, ("node", "added_node", "server", "security")):
             return "?"
-        if name.text != "node":
+        if name.text not in ("node", "added_node"):
             self.secure |= name.text == "security"
             return name.text
         number = _count(title.text) if title else -1
@@ -356,9 +401,9 @@ class _Reader:
             self.fail(line, f'"{title.text if title else ""}" is not a node\'s number: write node I with I from 0 to N-1 (at most {NODES_MAX - 1}), '
                             "as in node 0 { ... }")
         if number in self.nodes:
-            self.fail(line, f"node {number} is given twice, first on line {self.nodes[number]}: give each node a number of its own")
-        self.nodes[number] = line
-        return f"node {number}"
+            self.fail(line, f"node {number} is given twice, first on line {self.nodes[number][1]}: give each node a number of its own")
+        self.nodes[number] = f"{name.text} {number}", line
+        return self.nodes[number][0]
 
     def take(self, section: str, name: _Token, value: _Token) -> None:
         if self.is_ours(name, OURS.get(section.split(" ")[0], ())):
@@ -377,9 +422,10 @@ class _Reader:
         count = _count(nodes.text)
         if not 1 <= count <= NODES_MAX:
             self.fail(nodes.line, f'nodes = "{nodes.text}" is not a number from 1 to {NODES_MAX}')
-        addresses, *others = self.addresses(count, nodes.line)
+        listed = self.addresses(count, nodes.line)
+        addresses, snapshots, seconds, second_snapshots = zip(*listed[:count])
         try:
-            return Config(grid.text, size.text, addresses, longest.text if longest else "4MiB", self.ca(), *others)
+            return Config(grid.text, size.text, addresses, longest.text if longest else "4MiB", self.ca(), snapshots, seconds, second_snapshots, listed[count:])
         except _BadValue as error:
             blamed = {"grid": grid, "segment_size": size, "max_message": longest or size}[error.key]
             self.fail(blamed.line, str(error))
@@ -395,20 +441,26 @@ class _Reader:
         folder = "" if self.name.startswith(("/dev/", "/proc/")) else self.name[:len(self.name) - len(os.path.basename(self.name))]
         return os.path.join(folder, value) if self.secure else None
 
-    def addresses(self, count: int, nodes_line: int) -> tuple[list[Endpoint], list[Endpoint | None], list[Endpoint | None], list[Endpoint | None]]:
+    def addresses(self, count: int, nodes_line: int) -> list[NodeConfig]:
         """Of all nodes, of their snapshot processes, and of their second processes of both kinds. The first must be there, and no two may be the same."""
-        for number, line in self.nodes.items():
-            if number >= count:
-                self.fail(line, f"node {number} is outside a grid of {count} nodes, which are numbered from 0")
-            if (f"node {number}", "address") not in self.values:
-                self.fail(line, f'node {number} has no address: add address = "HOST:PORT"')
+        for number, (section, line) in self.nodes.items():
+            is_added = section.startswith("added_node")
+            if number >= count and not is_added:
+                self.fail(line, f"node {number} is outside a grid of {count} nodes, which are numbered from 0. To add it to a grid that has data, write "
+                                f"added_node {number} instead")
+            if number < count and is_added:
+                self.fail(line, f"{section} is among the first {count} nodes: nodes does not count added nodes, so keep the value that the grid began with")
+            if number > count and number - 1 not in self.nodes:
+                self.fail(line, f"{section} leaves a gap, since there is no added_node {number - 1}: number the added nodes from {count} on, in order")
+            if (section, "address") not in self.values:
+                self.fail(line, f'{section} has no address: add address = "HOST:PORT"')
         for number in range(count):
             if number not in self.nodes:
                 self.fail(nodes_line, f'nodes = {count}, but there is no node {number}: add node {number} {{ address = "HOST:PORT" }}, or correct nodes')
         found: dict[tuple[str, str], Endpoint] = {}
         seen: dict[str, str] = {}
         for (section, key), value in self.values.items():
-            if not section.startswith("node "):
+            if not section.startswith(("node ", "added_node ")):
                 continue
             try:
                 endpoint = found[section, key] = parse_endpoint(value.text)
@@ -417,9 +469,8 @@ class _Reader:
             if str(endpoint) in seen:
                 self.fail(value.line, f"{section} {key} = {endpoint} is already the {seen[str(endpoint)]}: give each a host or a port of its own")
             seen[str(endpoint)] = f"{key} of {section}"
-        names = [f"node {number}" for number in range(count)]
-        return ([found[name, "address"] for name in names], [found.get((name, "snapshot_address")) for name in names],
-                [found.get((name, "second_address")) for name in names], [found.get((name, "second_snapshot_address")) for name in names])
+        names = [self.nodes[number][0] for number in sorted(self.nodes)]
+        return [NodeConfig(found[name, "address"], *(found.get((name, key)) for key in NODE_KEYS[1:])) for name in names]
 
 
 def _count(text: str) -> int:

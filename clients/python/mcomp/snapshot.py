@@ -48,6 +48,7 @@ class SnapshotHeader:
     pages_stored: int  #: pages with a byte that is not zero
     pages_preserved: int
     written_by: str
+    initial_nodes: int = 0  #: the nodes without the added ones; 0 means the same as ``nodes``
 
 
 def checksums() -> Callable[..., int]:
@@ -98,6 +99,13 @@ class Snapshot:
         """Bytes of the array."""
         return self.header.segment_size * self.header.nodes
 
+    _address_limit = size
+
+    @property
+    def _initial_size(self) -> int:
+        """Bytes of the initial nodes. The region directory ends at this address."""
+        return self.header.segment_size * (self.header.initial_nodes or self.header.nodes)
+
     # ---- what is read when it is opened ----
 
     def _damaged(self, part: str, text: str) -> NoReturn:
@@ -125,6 +133,7 @@ class Snapshot:
         self.header = SnapshotHeader(**{field.name: getattr(header, field.name) for field in dataclasses.fields(SnapshotHeader)})
         self._need((header.segment_size, header.nodes, header.page_bytes, header.chunk_bytes) == (segment_size, nodes, PAGE_BYTES, WINDOW_BYTES) and nodes
                    and segment_size and segment_size % PAGE_BYTES == 0, "header", "header and trailer differ")
+        self._need(header.initial_nodes <= nodes, "header", "the header has more initial nodes than nodes")
         data = self._at(index_at, index_bytes)
         self._need(self._crc32c(data) == index_crc, "index", "the index is damaged")
         self._index = index = self._record(data, "index", "index")
@@ -271,13 +280,13 @@ class Snapshot:
     def regions(self) -> list[RegionInfo]:
         """Those that there were when it was taken, in the order of their addresses."""
         try:
-            return read_directory(self.size, self.header.segment_size, self.read).regions()
+            return read_directory(self._initial_size, self.header.segment_size, self.read).regions()
         except NotFound:
             return []
 
     def region(self, name: str) -> bytes:
         """All bytes of the region that had this name. Raises :class:`mcomp.NotFound`."""
-        info = read_directory(self.size, self.header.segment_size, self.read).find(name).info
+        info = read_directory(self._initial_size, self.header.segment_size, self.read).find(name).info
         return self.read(info.address, info.length)
 
     def array(self, address: int | str, shape: int | Sequence[int] | None = None, dtype: Any = None) -> SnapshotArray:
@@ -285,7 +294,7 @@ class Snapshot:
         is read from the file. Needs numpy. Raises :class:`mcomp.OutOfRange`, :class:`mcomp.NotFound`."""
         from ._arrays.variants import SnapshotArray
         if isinstance(address, str):
-            info = read_directory(self.size, self.header.segment_size, self.read).find(address).info
+            info = read_directory(self._initial_size, self.header.segment_size, self.read).find(address).info
             address, shape, dtype = info.address, shape or (info.shape if info.dtype else info.length), dtype or info.dtype
         if shape is None:
             raise TypeError("an array from an address needs a shape")

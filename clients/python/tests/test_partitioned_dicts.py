@@ -15,7 +15,7 @@ from lib.wire import Connection
 
 import mcomp
 from mcomp import aio
-from mcomp._structures.parts import PartLocation
+from mcomp._structures.layout import Layout, PartLocation, equal_range
 from mcomp._data.regions import RegionInfo
 
 MIB = 1 << 20
@@ -25,9 +25,8 @@ class Vectors(unittest.TestCase):
     def test_key_to_part_mapping(self) -> None:
         for case in json.loads((support.ROOT / "test" / "compat" / "vectors" / "dictionaries.json").read_text(encoding="utf-8"))["cases"]:
             names = [f"dict-{number}/{case['dictionary']}" if number else f"dict/{case['dictionary']}" for number in range(case["parts"])]
-            first, *later = [PartLocation(RegionInfo(name, 0, MIB), 1) for name in names]
-            first.later = later
-            self.assertEqual(first.part_for(bytes.fromhex(case["key"])).region, case["region"], case["name"])
+            layout = Layout([PartLocation(RegionInfo(name, 0, MIB), 1, equal_range(number, len(names))) for number, name in enumerate(names)])
+            self.assertEqual(layout.part_for(bytes.fromhex(case["key"])).info.name, case["region"], case["name"])
 
 
 class PartitionedDictionaries(unittest.TestCase):

@@ -22,6 +22,7 @@ from mcomp._data import calls as _calls, regions as _regions
 from mcomp._base import url as _url, wire
 from mcomp._conn.engine import Engine, Watcher
 from mcomp._conn.ops import cut
+from mcomp._structures.layout import Layout, PartLocation, list_split_parts, toggle_id
 from lib.waiting import PATIENCE_S
 
 PLAIN = {"adds_once", "retry_reads", "retry_busy", "reports_broken", "keeps_connection", "multi", "status", "multi_splits", "timeouts", "transactions",
@@ -162,11 +163,23 @@ class Regions(unittest.TestCase):
         self.assertEqual(told, case["regions"])
         for entry in directory.entries:
             self.assertEqual(read(directory.address_of(entry.place), _regions.ENTRY_BYTES), entry.encode())
+        if "split" in case:
+            self.check_split(directory.regions(), **case["split"])
+
+    def check_split(self, regions, region, seed, keys=None):
+        if keys is None:
+            self.assertRaises(mcomp.DataLoss, list_split_parts, region, regions)
+            return
+        layout = Layout([PartLocation(info, toggle_id(int(seed), info)) for info in list_split_parts(region, regions)])
+        for one in keys:
+            part = layout.part_for(bytes.fromhex(one["key"]))
+            self.assertEqual((part.info.name, str(part.id)), (one["region"], one["id"]))
 
     def check_place(self, case):
         k = int(case["segment_size"])
         directory = _regions.Directory(k * case["nodes"], k, _regions.HEADER.pack(_regions.MAGIC, 1, case["places"], 1, 1, 0))
         directory.entries = [_regions.Entry(i, 1, mcomp.RegionInfo("r", int(one["address"]), int(one["length"]))) for i, one in enumerate(case["taken"])]
+        directory.total_size += k * case.get("added_nodes", 0)
         found = directory.find_space(int(case["length"]), int(case["alignment"]), case["node"])
         self.assertEqual(None if found is None else str(found), case["address"])
 
@@ -184,6 +197,7 @@ class Configurations(unittest.TestCase):
                     for key in {"snapshot_addresses", "second_addresses", "second_snapshot_addresses"} & set(wanted):
                         found[key] = [one and one._asdict() for one in getattr(config, key)]
                     self.assertEqual(found, {key: wanted[key] for key in found})
+                    self.assertEqual([[str(one or "") for one in node] for node in config.added_nodes], wanted.get("added_nodes", []))
                     self.assertEqual(config.ca, str(path.resolve().parent / wanted["ca"]) if "ca" in wanted else None)
                 else:
                     with self.assertRaises(mcomp.ConfigError) as caught:

@@ -10,7 +10,7 @@
  *      verify PATH              ok CHUNKS
  *      regions K N TAIL         of a grid that ends with these bytes: ok, the tail encoded anew from what was read, and each region as
  *                               NAME:TYPE:IN_PLACE:ONE_NODE:ADDRESS:LENGTH:ID:ALIGNMENT:CREATED:SHAPE,...
- *      place K N PLACES LENGTH ALIGNMENT NODE ADDRESS:LENGTH,...  ok ADDRESS, or ok none; NODE and the list of what is taken may be -
+ *      place K N PLACES LENGTH ALIGNMENT ADDED NODE ADDRESS:LENGTH,...  ok ADDRESS, or ok none; NODE and the list of what is taken may be -
  *      name NAME                ok, or INVALID_ARGUMENT
  *      type TYPE                ok BYTES
  *      typename NAME            ok TYPE; or nothing behind ok: there is none
@@ -229,7 +229,7 @@ static void read_config(const char *path)
         return;
     printf("ok %s %" PRIu64 " %" PRIu64, config.grid, config.segment_size, config.server.max_message);
     put_hex((const uint8_t *)config.security.ca, config.security.on ? strlen(config.security.ca) : 0);
-    for (uint32_t i = 0; i < config.nodes; i++) {
+    for (uint32_t i = 0; i < config_listed_nodes(&config); i++) {
         const struct config_node *node = &config.node[i];
         const struct config_endpoint *endpoint[] = {&node->address, &node->snapshot_address, &node->second_address, &node->second_snapshot_address};
         for (size_t k = 0; k < sizeof endpoint / sizeof *endpoint; k++)
@@ -340,13 +340,14 @@ static void read_regions(char *arguments)
 
 static void place_region(char *arguments)
 {
-    uint64_t number[5], address;
-    for (size_t i = 0; i < 5; i++)
+    uint64_t number[6], address;
+    for (size_t i = 0; i < 6; i++)
         number[i] = strtoull(strsep(&arguments, " "), NULL, 10);
     const char *node = strsep(&arguments, " ");
     struct region_spec wish = {number[3], number[4], node[0] == '-' ? MCOMP_NO_NODE : (uint32_t)strtoul(node, NULL, 10)};
     struct region_entry entries[16];
-    struct region_directory directory = {number[0] * number[1], number[0], {.slots = (uint32_t)number[2]}, entries, 0};
+    struct region_directory directory = {.grid_bytes = number[0] * number[1], .segment_bytes = number[0], .added_nodes = (uint32_t)number[5],
+                                         .header = {.slots = (uint32_t)number[2]}, .entries = entries};
     while (arguments && *arguments != '-') {
         struct mcomp_region_info *info = &entries[directory.count++].info;
         info->address = strtoull(strsep(&arguments, ":"), NULL, 10);

@@ -175,7 +175,8 @@ class Player:
         grid = self.play.grid
         claims = {"hello": {"protocolVersion": 1, "grid": grid["name"], "segmentSize": grid["segment_size"], "nodes": grid["nodes"],
                             "nodePlusOne": self.node + 1, "client": "*"}}
-        more = {"takesFarewell": True}, {"takesFarewell": True, "program": "*", "library": "*", "processId": "*"}  # of newer clients
+        named = {"takesFarewell": True, "program": "*", "library": "*", "processId": "*"}
+        more = {"takesFarewell": True}, named, {**named, "supportsGrowth": True}  # of newer clients
         request_id, message, index = self.receive([claims, *({"hello": {**claims["hello"], **one}} for one in more)])
         if index is None:
             raise Fault(f"expected {short(claims)}\n  received {short(message)}")

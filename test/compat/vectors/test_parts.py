@@ -14,6 +14,7 @@ from lib.waiting import PATIENCE_S
 
 HERE = pathlib.Path(__file__).resolve().parent
 MCOMP, SNAPSHOT = stock.load()
+NODE_KEYS = ("address", "snapshot_address", "second_address", "second_snapshot_address")
 # Words by which our errors name the part of a snapshot file that is damaged.
 DAMAGE = {"magic": ("not a snapshot",), "trailer": ("trailer", "no snapshot is shorter", "a header alone has"), "version": ("has format 2",),
           "header": ("header",), "index": ("the index is",), "block": ("index block at",), "chunk": ("chunk at",)}
@@ -73,7 +74,8 @@ class Parts(unittest.TestCase):
                                       text=True, timeout=PATIENCE_S, check=False)
                 if "ok" in one:
                     self.assertEqual(done.returncode, 0, done.stderr)
-                    self.check_config(one["ok"], json.loads(done.stdout))
+                    told = json.loads(done.stdout)
+                    self.check_config(one["ok"], {**told, "nodes": told["nodes"] + told.get("added_nodes", [])})
                 else:
                     self.assertEqual(done.returncode, 1)
                     self.check_problems(one["error"], (done.stdout + done.stderr).lower())
@@ -88,8 +90,7 @@ class Parts(unittest.TestCase):
             return self.check_problems(one["error"], rest.lower())
         self.assertEqual(answer, "ok", rest)
         grid, segment_size, max_message, ca, *addresses = rest.split(" ")
-        keys = ("address", "snapshot_address", "second_address", "second_snapshot_address")
-        nodes = [{key: address.strip("-") for key, address in zip(keys, addresses[i:i + 4])} for i in range(0, len(addresses), 4)]
+        nodes = [{key: address.strip("-") for key, address in zip(NODE_KEYS, addresses[i:i + 4])} for i in range(0, len(addresses), 4)]
         self.check_config(wanted, {"grid": grid, "segment_size": segment_size, "nodes": nodes, "server": {"max_message": max_message},
                                    "security": {"ca": bytes.fromhex(ca).decode()} if ca != "-" else None})
 
@@ -98,6 +99,9 @@ class Parts(unittest.TestCase):
             host, _, port = text.rpartition(":")
             return {"host": host.strip("[]"), "port": int(port)} if text else None
 
+        added = [[node.get(key) or "" for key in NODE_KEYS] for node in told["nodes"][wanted["nodes"]:]]
+        self.assertEqual(added, wanted.get("added_nodes", []))
+        told = {**told, "nodes": told["nodes"][:wanted["nodes"]]}
         self.assertEqual([told["grid"], str(told["segment_size"]), len(told["nodes"])], [wanted["grid"], wanted["segment_size"], wanted["nodes"]])
         self.assertEqual([endpoint(node["address"]) for node in told["nodes"]], wanted["addresses"])
         for key in ("snapshot_address", "second_address", "second_snapshot_address"):
@@ -171,7 +175,8 @@ class Parts(unittest.TestCase):
                 elif "taken" in one:
                     taken = ",".join(f"{span['address']}:{span['length']}" for span in one["taken"]) or "-"
                     node = "-" if one["node"] is None else one["node"]
-                    answer = self.ask("place", one["segment_size"], one["nodes"], one["places"], one["length"], one["alignment"], node, taken)
+                    answer = self.ask("place", one["segment_size"], one["nodes"], one["places"], one["length"], one["alignment"],
+                                      one.get("added_nodes", 0), node, taken)
                     self.assertEqual(answer, ("ok", one["address"] or "none"))
         for row in next(one for one in vectors("regions.json") if one["name"] == "names")["names"]:
             self.assertEqual(self.ask("name", row["name"])[0], "ok" if row["valid"] else "INVALID_ARGUMENT", row)

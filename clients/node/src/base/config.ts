@@ -14,13 +14,21 @@ export interface Endpoint {
     readonly port: number;
 }
 
+/** The addresses of one node, as in its section of mcomp.cfg. */
+export interface NodeConfig {
+    readonly address: Endpoint;
+    readonly snapshotAddress?: Endpoint | undefined;
+    readonly secondAddress?: Endpoint | undefined;
+    readonly secondSnapshotAddress?: Endpoint | undefined;
+}
+
 /** What a configuration file says of a grid to its clients. */
 export interface GridConfig {
     /** Name of the grid. */
     readonly grid: string;
     /** k: bytes of each node, a multiple of 4096. */
     readonly segmentSize: bigint;
-    /** One for each node, in order. */
+    /** One for each initial node, in order. */
     readonly nodes: readonly Endpoint[];
     /** Where the nodes' snapshot processes listen; undefined: the node has none. */
     readonly snapshotAddresses?: readonly (Endpoint | undefined)[];
@@ -28,23 +36,27 @@ export interface GridConfig {
     readonly secondAddresses?: readonly (Endpoint | undefined)[];
     /** Where the snapshot processes beside these second servers listen; undefined: the node has none. */
     readonly secondSnapshotAddresses?: readonly (Endpoint | undefined)[];
+    /** The nodes after those in `nodes`, whether or not they have joined. They are optional: a grid learns of added nodes when it needs them. */
+    readonly addedNodes?: readonly NodeConfig[];
     /** Most bytes of data in one request. A node may state less, which is obeyed. */
     readonly maxMessage: number;
     /** File with the certificate of the grid's authority. With it all connections have TLS; without it none has. */
     readonly ca?: string;
 }
 
-const PAGE = 4096n, NODES_MAX = 256, GRID_MAX = (1n << 63n) - 1n;
+export const NODES_MAX = 256;
+const PAGE = 4096n, GRID_MAX = (1n << 63n) - 1n;
 const MESSAGE_MIN = 4096n, MESSAGE_MAX = 1n << 30n, MESSAGE_DEFAULT = 4n << 20n;
 const FILE_BYTES_MAX = 1 << 20, PATH_BYTES_MAX = 4095;
 const DEFAULT_CA = "tls/ca.crt";
 
 /** What clients read, outside of sections and in them. Everything else is the servers', and is ignored. */
-const OURS = new Map([["", ["grid", "segment_size", "nodes"]], ["server", ["max_message"]], ["security", ["ca"]],
-    ["node", ["address", "second_address", "snapshot_address", "second_snapshot_address"]]]);
+const NODE_KEYS = ["address", "second_address", "snapshot_address", "second_snapshot_address"];
+const OURS = new Map([["", ["grid", "segment_size", "nodes"]], ["server", ["max_message"]], ["security", ["ca"]], ["node", NODE_KEYS],
+    ["added_node", NODE_KEYS]]);
 
 /** Of all programs. */
-const SECTIONS = ["node", "server", "snapshot", "oplog", "security", "user"];
+const SECTIONS = ["node", "added_node", "server", "snapshot", "oplog", "security", "user"];
 
 /** What is wrong, and on which line. */
 class Mistake extends Error {
@@ -168,18 +180,18 @@ function isOurs(name: Token, known: readonly string[]): boolean {
 
 /** The section as Settings have it; "?" for one of the servers'. */
 function openSection(settings: Settings, name: Token, title: Token | undefined, line: number): string {
-    if (!isOurs(name, ["node", "server", "security"]))
+    if (!isOurs(name, ["node", "added_node", "server", "security"]))
         return "?";
     if (name.text === "security" && !settings.has("security"))
         add(settings, "security", "", line);
-    if (name.text !== "node")
+    if (name.text !== "node" && name.text !== "added_node")
         return name.text;
     const number = title && parseCount(title.text);
     if (number === undefined || number >= NODES_MAX)
         throw new Mistake(line, `${JSON.stringify(title?.text ?? "")} is not a node's number: write node I with I from 0 to N-1 (at most ${NODES_MAX - 1}), `
             + "as in node 0 { ... }");
-    add(settings, `node ${number}`, "", line);
-    return `node ${number}`;
+    add(settings, `${name.text} ${number}`, "", line);
+    return `${name.text} ${number}`;
 }
 
 const isValue = (token: Token | undefined): token is Token => token?.kind === "word" || token?.kind === "string";
@@ -303,34 +315,50 @@ export function formatEndpoint({host, port}: Endpoint): string {
     return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function readNodes(settings: Settings, count: number, countLine: number): Required<Pick<GridConfig,
-    "nodes" | "snapshotAddresses" | "secondAddresses" | "secondSnapshotAddresses">> {
-    const nodes: Endpoint[] = [], names = new Map<string, string>();
-    const others = () => new Array<Endpoint | undefined>(count).fill(undefined);
-    const snapshotAddresses = others(), secondAddresses = others(), secondSnapshotAddresses = others();
-    const lists = {address: nodes, second_address: secondAddresses, snapshot_address: snapshotAddresses, second_snapshot_address: secondSnapshotAddresses};
+/** Checks the numbers of all nodes' sections, and returns how many nodes there are, including added ones. */
+function countListedNodes(settings: Settings, count: number): number {
+    let listed = count;
+    while (settings.has(`added_node ${listed}`))
+        listed++;
     for (const [name, {line}] of settings) {
-        if (/^node [0-9]+$/.test(name) && Number(name.slice(5)) >= count)
-            throw new Mistake(line, `${name} is outside a grid of ${count} nodes, which are numbered from 0: correct its number, or nodes`);
+        const [, kind, digits] = /^(node|added_node) ([0-9]+)$/.exec(name) ?? [], number = Number(digits);
+        if (kind === "node" && number >= count)
+            throw new Mistake(line, `${name} is outside a grid of ${count} nodes, which are numbered from 0: correct its number, or nodes. To add it to a grid `
+                + `that has data, write added_node ${number} instead`);
+        if (kind === "added_node" && number < count)
+            throw new Mistake(line, `${name} is among the first ${count} nodes: nodes does not count added nodes, so keep the value that the grid began with`);
+        if (kind === "added_node" && number >= listed)
+            throw new Mistake(line, `${name} leaves a gap, since there is no added_node ${listed}: number the added nodes from ${count} on, in order`);
     }
-    for (let i = 0; i < count; i++) {
-        const section = settings.get(`node ${i}`);
+    return listed;
+}
+
+function readNodes(settings: Settings, count: number, listed: number, countLine: number): Pick<GridConfig,
+    "nodes" | "snapshotAddresses" | "secondAddresses" | "secondSnapshotAddresses" | "addedNodes"> {
+    const names = new Map<string, string>();
+    const readAddress = (name: string) => {
+        const setting = settings.get(name);
+        if (!setting)
+            return undefined;
+        const endpoint = parseEndpoint(setting, name), text = formatEndpoint(endpoint), other = names.get(text);
+        if (other)
+            throw new Mistake(setting.line, `${name} = ${text} is already ${other}: give each a host or a port of its own`);
+        names.set(text, name);
+        return endpoint;
+    };
+    const all = Array.from({length: listed}, (_, i): NodeConfig => {
+        const title = `${i < count ? "node" : "added_node"} ${i}`, section = settings.get(title);
         if (!section)
             throw new Mistake(countLine, `nodes = ${count}, but there is no node ${i}: add node ${i} { address = "HOST:PORT" }, or correct nodes`);
-        if (!settings.has(`node ${i} address`))
-            throw new Mistake(section.line, `node ${i} has no address: add address = "HOST:PORT"`);
-        for (const [key, list] of Object.entries(lists)) {
-            const name = `node ${i} ${key}`, setting = settings.get(name);
-            if (!setting)
-                continue;
-            const endpoint = parseEndpoint(setting, name), text = formatEndpoint(endpoint), other = names.get(text);
-            if (other)
-                throw new Mistake(setting.line, `${name} = ${text} is already ${other}: give each a host or a port of its own`);
-            names.set(text, name);
-            list[i] = endpoint;
-        }
-    }
-    return {nodes, snapshotAddresses, secondAddresses, secondSnapshotAddresses};
+        const [address, secondAddress, snapshotAddress, secondSnapshotAddress] = NODE_KEYS.map((key) => readAddress(`${title} ${key}`));
+        if (!address)
+            throw new Mistake(section.line, `${title} has no address: add address = "HOST:PORT"`);
+        return {address, snapshotAddress, secondAddress, secondSnapshotAddress};
+    });
+    const initial = all.slice(0, count);
+    return {nodes: initial.map((node) => node.address), snapshotAddresses: initial.map((node) => node.snapshotAddress),
+        secondAddresses: initial.map((node) => node.secondAddress), secondSnapshotAddresses: initial.map((node) => node.secondSnapshotAddress),
+        ...(listed > count && {addedNodes: all.slice(count)})};
 }
 
 /** The path that `security.ca` means; absolute, since programs may go to another folder. */
@@ -358,12 +386,13 @@ function interpret(settings: Settings, lines: number, file: string): GridConfig 
         throw fail(nodes, "nodes", `is no number of nodes: write 1 to ${NODES_MAX}`);
     if (!size || size % PAGE !== 0n)
         throw fail(segmentSize, "segment_size", `is no multiple of ${PAGE} bytes: write it as in 4096, 64MiB or 1.5GiB`);
-    if (size * BigInt(count) > GRID_MAX)
-        throw fail(segmentSize, "segment_size", `is too much: ${count} nodes have more than 2^63-1 bytes together`);
+    const listed = countListedNodes(settings, count);
+    if (size * BigInt(listed) > GRID_MAX)
+        throw fail(segmentSize, "segment_size", `is too much: ${listed} nodes have more than 2^63-1 bytes together`);
     const given = settings.get("server max_message"), most = given ? parseSize(given.value) : MESSAGE_DEFAULT;
     if (!most || most < MESSAGE_MIN || most > MESSAGE_MAX)
         throw fail(given!, "server max_message", "is no size from 4KiB to 1GiB");
-    return {grid: grid.value, segmentSize: size, ...readNodes(settings, count, nodes.line), maxMessage: Number(most < size ? most : size),
+    return {grid: grid.value, segmentSize: size, ...readNodes(settings, count, listed, nodes.line), maxMessage: Number(most < size ? most : size),
         ...(settings.has("security") ? {ca: readCA(settings, file)} : {})};
 }
 

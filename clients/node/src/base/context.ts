@@ -9,13 +9,15 @@ import type {Connection} from "../conn/connection.js";
 import type {Epochs} from "./epochs.js";
 import type {Why} from "./errors.js";
 import type {List} from "./lists.js";
-import type {NodeEndpoints} from "../conn/endpoints.js";
+import type {NodeTable} from "../conn/endpoints.js";
 import type {Identity} from "../conn/tls.js";
 import type {Shape} from "./split.js";
 import type {LineLocks} from "../txn/line_locks.js";
 
 export interface Context extends Shape {
     readonly config: GridConfig;
+    /** Bytes of the initial nodes. The region directory ends at this address. */
+    readonly initialSize: bigint;
     /** false: of the configuration only addresses are known, and it is being learnt. */
     readonly isKnown: boolean;
     readonly clientName: string;
@@ -38,7 +40,7 @@ export interface Context extends Shape {
     /** Of transactions on the same words. */
     readonly turns: LineLocks;
     /** Where the processes of each node are. */
-    readonly places: readonly NodeEndpoints[];
+    readonly nodes: NodeTable;
     /** A connection can be used, or why it cannot. */
     onConnection(node: number, why: Why | undefined, address: Endpoint): void;
     /** The connection to a node; made when first needed. */

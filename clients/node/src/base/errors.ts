@@ -134,3 +134,12 @@ export function fail(status: StatusName, text: string): McompError {
 export function hasStatus(error: unknown, status: string): error is McompError {
     return error instanceof McompError && error.status === status;
 }
+
+/** Returns a handler for Promise.catch() that turns errors with one of these statuses into undefined, and rethrows all others. */
+export function ignoreStatus(...statuses: StatusName[]): (error: unknown) => undefined {
+    return (error) => {
+        if (!statuses.some((status) => hasStatus(error, status)))
+            throw error;
+        return undefined;
+    };
+}

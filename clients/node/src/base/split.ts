@@ -11,7 +11,7 @@ const U64 = 1n << 64n, I64_LEAST = -(1n << 63n);
 export interface Shape {
     /** k, bytes of each node. */
     readonly segmentSize: bigint;
-    /** k·N, bytes of them all. */
+    /** The end of the valid addresses. */
     readonly size: bigint;
 }
 

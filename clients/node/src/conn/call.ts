@@ -86,9 +86,9 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
     }
 
     private describe(operation: string): CallInfo {
-        const {grid, nodes} = this.context.config, {ranges, on} = this.touches(), [node, other] = new Set(on), one = other === undefined ? node : undefined;
+        const {config: {grid}, nodes} = this.context, {ranges, on} = this.touches(), [node, other] = new Set(on), one = other === undefined ? node : undefined;
         return withJSON({grid, operation, ranges: ranges.map(({address, length}) => ({address, length: BigInt(length)})), node: one,
-            address: one === undefined ? undefined : nodes[one]});
+            address: one === undefined ? undefined : nodes.listed[one]!.config.address});
     }
 
     /** What it is about, and the numbers of the nodes. */

@@ -94,7 +94,7 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     /** scouts: it is to find out whether this process serves, and nothing else. */
     constructor(private readonly context: Context, readonly node: number, private readonly scouts?: number) {
-        this.places = context.places[node]!;
+        this.places = context.nodes.listed[node]!;
         this.place = scouts ?? this.places.serving;
         this.scout = scouts === undefined ? new FailoverProbe(this) : undefined;
         this.maxMessage = context.config.maxMessage;
@@ -104,7 +104,7 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     /** "node 1 (10.0.0.2:7100)". */
     get title(): string {
-        const {config, isKnown} = this.context, address = formatEndpoint(config.nodes[this.node]!);
+        const {isKnown} = this.context, address = formatEndpoint(this.places.config.address);
         return isKnown ? `node ${this.node} (${address})` : address;
     }
 
@@ -215,12 +215,12 @@ export class Connection implements FrameSink, MonitoredConnection {
         }
     }
 
-    /** Returns the first frame of a connection. It is valid until the next frame is encoded. */
-    helloFrame(): Uint8Array {
+    /** Returns the first frame of a connection to this node, or to any. It is valid until the next frame is encoded. */
+    helloFrame(toAnyNode = false): Uint8Array {
         const {config, clientName, program, connectTimeoutMs, isKnown} = this.context;
-        const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: this.node + 1};
+        const ours = {grid: config.grid, segmentSize: config.segmentSize, nodes: config.nodes.length, nodePlusOne: toAnyNode ? 0 : this.node + 1};
         const self = {client: clientName, program, library: LIBRARY, processId: BigInt(process.pid)};
-        const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, ...(isKnown && ours)};
+        const hello = {protocolVersion: PROTOCOL_VERSION, ...self, takesFarewell: true, supportsGrowth: true, ...(isKnown && ours)};
         return encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello});
     }
 
@@ -311,6 +311,7 @@ export class Connection implements FrameSink, MonitoredConnection {
         }
         this.hello = result;
         this.context.epochs.set(this.node, result.regionEpoch);
+        this.context.nodes.recordGrowth(result.nodeCount);
         this.stopTimer();
         this.state = "ready";
         this.maxMessage = Math.min(Number(result.maxMessage), this.context.config.maxMessage);

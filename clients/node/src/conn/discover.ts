@@ -3,7 +3,7 @@
 // errors that it returns for reads of their segments.
 import {resolve} from "node:path";
 import {isDeepStrictEqual} from "node:util";
-import {type Endpoint, type GridConfig, toEndpoint} from "../base/config.js";
+import {type Endpoint, type GridConfig, type NodeConfig, NODES_MAX, toEndpoint} from "../base/config.js";
 import type {Context} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import type {ConnectionString} from "../base/url.js";
@@ -11,7 +11,7 @@ import type {Op} from "../wire/frame.js";
 import {PlainCall} from "./call.js";
 import {MessagePiece, type Piece} from "./piece.js";
 
-const NODES_MAX = 256, MESSAGE_MAX = 1 << 30;
+const MESSAGE_MAX = 1 << 30;
 
 function parseEndpoint(address: string): Endpoint {
     const endpoint = toEndpoint(address);
@@ -28,8 +28,11 @@ export function provisionalConfig({addresses, grid = "", files}: ConnectionStrin
     return {grid, segmentSize: 0n, nodes: addresses.map(parseEndpoint), maxMessage: MESSAGE_MAX, ...(ca && {ca: resolve(ca)})};
 }
 
-function parseNodeEndpoints({address, secondAddress}: {address: string; secondAddress: string}): {home: Endpoint; second: Endpoint | undefined} {
-    return {home: parseEndpoint(address), second: secondAddress ? parseEndpoint(secondAddress) : undefined};
+/** Parses the addresses that a server reports for a node. Errors: McompError INVALID_ARGUMENT. */
+export function parseNodeConfig(reported: {address: string} & Partial<Record<keyof NodeConfig, string>>): NodeConfig {
+    const optional = (address: string | undefined) => (address ? parseEndpoint(address) : undefined);
+    return {address: parseEndpoint(reported.address), snapshotAddress: optional(reported.snapshotAddress), secondAddress: optional(reported.secondAddress),
+        secondSnapshotAddress: optional(reported.secondSnapshotAddress)};
 }
 
 /** A request to the node at one of the given addresses. */
@@ -56,29 +59,36 @@ export async function discover(context: Context, timeoutMs: number): Promise<Gri
     const {nodes: given, ca, grid: expectedGrid} = context.config;
     const responses = given.map(async (_, number) => {
         await new DiscoveryCall(context, timeoutMs, number, {case: "status", value: {}}).run();
-        return context.conn(number);
+        const conn = context.conn(number), {node, nodeCount} = conn.hello!;
+        if (nodeCount > 0 && node >= nodeCount)
+            throw new McompError({status: "UNAVAILABLE", text: `${conn.title} is node ${node}, which has not joined the grid yet`});
+        return conn;
     });
     const {node: number, hello, title} = await Promise.any(responses).catch(({errors}: AggregateError) => { throw errors[0]; });
-    const {grid, segmentSize, nodes: count, node, maxMessage} = hello!;
+    const {grid, segmentSize, nodes: initial, nodeCount, node, maxMessage} = hello!, count = Math.max(initial, nodeCount);
     const locateNode = async (other: number) => {
         const call = new DiscoveryCall(context, timeoutMs, number, {case: "read", value: {address: BigInt(other) * segmentSize, length: 1n}});
         await call.run();
-        return parseNodeEndpoints(call.owner ?? {address: "", secondAddress: ""});
+        return parseNodeConfig(call.owner ?? {address: ""});
     };
-    if (node >= count || count > NODES_MAX || segmentSize === 0n)
+    if (initial === 0 || node >= count || count > NODES_MAX || segmentSize === 0n)
         throw new McompError({status: "INTERNAL", text: `${title}: it says that it is node ${node} of ${count}, with ${segmentSize} bytes`});
     if (expectedGrid && expectedGrid !== grid)
         throw new McompError({status: "FAILED_PRECONDITION",
             text: `the connection string names grid "${expectedGrid}", and the nodes belong to grid "${grid}"`});
     if (given.length === count && node !== number)
         throw new McompError({status: "INVALID_ARGUMENT", text: `${title} is node ${node}: give the addresses of all nodes in their order, or that of one`});
-    const common = {grid, segmentSize, maxMessage: Number(maxMessage), ...(ca && {ca})};
-    if (given.length === count && !hello!.secondAddress)
-        return {...common, nodes: given};
-    const responder = hello!.secondAddress ? parseNodeEndpoints(hello!) : {home: given[number]!, second: undefined};
-    const reported = await Promise.all(Array.from({length: count}, (_, i) => (i === node ? responder : locateNode(i))));
-    // The grid may know a node under a different address than the caller does. In that case its second process is unknown.
-    const endpoints = reported.map((pair, i) => (given.length !== count || [pair.home, pair.second].some((item) => isDeepStrictEqual(item, given[i])) ? pair
-        : {home: given[i]!, second: undefined}));
-    return {...common, nodes: endpoints.map((item) => item.home), secondAddresses: endpoints.map((item) => item.second)};
+    const inOrder = node === number && [initial, count].includes(given.length) ? given : [], isPair = hello!.secondAddress !== "";
+    const all = await Promise.all(Array.from({length: count}, async (_, i): Promise<NodeConfig> => {
+        const address = inOrder[i];
+        if (!isPair && (address || i === node))
+            return {address: address ?? given[number]!};
+        const reported = i === node ? parseNodeConfig(hello!) : await locateNode(i);
+        // The grid may know a node under a different address than the caller does. In that case its second process is unknown.
+        return !address || [reported.address, reported.secondAddress].some((item) => isDeepStrictEqual(item, address)) ? reported : {address};
+    }));
+    const first = all.slice(0, initial);
+    return {grid, segmentSize, maxMessage: Number(maxMessage), ...(ca && {ca}), nodes: first.map((item) => item.address),
+        ...((isPair || inOrder.length === 0) && {secondAddresses: first.map((item) => item.secondAddress)}),
+        ...(count > initial && {addedNodes: all.slice(initial)})};
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The network addresses of a node's server processes. All connections of a grid share this state.
 import {lookup} from "node:dns/promises";
-import type {Endpoint, GridConfig} from "../base/config.js";
+import type {Endpoint, GridConfig, NodeConfig} from "../base/config.js";
 
 /** The endpoints of one node. A replicated node has two processes: either may be the primary, and the other one rejects requests. */
 export class NodeEndpoints {
@@ -13,9 +13,8 @@ export class NodeEndpoints {
     /** For each endpoint, whether the last connection attempt failed. */
     private readonly unreachable: boolean[] = [];
 
-    constructor(config: GridConfig, node: number) {
-        const second = config.secondAddresses?.[node];
-        this.all = [config.nodes[node]!, ...(second ? [second] : [])];
+    constructor(readonly config: NodeConfig) {
+        this.all = [config.address, ...(config.secondAddress ? [config.secondAddress] : [])];
     }
 
     get isPair(): boolean {
@@ -41,5 +40,36 @@ export class NodeEndpoints {
     /** Records the result of a connection attempt. */
     recordAttempt(index: number, isReachable: boolean): void {
         this.unreachable[index] = !isReachable;
+    }
+}
+
+/** The nodes of a grid, as far as they are known. The table only grows. */
+export class NodeTable {
+    /** The nodes whose addresses are known: the initial ones, and added ones whether or not they have joined. */
+    readonly listed: NodeEndpoints[];
+    /** The number of nodes that are known to have joined. */
+    count: number;
+    /** The end of the valid addresses: those of all listed nodes. */
+    addressLimit = 0n;
+
+    constructor(private readonly config: GridConfig) {
+        this.listed = config.nodes.map((address, node) => new NodeEndpoints({address, snapshotAddress: config.snapshotAddresses?.[node],
+            secondAddress: config.secondAddresses?.[node], secondSnapshotAddress: config.secondSnapshotAddresses?.[node]}));
+        this.count = config.nodes.length;
+        this.recordGrowth(0, config.addedNodes);
+    }
+
+    /** Records the node count and the added nodes that a server has reported. Known addresses stay, and nodes without one do not count. */
+    recordGrowth(count: number, added: readonly NodeConfig[] = []): void {
+        const {listed, config} = this;
+        listed.push(...added.slice(listed.length - config.nodes.length).map((node) => new NodeEndpoints(node)));
+        this.count = Math.max(this.count, Math.min(count, listed.length));
+        this.addressLimit = config.segmentSize * BigInt(listed.length);
+    }
+
+    /** Records the added nodes that another handle of the same grid knows. */
+    copyFrom(other: NodeTable): void {
+        if (other !== this)
+            this.recordGrowth(other.count, other.listed.slice(this.config.nodes.length).map(({config}) => config));
     }
 }

@@ -129,14 +129,14 @@ export class Identity {
         return connect({...options, secureContext, rejectUnauthorized: false, checkServerIdentity: () => undefined} as ConnectionOptions);
     }
 
-    /** Returns what another thread needs to connect to a node: the options for node:tls, and the URI that the node's certificate must have. */
-    exportFor(node: number): {tls: object; identity: string} {
+    /** Returns what another thread needs to connect: the options for node:tls, and the URI in a node's certificate, up to its number. */
+    exportSettings(): {tls: object; identityPrefix: string} {
         try {
             this.context();
         } catch {
             // the files are unusable; the main thread's connections report the error
         }
-        return {tls: this.loaded!.options, identity: `mcomp://${this.grid}/node/${node}`};
+        return {tls: this.loaded!.options, identityPrefix: `mcomp://${this.grid}/node/`};
     }
 
     private load(): {context: SecureContext; certificate: X509Certificate; options: object} {

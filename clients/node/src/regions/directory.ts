@@ -1,16 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 // Encodes and decodes the region directory, whose format is in docs/internals/regions.md. Does no I/O.
+import {NODES_MAX} from "../base/config.js";
 import {fail} from "../base/errors.js";
 import {roundUp} from "../base/split.js";
 import {editDistance} from "../base/suggest.js";
 
 export const PAGE = 4096n, HEADER_BYTES = 40, ENTRY_BYTES = 256, ID_BYTES = 12;
 const MAGIC = "mcompdir", FORMAT = 1, SLOTS_MAX = 1008, DIMENSIONS_MAX = 8;
+const SLOTS_RESERVED = 16; // slots at the end of a full-size directory that only the servers' migrations use
+/** The region at which older clients see all extended entries. */
+export const PLACEHOLDER = "mcomp/placeholder", PLACEHOLDER_BYTES = 64;
+/** Offsets of the fields that an extended entry stores elsewhere. */
+export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72}, EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
+const HASHES_AT = 248;
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,63}$/;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
 
 export enum State { FREE = 0, IN_USE = 1, DROPPED = 2 }
-enum Flag { IN_PLACE = 1, ONE_NODE = 2 }
+export enum Flag { IN_PLACE = 1, ONE_NODE = 2, PROTECTED = 4, EXTENDED = 8 }
 
 /** Describes a region: a named range of the grid. */
 export interface RegionInfo {
@@ -34,10 +41,22 @@ export interface RegionInfo {
     readonly oneNode: boolean;
 }
 
+/** The first and the last hash of the keys in a part of a dictionary. */
+export interface HashRange {
+    readonly first: number;
+    readonly last: number;
+}
+
 /** An occupied slot of the directory. */
 export interface Entry extends RegionInfo {
     readonly slot: number;
     readonly state: State;
+    /** True if older clients may not change the entry. */
+    readonly isProtected?: boolean | undefined;
+    /** Set for a part of a split dictionary. */
+    readonly hashes?: HashRange | undefined;
+    /** The address of the placeholder if the entry is extended, which means that the region is on added nodes. */
+    readonly placeholder?: bigint | undefined;
 }
 
 export interface Span {
@@ -78,16 +97,42 @@ export function endOf({address, length}: {readonly address: bigint; readonly len
     return address + length;
 }
 
+/** Returns the address of a slot, given the size of the initial nodes. */
+export function slotAddress(size: bigint, slot: number): bigint {
+    return size - PAGE - BigInt((slot + 1) * ENTRY_BYTES);
+}
+
+/** Returns the offsets of an entry's fields. */
+export function fieldsOf({placeholder}: Entry): typeof PLAIN_FIELDS {
+    return placeholder === undefined ? PLAIN_FIELDS : EXTENDED_FIELDS;
+}
+
+export function isPlaceholder({name, isProtected}: Entry): boolean {
+    return name === PLACEHOLDER && isProtected === true;
+}
+
+/** Returns true if the list has this entry, unchanged. */
+export function hasEntry(entries: readonly Entry[], entry: Entry): boolean {
+    return entries.some((other) => other.slot === entry.slot && encodeEntry(other).equals(encodeEntry(entry)));
+}
+
 export function encodeEntry(entry: Entry): Buffer {
     const out = Buffer.alloc(ENTRY_BYTES);
     if (entry.state === State.FREE)
         return out;
     out.writeBigUInt64LE(entry.id, 0);
     out.writeUInt32LE(entry.state, 8);
-    out.writeUInt32LE((entry.inPlace ? Flag.IN_PLACE : 0) | (entry.oneNode ? Flag.ONE_NODE : 0), 12);
-    [entry.address, entry.length, entry.alignment, entry.createdNs].forEach((value, i) => out.writeBigUInt64LE(value, 16 + 8 * i));
-    out.write(entry.type, 48, "latin1");
-    out.writeUInt32LE(entry.shape.length, 72);
+    const {placeholder, hashes} = entry, isExtended = placeholder !== undefined, at = fieldsOf(entry);
+    out.writeUInt32LE((entry.inPlace ? Flag.IN_PLACE : 0) | (entry.oneNode ? Flag.ONE_NODE : 0) | (entry.isProtected ? Flag.PROTECTED : 0)
+        | (isExtended ? Flag.EXTENDED : 0), 12);
+    // in an extended entry, older clients see one byte of the placeholder
+    [placeholder ?? 0n, 1n, entry.alignment, entry.createdNs].forEach((value, i) => out.writeBigUInt64LE(value, 16 + 8 * i));
+    out.writeBigUInt64LE(entry.address, at.address);
+    out.writeBigUInt64LE(entry.length, at.length);
+    out.write(entry.type, at.type, "latin1");
+    out.writeUInt32LE(entry.shape.length, at.dimensions);
+    out.writeUInt32LE(hashes?.first ?? 0, HASHES_AT);
+    out.writeUInt32LE(hashes?.last ?? 0, HASHES_AT + 4);
     out.write(entry.name, 80, "latin1");
     entry.shape.forEach((length, i) => out.writeBigUInt64LE(length, 144 + 8 * i));
     return out;
@@ -111,6 +156,8 @@ export class Directory {
     /** Address of the header. */
     readonly top: bigint;
     entries: Entry[] = [];
+    /** Bytes of the added nodes on which regions may be placed. */
+    addedBytes = 0n;
 
     constructor(readonly size: bigint, readonly segmentSize: bigint, readonly slots: number, readonly used = 0, readonly generation = 1n,
                 readonly nextId = 1n) {
@@ -175,13 +222,21 @@ export class Directory {
             nextId).header();
     }
 
-    /** The directory's lowest address. All regions lie below it. */
+    /** The directory's lowest address. All regions on the initial nodes lie below it. */
     get start(): bigint {
         return (this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE * PAGE;
     }
 
+    /** Returns the address up to which a region that starts at `address` may extend. The end of the last added node stays free, because the directory moves
+     *  there when the data is restored into a grid that starts with all these nodes. */
+    limitAt(address: bigint): bigint {
+        if (address < this.size)
+            return this.start;
+        return this.addedBytes > 0n ? this.size + this.addedBytes - PAGE - BigInt(defaultSlotCount(this.segmentSize) * ENTRY_BYTES) : this.size;
+    }
+
     addressOf(slot: number): bigint {
-        return this.top - BigInt((slot + 1) * ENTRY_BYTES);
+        return slotAddress(this.size, slot);
     }
 
     /** Decodes all slots that were ever used. `data` has the highest slot first. Errors: McompError DATA_LOSS. */
@@ -197,16 +252,22 @@ export class Directory {
     }
 
     private decodeEntry(slot: number, data: Buffer): Entry | undefined {
-        const id = data.readBigUInt64LE(0), state = data.readUInt32LE(8), flags = data.readUInt32LE(12), dimensions = data.readUInt32LE(72);
+        const id = data.readBigUInt64LE(0), state = data.readUInt32LE(8), flags = data.readUInt32LE(12);
         if (id === 0n && state === State.FREE)
             return undefined;
+        const isProtected = (flags & Flag.PROTECTED) !== 0, placeholder = flags & Flag.EXTENDED ? data.readBigUInt64LE(PLAIN_FIELDS.address) : undefined;
+        const at = placeholder === undefined ? PLAIN_FIELDS : EXTENDED_FIELDS, dimensions = data.readUInt32LE(at.dimensions);
+        const first = data.readUInt32LE(HASHES_AT), last = data.readUInt32LE(HASHES_AT + 4);
+        const hashes = isProtected && first + last > 0 ? {first, last} : undefined;
         const text = (from: number, to: number) => data.toString("latin1", from, to).replace(/\0+$/, "");
         const shape = Array.from({length: Math.min(dimensions, DIMENSIONS_MAX)}, (_, i) => data.readBigUInt64LE(144 + 8 * i));
-        const entry: Entry = {slot, state, id, name: text(80, 144), type: text(48, 72), shape, address: data.readBigUInt64LE(16),
-            length: data.readBigUInt64LE(24), alignment: data.readBigUInt64LE(32), createdNs: data.readBigUInt64LE(40),
-            inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0};
+        const entry: Entry = {slot, state, id, name: text(80, 144), type: text(at.type, at.type + 24), shape, address: data.readBigUInt64LE(at.address),
+            length: data.readBigUInt64LE(at.length), alignment: data.readBigUInt64LE(32), createdNs: data.readBigUInt64LE(40),
+            inPlace: (flags & Flag.IN_PLACE) !== 0, oneNode: (flags & Flag.ONE_NODE) !== 0, isProtected, hashes, placeholder};
+        const isPlaced = placeholder === undefined ? endOf(entry) <= this.start
+            : isProtected && placeholder < this.start && entry.address >= this.size && endOf(entry) <= BigInt(NODES_MAX) * this.segmentSize;
         if (id === 0n || (state !== State.IN_USE && state !== State.DROPPED) || !isValidName(entry.name) || dimensions > DIMENSIONS_MAX || entry.length === 0n
-            || endOf(entry) > this.start || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
+            || !isPlaced || (hashes && first >= last) || (entry.type ? arrayBytes(entry.type, shape) !== entry.length : dimensions > 0))
             throw fail("DATA_LOSS", `entry ${slot} of the region directory is damaged: a program wrote over it`);
         return entry;
     }
@@ -224,7 +285,7 @@ export class Directory {
     /** Returns the first free slot, or undefined if the directory is full. */
     findFreeSlot(): number | undefined {
         const taken = new Set(this.entries.map((entry) => entry.slot));
-        for (let slot = 0; slot < this.slots; slot++) {
+        for (let slot = 0; slot < (this.slots < SLOTS_MAX ? this.slots : this.slots - SLOTS_RESERVED); slot++) {
             if (!taken.has(slot))
                 return slot;
         }
@@ -233,7 +294,7 @@ export class Directory {
 
     /** Returns the number of unallocated bytes on the node whose segment starts at `from`. */
     freeBytes(from: bigint): bigint {
-        const to = from + this.segmentSize < this.start ? from + this.segmentSize : this.start;
+        const limit = this.limitAt(from), to = from + this.segmentSize < limit ? from + this.segmentSize : limit;
         const taken = this.entries.map((entry) => (endOf(entry) < to ? endOf(entry) : to) - (entry.address > from ? entry.address : from));
         return taken.reduce((left, bytes) => left - (bytes > 0n ? bytes : 0n), to - from);
     }
@@ -243,16 +304,20 @@ export class Directory {
         return this.entries.find((entry) => entry.address < to && endOf(entry) > from);
     }
 
-    /** Finds an address for a new region: within one node if possible, otherwise across nodes. `used` lists unnamed ranges that contain data. */
+    /** Finds an address for a new region: on the initial nodes if possible, and within one node if possible. `used` lists unnamed ranges that contain
+     *  data. */
     findSpace(length: bigint, alignment: bigint, node: number | undefined, used: readonly Span[] = []): bigint | undefined {
         const taken = [...this.entries.map((entry) => ({from: entry.address, to: endOf(entry)})), ...used].sort((a, b) => (a.from < b.from ? -1 : 1));
         const k = this.segmentSize, ranges: Span[] = [];
-        for (let from = 0n; from < this.start; from += k) {
-            if (node === undefined || BigInt(node) === from / k)
-                ranges.push({from, to: from + k < this.start ? from + k : this.start});
+        for (const start of [0n, this.size]) {
+            const limit = this.limitAt(start);
+            for (let from = start; from < limit; from += k) {
+                if (node === undefined || BigInt(node) === from / k)
+                    ranges.push({from, to: from + k < limit ? from + k : limit});
+            }
+            if (node === undefined)
+                ranges.push({from: start, to: limit});
         }
-        if (node === undefined)
-            ranges.push({from: 0n, to: this.start});
         for (const {from, to} of ranges) {
             let at = roundUp(from, alignment);
             for (const span of taken) {

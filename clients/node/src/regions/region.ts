@@ -11,18 +11,21 @@ import {checkBytes, Transaction} from "../data/transaction.js";
 import type {Watch} from "../data/watch.js";
 import type {Grid, SwapResult} from "../grid.js";
 import type {CommitOptions} from "../txn/run.js";
-import {Directory, encodeEntry, type Entry, ENTRY_BYTES, HEADER_BYTES, PAGE, type RegionInfo} from "./directory.js";
+import {Directory, encodeEntry, type Entry, ENTRY_BYTES, EXTENDED_FIELDS, fieldsOf, HEADER_BYTES, PAGE, type RegionInfo, slotAddress} from "./directory.js";
 
-export function infoOf({slot: _slot, state: _state, ...info}: Entry): RegionInfo {
+export function infoOf({slot: _slot, state: _state, isProtected: _isProtected, hashes: _hashes, placeholder: _placeholder, ...info}: Entry): RegionInfo {
     return withJSON(info);
 }
 
-/** The byte ranges [from, to) of a directory entry that together identify a region: id, state, flags and address; creation time; name. */
-const IDENTITY_RANGES: readonly (readonly [number, number])[] = [[0, 24], [40, 48], [80, 144]];
+const NAME_RANGE = [80, 144] as const;
+
+/** Returns the byte ranges [from, to) of a directory entry that identify a region, together with its name: id, state, flags, address and creation time. */
+function identityRanges({placeholder}: Entry): (readonly [number, number])[] {
+    return [[0, 24], [40, 48], ...placeholder === undefined ? [] : [[EXTENDED_FIELDS.address, EXTENDED_FIELDS.length] as const]];
+}
 
 const WAIT_MAX_MS = 60000;   // longest time that a node waits in one request
 const WAIT_MARGIN_MS = 400;  // the wait ends up to this long before the deadline, to leave time for the response
-const LENGTH_OFFSET = 24;     // offset of the length in a directory entry
 
 /** @internal A range of the grid. */
 export interface ByteRange {
@@ -45,7 +48,9 @@ export class Region {
     private readonly onlyNode: readonly [number] | undefined;
 
     /** @internal Use {@link Grid.region} or {@link Grid.createRegion}. */
-    constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly entry: Entry) {
+    constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number,
+        /** @internal The directory entry when the region was opened. */
+        readonly entry: Entry) {
         const node = nodeOf(context, entry.address);
         this.info = infoOf(entry);
         this.onlyNode = node === nodeOf(context, entry.address + entry.length - 1n) ? [node] : undefined;
@@ -188,13 +193,13 @@ export class Region {
 
     /** @internal Gets the epochs of the range's nodes, and then verifies that the region is still in the directory. Errors: NOT_FOUND. */
     async verify(address: bigint, length: number, options: CallOptions): Promise<void> {
-        const {grid, context, entry} = this, {epochs, size, segmentSize} = context, top = size - PAGE, nodes = this.nodesOf(address, length);
+        const {grid, context, entry} = this, {epochs, initialSize: size, segmentSize} = context, top = size - PAGE, nodes = this.nodesOf(address, length);
         // the handshake reports the node's epoch
         await Promise.all(nodes.filter((node) => epochs.get(node) === undefined).map((node) => grid.nodeStatus(node, options)));
         const fresh = nodes.map((node) => epochs.get(node)!), [header, data] = await grid.multi([{address: top, length: HEADER_BYTES},
             {address: this.entryAddress, length: ENTRY_BYTES}], options) as [Buffer, Buffer];
         const entryMatches = () => entry.slot < Directory.fromHeader(size, segmentSize, header).used
-            && IDENTITY_RANGES.every(([from, to]) => data.subarray(from, to).equals(encodeEntry(entry).subarray(from, to)));
+            && [...identityRanges(entry), NAME_RANGE].every(([from, to]) => data.subarray(from, to).equals(encodeEntry(entry).subarray(from, to)));
         let exists = false;
         try {
             exists = entryMatches();
@@ -204,7 +209,7 @@ export class Region {
         }
         if (!exists)
             throw await this.droppedError(options);
-        const bytes = data.readBigUInt64LE(LENGTH_OFFSET);
+        const bytes = data.readBigUInt64LE(fieldsOf(entry).length);
         if (bytes < this.info.length)
             (this as {info: RegionInfo}).info = withJSON({...this.info, length: bytes});
         nodes.forEach((node, i) => this.epochs.set(node, fresh[i]!));
@@ -217,12 +222,12 @@ export class Region {
     }
 
     private get entryAddress(): bigint {
-        return this.context.size - PAGE - BigInt((this.entry.slot + 1) * ENTRY_BYTES);
+        return slotAddress(this.context.initialSize, this.entry.slot);
     }
 
     /** @internal The directory bytes that change if the region is dropped. */
     get fences(): {address: bigint; bytes: Uint8Array}[] {
         const data = encodeEntry(this.entry);
-        return IDENTITY_RANGES.slice(0, 2).map(([from, to]) => ({address: this.entryAddress + BigInt(from), bytes: data.subarray(from, to)}));
+        return identityRanges(this.entry).map(([from, to]) => ({address: this.entryAddress + BigInt(from), bytes: data.subarray(from, to)}));
     }
 }

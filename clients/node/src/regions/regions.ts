@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Creates, finds, grows and drops regions. The directory is accessed with ordinary reads and transactions.
 import type {Context} from "../base/context.js";
-import {crc32} from "../base/crc32.js";
-import {fail, hasStatus, McompError} from "../base/errors.js";
+import {fail, hasStatus, ignoreStatus, McompError} from "../base/errors.js";
 import {type Integer, roundUp, toBigInt, toLength} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import type {Grid} from "../grid.js";
-import {owningDictionary} from "../structures/parts.js";
-import {arrayBytes, canonicalType, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, HEADER_BYTES, ID_BYTES, isValidName, PAGE, type RegionInfo,
-    type Span, State} from "./directory.js";
+import {firstPartOf, owningDictionary} from "../structures/parts.js";
+import {arrayBytes, canonicalType, Directory, encodeEntry, endOf, type Entry, ENTRY_BYTES, hasEntry, HEADER_BYTES, ID_BYTES, isPlaceholder,
+    isValidName, PAGE, PLACEHOLDER, PLACEHOLDER_BYTES, type RegionInfo, type Span, State} from "./directory.js";
 import {infoOf, Region} from "./region.js";
 
 /** A region to be created by {@link Grid.createRegion}. */
@@ -32,8 +31,6 @@ export interface NewRegion {
 const STRUCTURE_NAME = /^(dict|jobs|log)\//; // region names of dictionaries, job queues and logs
 const UNNAMED_HINT = " (bytes that are not zero count as in use, also where they have no name)";
 const SCAN_BYTES = 1 << 20; // chunk size when scanning for non-zero bytes
-// parameters for choosing a structure's default size
-const FREE_DIVISOR = 16n, GROWTH_FACTOR = 4n, SIZE_UNIT = 65536n, SIZE_MIN = 1n << 20n, SIZE_MAX = 256n << 20n;
 
 function isInUse({state}: Entry): boolean {
     return state === State.IN_USE;
@@ -54,27 +51,11 @@ function buildEntry(grid: Grid, name: string, {length, type: typeName = "", shap
     if (unit < 1n || (unit & (unit - 1n)) !== 0n || address < 0n || address % unit !== 0n)
         throw fail("INVALID_ARGUMENT", `the alignment of ${unit} is not a power of 2, or the address ${address} no multiple of it`);
     const k = grid.config.segmentSize;
-    if (node !== undefined && (!grid.config.nodes[node] || (at !== undefined && (address / k !== BigInt(node) || (address + bytes - 1n) / k !== BigInt(node)))))
+    if (node !== undefined && (!Number.isInteger(node) || node < 0
+        || (at !== undefined && (address / k !== BigInt(node) || (address + bytes - 1n) / k !== BigInt(node)))))
         throw fail("INVALID_ARGUMENT", `there is no node ${node}, or the bytes do not all lie there`);
     return {slot: 0, state: State.IN_USE, id: 0n, name, address, length: bytes, type, shape: sizes, alignment: unit, createdNs: BigInt(Date.now()) * 1000000n,
         inPlace: at !== undefined, oneNode: node !== undefined};
-}
-
-/** Hashes a structure's region name without its prefix, as all clients do, so that structures with the same name are placed on the same node. */
-function hashName(region: string): number {
-    return crc32(Buffer.from(region.slice(region.indexOf("/") + 1)));
-}
-
-/** Options for creating a structure's region on a single node. */
-export interface SingleNodeOptions {
-    /** Length in bytes. Default: a sixteenth of the node's free memory, from 1 to 256 MiB, with space to grow if possible. */
-    readonly length: bigint | undefined;
-    /** Added to the number of the node that the name hashes to. */
-    readonly nodeOffset: number;
-    /** If set, the new region is created only while this region exists. */
-    readonly parent: RegionInfo | undefined;
-    /** Called before anything is created on a node. If it fails, creation is aborted. */
-    readonly check: (node: number) => Promise<void>;
 }
 
 /** Operations on a grid's region directory. `options` applies to each underlying call. */
@@ -82,7 +63,7 @@ export class Regions {
     /** `defaultMs` is the timeout of calls whose options have none. */
     constructor(private readonly grid: Grid, private readonly context: Context, private readonly defaultMs: number, private readonly options: CallOptions) {}
 
-    private open(entry: Entry): Region {
+    open(entry: Entry): Region {
         return new Region(this.grid, this.context, this.defaultMs, entry);
     }
 
@@ -96,7 +77,7 @@ export class Regions {
                     await grid.readInto(directory.top - BigInt(data.length - at), data.subarray(at, at + piece), options);
                 const reread = await grid.read(size - PAGE, HEADER_BYTES, options);
                 if (reread.equals(header))
-                    return directory.decode(data);
+                    return await this.learnNodes(directory.decode(data));
                 header = reread;
             }
         } catch (error) {
@@ -105,6 +86,26 @@ export class Regions {
                     text: `you may not read the region directory, which has the names: ${error.message}`});
             throw error;
         }
+    }
+
+    /** Makes sure that the nodes of all entries are known, and lets the directory place regions on the added nodes. */
+    private async learnNodes(directory: Directory): Promise<Directory> {
+        const {grid} = this, findBeyond = () => directory.findOverlap({from: grid.totalSize, to: 1n << 64n});
+        if (findBeyond())
+            await grid.refreshNodes(this.options);
+        const beyond = findBeyond();
+        if (beyond)
+            throw fail("DATA_LOSS", `entry ${beyond.slot} of the region directory is damaged: the grid has no node at its address `
+                + `0x${beyond.address.toString(16)}`);
+        directory.addedBytes = grid.totalSize - grid.size;
+        return directory;
+    }
+
+    /** Asks the grid for added nodes. Returns true if it has more than the directory knew. */
+    private async findMoreNodes(directory: Directory): Promise<boolean> {
+        const known = directory.addedBytes;
+        await this.grid.refreshNodes(this.options);
+        return (await this.learnNodes(directory)).addedBytes > known;
     }
 
     /** Stores entries in their slots. Returns false, and changes nothing, if another client has modified the directory. */
@@ -116,8 +117,13 @@ export class Regions {
     }
 
     async list(): Promise<RegionInfo[]> {
+        return (await this.entries()).map(infoOf);
+    }
+
+    /** Returns the entries of all regions that have not been dropped. */
+    async entries(): Promise<Entry[]> {
         try {
-            return (await this.load()).entries.filter(isInUse).map(infoOf);
+            return (await this.load()).entries.filter(isInUse);
         } catch (error) {
             if (hasStatus(error, "NOT_FOUND"))
                 return [];
@@ -129,63 +135,62 @@ export class Regions {
         return this.open((await this.load()).find(name));
     }
 
-    /** Creates a region. Errors: NOT_FOUND if `parent` is given and has been dropped. */
-    async create(name: string, spec: NewRegion, parent?: RegionInfo): Promise<Region> {
-        const entry = buildEntry(this.grid, name, spec), used: Span[] = [];
-        for (;;) {
+    /** Creates a region. Errors: NOT_FOUND if `parent` is given and has changed. */
+    async create(name: string, spec: NewRegion, parent?: Entry): Promise<Region> {
+        const {grid} = this, entry = buildEntry(grid, name, spec), {node = 0} = spec;
+        if (node >= grid.config.nodes.length || entry.address >= grid.size)
+            await grid.refreshNodes(this.options);
+        if (node >= grid.totalNodes)
+            throw fail("INVALID_ARGUMENT", `there is no node ${node}: the grid has ${grid.totalNodes}`);
+        return this.insert(entry, spec, parent);
+    }
+
+    /** Finds a slot and an address for a new entry, and stores it. */
+    private async insert(entry: Entry, spec: NewRegion, parent?: Entry): Promise<Region> {
+        for (const used: Span[] = []; ;) {
             const directory = await this.loadOrCreate();
-            if (parent && directory.find(parent.name).id !== parent.id)
+            if (parent && !hasEntry(directory.entries, parent))
                 throw fail("NOT_FOUND", `region ${parent.name} was dropped`);
-            const existing = directory.entries.find((item) => item.state === State.IN_USE && item.name === name);
+            const existing = directory.entries.find((item) => isInUse(item) && item.name === entry.name);
             if (existing) {
                 if (spec.orOpen && existing.length === entry.length && existing.type === entry.type && existing.shape.join() === entry.shape.join())
                     return this.open(existing);
-                throw fail("ALREADY_EXISTS", `region ${name} exists already, with ${existing.length} bytes`);
+                throw fail("ALREADY_EXISTS", `region ${entry.name} exists already, with ${existing.length} bytes`);
             }
             const slot = directory.findFreeSlot(), address = slot === undefined ? undefined : this.chooseAddress(directory, entry, spec.node, used);
             if (slot === undefined || address === undefined) {
-                if (!directory.entries.some((item) => item.state === State.DROPPED))
-                    throw fail("RESOURCE_EXHAUSTED", slot === undefined
-                        ? "the region directory is full: drop one that is not needed, or keep several things in one region"
-                        : `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: drop a region that is not needed`);
-                await this.clearDropped(directory);
+                if (directory.entries.some((item) => item.state === State.DROPPED))
+                    await this.clearDropped(directory);
+                else if (slot === undefined)
+                    throw fail("RESOURCE_EXHAUSTED", "the region directory is full: drop one that is not needed, or keep several things in one region");
+                else if (entry.oneNode || !await this.findMoreNodes(directory))
+                    throw fail("RESOURCE_EXHAUSTED", `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: `
+                        + "drop a region that is not needed, or add a node");
                 continue;
             }
-            const end = address + entry.length;
+            const isExtended = address >= directory.size, placeholder = isExtended ? await this.findPlaceholder(directory) : undefined;
+            if (isExtended && placeholder === undefined)
+                continue;
+            const created = {...entry, slot, address, id: directory.nextId, placeholder, isProtected: isExtended || entry.isProtected}, end = endOf(created);
             await this.renewEpochs(address, end);
             const at = entry.inPlace ? end : await this.findUsed(address, end);
-            if (at < end) { // the range contains unnamed data
-                used.push({from: at / PAGE * PAGE, to: await this.findUnused(at + 1n, directory.start, entry.length)});
-                continue;
-            }
-            const created = {...entry, slot, address, id: directory.nextId};
-            if (await this.store(directory, created))
+            if (at < end) // the range contains unnamed data
+                used.push({from: at / PAGE * PAGE, to: await this.findUnused(at + 1n, directory.limitAt(address), entry.length)});
+            else if (await this.store(directory, created))
                 return this.open(created);
         }
     }
 
-    /** Creates a region on a single node, or opens it if another client created it first. The name is hashed to spread such regions over the nodes. If that
-     *  node is full, the next one is tried. */
-    async createOnOneNode(name: string, {length, nodeOffset, parent, check}: SingleNodeOptions): Promise<Region> {
-        const directory = await this.loadOrCreate(), {nodes, segmentSize} = this.grid.config, first = hashName(name) % nodes.length + nodeOffset;
-        for (let i = 0; ; i++) { // two attempts per node
-            const node = (first + Math.floor(i / 2)) % nodes.length;
-            const chosen = directory.freeBytes(BigInt(node) * segmentSize) / FREE_DIVISOR / SIZE_UNIT * SIZE_UNIT;
-            const bytes = length ?? (chosen < SIZE_MIN ? SIZE_MIN : chosen > SIZE_MAX ? SIZE_MAX : chosen);
-            let alignment = SIZE_UNIT;
-            // all clients use the same alignment, which leaves each region space to grow
-            while (i % 2 === 0 && length === undefined && alignment < GROWTH_FACTOR * bytes)
-                alignment *= 2n;
-            await check(node);
-            try {
-                return await this.create(name, {length: bytes, alignment, node}, parent);
-            } catch (error) {
-                if (hasStatus(error, "ALREADY_EXISTS"))
-                    return this.find(name);
-                if (!hasStatus(error, "RESOURCE_EXHAUSTED") || i === 2 * nodes.length - 1)
-                    throw error;
-            }
+    /** Returns the address of the placeholder. If the directory has none, creates it and returns undefined. */
+    private async findPlaceholder(directory: Directory): Promise<bigint | undefined> {
+        const found = directory.entries.find((item) => isInUse(item) && item.name === PLACEHOLDER);
+        if (found && !isPlaceholder(found))
+            throw fail("FAILED_PRECONDITION", `regions on added nodes need the name ${PLACEHOLDER}, and a program has taken it: drop that region`);
+        if (!found) {
+            const spec = {length: PLACEHOLDER_BYTES, node: this.grid.config.nodes.length - 1};
+            await this.insert({...buildEntry(this.grid, PLACEHOLDER, spec), isProtected: true}, spec).catch(ignoreStatus("ALREADY_EXISTS"));
         }
+        return found?.address;
     }
 
     /** Returns the address for a new region, or undefined if there is no free space. */
@@ -193,18 +198,21 @@ export class Regions {
         if (!entry.inPlace)
             return directory.findSpace(entry.length, entry.alignment, node, used);
         const other = directory.findOverlap({from: entry.address, to: endOf(entry)});
-        if (endOf(entry) > directory.start)
-            throw fail("OUT_OF_RANGE", `a region may extend up to 0x${directory.start.toString(16)}: only the region directory follows`);
+        if (endOf(entry) > directory.limitAt(entry.address))
+            throw fail("OUT_OF_RANGE", `a region may extend up to 0x${directory.limitAt(entry.address).toString(16)}: the bytes after that are for the region `
+                + "directory, or beyond the end of the grid");
         if (other?.state === State.IN_USE)
             throw fail("ALREADY_EXISTS", `region ${other.name} has bytes of this range`);
         return other ? undefined : entry.address;
     }
 
     /** Returns true if the region holds a dictionary, queue or log. The name alone is not enough, since a program may use it for its own data. */
-    private async holdsStructure({name, type, address, length}: Entry): Promise<boolean> {
-        return STRUCTURE_NAME.test(name) && !type && length >= 5n && (await this.grid.read(address, 5, this.options)).toString("latin1") === "mcomp";
+    async holdsStructure({name, type, address, length}: Entry): Promise<boolean> {
+        return (STRUCTURE_NAME.test(name) || firstPartOf(name) !== undefined) && !type && length >= 5n
+            && (await this.grid.read(address, 5, this.options)).toString("latin1") === "mcomp";
     }
 
+    /** Extends a region in place. */
     async grow(name: string, length: bigint): Promise<Region> {
         for (;;) {
             const directory = await this.load(), entry = directory.find(name), {shape, address} = entry;
@@ -213,9 +221,13 @@ export class Regions {
                 throw fail("INVALID_ARGUMENT", `region ${name} has ${entry.length} bytes and cannot have ${length}: only more, in whole rows`);
             if (length === entry.length)
                 return this.open(entry);
-            const next = directory.findOverlap({from: endOf(entry), to: directory.start});
+            if (isPlaceholder(entry))
+                throw fail("FAILED_PRECONDITION", `region ${name} stands for the regions on added nodes, and cannot grow`);
+            if (address >= directory.size && address + length > directory.limitAt(address))
+                await this.findMoreNodes(directory);
+            const next = directory.findOverlap({from: endOf(entry), to: directory.limitAt(address)});
             const nodeEnd = (address / directory.segmentSize + 1n) * directory.segmentSize;
-            let limit = next ? next.address : directory.start;
+            let limit = next ? next.address : directory.limitAt(address);
             limit = nodeEnd < limit && (entry.oneNode || (endOf(entry) <= nodeEnd && await this.holdsStructure(entry))) ? nodeEnd : limit;
             if (address + length > limit && next?.state === State.DROPPED) {
                 await this.clearDropped(directory, next.id);
@@ -240,6 +252,8 @@ export class Regions {
             const directory = await this.load(), entry = directory.find(name), first = owningDictionary(entry), inUse = directory.entries.filter(isInUse);
             if (first && inUse.some((item) => item.name === first))
                 throw fail("FAILED_PRECONDITION", `region ${name} is a part of the dictionary in ${first}: drop that`);
+            if (isPlaceholder(entry) && directory.entries.some((item) => item.placeholder !== undefined))
+                throw fail("FAILED_PRECONDITION", `region ${name} stands for the regions on added nodes: drop those first`);
             const dropped = [entry, ...inUse.filter((item) => owningDictionary(item) === name)];
             if (!await this.store(directory, ...dropped.map((item) => ({...item, state: item.inPlace ? State.FREE : State.DROPPED}))))
                 continue;
@@ -256,7 +270,7 @@ export class Regions {
     // ---- setup and cleanup ----
 
     /** Loads the directory, creating it if the grid has none. Another client may create it concurrently. */
-    private async loadOrCreate(): Promise<Directory> {
+    async loadOrCreate(): Promise<Directory> {
         for (;;) {
             try {
                 return await this.load();

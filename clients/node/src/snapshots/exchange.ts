@@ -60,7 +60,7 @@ export class SnapdConnection implements FrameSink {
 
     /** `options` applies to each request. */
     constructor(private readonly context: Context, readonly node: number, private readonly options: CallOptions, private readonly defaultMs: number) {
-        this.endpoint = context.config.snapshotAddresses?.[node];
+        this.endpoint = context.nodes.listed[node]?.config.snapshotAddress;
     }
 
     /** Closes the connection and cancels the request in flight. */
@@ -84,8 +84,7 @@ export class SnapdConnection implements FrameSink {
 
     /** Sends a request and returns the response, whatever its status. Errors: McompError. */
     async send(op: Op, options: CallOptions = {}): Promise<Response> {
-        const {snapshotAddresses, secondSnapshotAddresses} = this.context.config;
-        const first = snapshotAddresses?.[this.node], second = secondSnapshotAddresses?.[this.node];
+        const {snapshotAddress: first, secondSnapshotAddress: second} = this.context.nodes.listed[this.node]?.config ?? {};
         if (!this.socket && first && second)
             // either process can list and serve files
             await this.connectToActive([first, second], op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS);

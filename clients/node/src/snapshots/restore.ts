@@ -41,9 +41,15 @@ type SendRequest = (node: number, op: Op, kind: Response["result"]["case"]) => P
 /** A node's restore status. */
 type RestoreStatus = Pick<StatusResult, "restoreState" | "restoreId" | "restoreFile">;
 
+/** Returns true if the file has the grid's segment size and initial nodes, so that the region directory stays in place. */
+function hasSameShape(file: SnapshotFile, {segmentSize, nodes}: GridConfig): boolean {
+    return file.segmentSize === segmentSize && file.initialSize === segmentSize * BigInt(nodes.length);
+}
+
 /** Returns the patches that preserve region names when the grid's shape differs from the file's. Errors: McompError DATA_LOSS. */
-async function relocateDirectory(file: SnapshotFile, {segmentSize, nodes}: GridConfig): Promise<{patches: Patch[]; regionsLost?: string}> {
-    if (file.segmentSize === segmentSize && file.header.nodes === nodes.length)
+async function relocateDirectory(file: SnapshotFile, config: GridConfig): Promise<{patches: Patch[]; regionsLost?: string}> {
+    const {segmentSize, nodes} = config;
+    if (hasSameShape(file, config))
         return {patches: []};
     const header = await file.read(file.size - DIRECTORY_PAGE, HEADER_BYTES);
     let length = 0;
@@ -131,18 +137,22 @@ export class Restore {
     private zeroedBytes = 0n;
     private patches: readonly Patch[] = [];
 
-    /** `messageBytes` returns the largest payload that a node accepts. */
-    constructor(private readonly file: SnapshotFile, private readonly config: GridConfig, private readonly messageBytes: (node: number) => number,
-        private readonly request: SendRequest) {
-        const size = config.segmentSize * BigInt(config.nodes.length);
-        this.nodes = [...config.nodes.keys()];
+    /** `count` is the number of nodes, including added ones. `messageBytes` returns the largest payload that a node accepts. */
+    constructor(private readonly file: SnapshotFile, private readonly config: GridConfig, count: number,
+        private readonly messageBytes: (node: number) => number, private readonly request: SendRequest) {
+        const size = config.segmentSize * BigInt(count);
+        this.nodes = [...Array(count).keys()];
         if (file.size > size)
             throw new McompError({status: "OUT_OF_RANGE", text: `the snapshot's array of ${file.size} bytes does not fit into this grid of ${size}: raise `
-                + "segment_size or nodes in mcomp.cfg"});
+                + "segment_size or nodes in mcomp.cfg, or add nodes"});
+        if (!hasSameShape(file, config) && (file.size > file.initialSize || count > config.nodes.length))
+            throw new McompError({status: "FAILED_PRECONDITION",
+                text: "the snapshot's segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp snapshot restore'"});
     }
 
     private async begin(node: number): Promise<void> {
-        await this.request(node, {case: "restoreBegin", value: {restoreId: this.id, file: this.file.identity, round: this.file.header.round}}, "restoreBegin");
+        const value = {restoreId: this.id, file: this.file.identity, round: this.file.header.round, nodeCount: this.nodes.length};
+        await this.request(node, {case: "restoreBegin", value}, "restoreBegin");
     }
 
     private async end(node: number, phase: Phase): Promise<void> {

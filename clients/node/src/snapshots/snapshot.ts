@@ -48,6 +48,8 @@ export class SnapshotFile implements Shape {
     readonly segmentSize: bigint;
     /** Bytes of the whole array, k·N. */
     readonly size: bigint;
+    /** @internal Bytes of the initial nodes. The region directory ends at this address. */
+    readonly initialSize: bigint;
     /** Tells this file from others. */
     readonly identity: bigint;
     private readonly indexOffset: number;
@@ -59,6 +61,7 @@ export class SnapshotFile implements Shape {
         this.header = headerOf(header);
         this.segmentSize = header.segmentSize;
         this.size = header.segmentSize * BigInt(header.nodes);
+        this.initialSize = header.segmentSize * BigInt(header.initialNodes || header.nodes);
         this.identity = BigInt(headCrc) << 32n | BigInt(indexCrc);
         this.indexOffset = indexOffset;
     }
@@ -78,7 +81,8 @@ export class SnapshotFile implements Shape {
             if (header.formatVersion !== FORMAT)
                 throw file.damaged("version", 8, `format ${header.formatVersion} is not known to this version, which reads format ${FORMAT}`);
             if (header.segmentSize !== segmentSize || header.nodes !== nodes || header.pageBytes !== PAGE || header.chunkBytes !== WINDOW
-                || nodes < 1 || nodes > 256 || segmentSize === 0n || segmentSize % BigInt(PAGE) !== 0n || segmentSize * BigInt(nodes) >= 1n << 63n)
+                || nodes < 1 || nodes > 256 || header.initialNodes > nodes || segmentSize === 0n || segmentSize % BigInt(PAGE) !== 0n
+                || segmentSize * BigInt(nodes) >= 1n << 63n)
                 throw file.damaged("header", 8, "its numbers are impossible, or differ from those of the trailer");
             const raw = await file.bytes(indexOffset, indexBytes);
             if (crc32c(raw) !== trailer.indexCrc)

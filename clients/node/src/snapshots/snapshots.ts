@@ -52,7 +52,7 @@ export class Snapshots {
     constructor(private readonly context: Context, private readonly options: CallOptions, private readonly defaultMs: number) {}
 
     private get count(): number {
-        return this.context.config.nodes.length;
+        return this.context.nodes.count;
     }
 
     /** Calls `use` with connections to these nodes' snapshot processes, and closes them afterwards. */
@@ -218,7 +218,7 @@ export class Snapshots {
 
     /** Downloads the latest state at or before the given time that all journals cover. Each node supplies its own segment. */
     private async fetchPast(name: string, path: string): Promise<void> {
-        const nodes = [...this.context.config.nodes.keys()], segmentSize = BigInt(this.context.config.segmentSize);
+        const nodes = [...Array(this.count).keys()], segmentSize = BigInt(this.context.config.segmentSize);
         for (;;) {
             const headers = await this.withConnections(nodes, (...conns) => Promise.all(conns.map((conn) => this.rebuildPast(conn, name))));
             const cutNs = headers.map(({cutUtcNs}) => cutUtcNs).reduce((a, b) => (a < b ? a : b)), [header] = headers;

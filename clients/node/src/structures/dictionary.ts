@@ -16,9 +16,10 @@ export type Key = string | Uint8Array;
 
 /** Options of {@link Grid.dict} and {@link Grid.cache}. */
 export interface DictionaryOptions {
-    /** Total size in bytes of a new dictionary, across all its nodes. Default: a sixteenth of each node's free memory, from 1 to 256 MiB. */
+    /** Initial size in bytes of a new dictionary, across all its nodes. A dictionary grows by itself. A cache keeps its size, by default a sixteenth of the
+     *  node's free memory, from 1 to 256 MiB. */
     readonly size?: Integer | undefined;
-    /** Number of nodes to spread a new dictionary over, for more capacity and throughput. An entry's key determines its node. Default 1. */
+    /** Number of nodes to spread a new dictionary over, for more throughput. An entry's key determines its node. Default 1. */
     readonly nodes?: number | "all" | undefined;
     /** Time to live, in milliseconds, of entries stored through this object. Default: no expiry. */
     readonly expireMs?: number | undefined;
@@ -109,7 +110,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     /** Returns the key's value, or undefined if the key does not exist. */
     async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
         const encodedKey = encodeKey(this.store, key);
-        const {entry} = await this.store.query<DictGetResult>((part) => ({case: "dictGet", value: {part, key: encodedKey}}), "dictGet", options, encodedKey);
+        const {entry} = await this.store.query<DictGetResult>(({part}) => ({case: "dictGet", value: {part, key: encodedKey}}), "dictGet", options, encodedKey);
         return entry && decode(entry.value) as Value;
     }
 

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The storage behind a dictionary: opens its parts, and counts and scans their entries.
+import {crc32} from "../base/crc32.js";
 import {fail} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
 import type {DictScanResult, OpenPartResult} from "../gen/mcomp_pb.js";
-import type {GridAccess} from "./backing_regions.js";
+import type {HashRange} from "../regions/directory.js";
+import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
-import {PARTS_MAX} from "./parts.js";
+import {equalRange, PARTS_MAX} from "./parts.js";
 import {Structure} from "./structure.js";
 
 const PREFIX = "dict/"; // prefix of the region name
@@ -28,7 +30,7 @@ export class DictionaryStore extends Structure {
 
     constructor(access: GridAccess, name: string, private readonly cache: boolean, {keys = "text", expireMs, size, nodes = 1}: DictionaryOptions) {
         const parts = countNodes(access, name, nodes);
-        super(access, name, PREFIX + name, size, {dict: {cache, parts}}, parts);
+        super(access, name, PREFIX + name, size, {dict: {cache, parts}});
         this.binary = keys === "bytes";
         this.expireMs = expireMs;
     }
@@ -45,16 +47,21 @@ export class DictionaryStore extends Structure {
         return (await this.openAll(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
     }
 
-    /** Yields all entries in batches. */
+    /** Yields all entries in batches, walking the hash ranges in order. The halves of a split part keep its slots, so both continue at the same cursor. */
     async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
-        for (let number = 0, from = 0n; ;) {
-            const batch = await this.queryPart<DictScanResult>(number, (part) => ({case: "dictScan", value: {part, from, onlyKeys}}), "dictScan", options);
-            if (!batch)
-                return;
-            yield batch.entries;
-            from = batch.next;
-            if (from === 0n)
-                number++;
+        for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop());) {
+            const {first, last, from} = range;
+            let scanned: HashRange = range;
+            const {entries, next} = await this.query<DictScanResult>((location) => {
+                scanned = location;
+                return {case: "dictScan", value: {part: location.part, from, onlyKeys}};
+            }, "dictScan", options, first);
+            if (scanned.last < last)
+                pending.push({first: scanned.last + 1, last, from});
+            if (next > 0n)
+                pending.push({first, last: Math.min(last, scanned.last), from: next});
+            const isWider = scanned.first < first || scanned.last > last; // a restore has undone a split
+            yield isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
         }
     }
 }

@@ -7,7 +7,7 @@ import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {type Job as JobMessage, JobDoneSchema, JobKeepSchema, JobPhase, JobPutSchema, JobRetrySchema, type JobScanResult, JobTakeSchema, type OpenPartResult,
     Refusal, type StepResult} from "../gen/mcomp_pb.js";
-import type {GridAccess} from "./backing_regions.js";
+import type {GridAccess} from "./access.js";
 import {Lease, type LeaseQueue, renewalIntervalMs} from "./leases.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
@@ -162,7 +162,7 @@ export class QueueStore extends Structure implements LeaseQueue {
     async failed(options: CallOptions): Promise<JobMessage[]> {
         const found: JobMessage[] = [];
         for (let from = 0n, more = true; more; more = from > 0n) {
-            const {jobs, next} = await this.query<JobScanResult>((part) => ({case: "jobScan", value: {part, from}}), "jobScan", options);
+            const {jobs, next} = await this.query<JobScanResult>(({part}) => ({case: "jobScan", value: {part, from}}), "jobScan", options);
             found.push(...jobs.filter(({phase}) => phase === JobPhase.FAILED));
             from = next;
         }

@@ -5,12 +5,13 @@
 // lease on its own connection. It also resolves an overdue take, whose job would sit in the socket buffer until its lease expired.
 import {Worker} from "node:worker_threads";
 import {type Context, now} from "../base/context.js";
+import {slotAddress} from "../regions/directory.js";
 import type {TxnId} from "../wire/packer.js";
-import type {PartLocation} from "./backing_regions.js";
+import type {PartLocation} from "./opener.js";
 import {SLOT_WORDS, SOURCE, WORDS} from "./lease_thread_source.js";
 
 const TABLE_SLOTS = 256; // slots per allocation
-const TARGET_REFRESH_MS = 10000; // after this time, a node's addresses and the certificate are sent to the thread again
+const TARGET_REFRESH_MS = 10000; // after this time, the nodes' addresses and the certificate are sent to the thread again
 const NEVER = (1n << 64n) - 1n;
 
 /** Returns true if an exit code reports a failure. Codes above 128 are the usual ones after a signal. */
@@ -26,16 +27,18 @@ export interface SlotQueue {
     readonly renewalMs: number;
 }
 
-/** A node whose connection details have been sent to the thread. */
+/** A grid whose connection details have been sent to the thread. */
 interface Target {
     readonly id: bigint;
-    sentAt: number;
+    readonly sentAt: number;
+    /** The number of nodes whose addresses were sent. */
+    readonly nodes: number;
 }
 
 class LeaseThread {
     private readonly worker: Worker | undefined;
     private readonly free: BigUint64Array[] = [];
-    private readonly targets = new Map<Context, Target[]>();
+    private readonly targets = new Map<Context, Target>();
     private lastId = 0n;
     private used = 0;
     private isRunning = false;
@@ -73,23 +76,24 @@ class LeaseThread {
         this.free.push(words);
     }
 
-    /** Sends a node's connection details to the thread, unless that was done recently. Returns the target's id. */
-    target(context: Context, node: number): bigint {
-        const known = this.targets.get(context) ?? this.targets.set(context, []).get(context)!;
-        const target = known[node] ??= {id: ++this.lastId, sentAt: -Infinity};
-        if (now() - target.sentAt > TARGET_REFRESH_MS) {
-            const {all, serving} = context.places[node]!, {segmentSize, connectTimeoutMs} = context;
-            target.sentAt = now();
-            this.worker?.postMessage({id: target.id, target: {endpoints: [...all.slice(serving), ...all.slice(0, serving)], segmentSize,
-                hello: Uint8Array.from(context.conn(node).helloFrame()), timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1),
-                ...context.identity?.exportFor(node)}});
+    /** Sends a grid's connection details to the thread, unless that was done recently. Returns the target's id. */
+    target(context: Context): bigint {
+        const target = this.targets.get(context) ?? {id: ++this.lastId, sentAt: -Infinity, nodes: 0}, {listed} = context.nodes;
+        if (now() - target.sentAt > TARGET_REFRESH_MS || target.nodes < listed.length) {
+            const {segmentSize, connectTimeoutMs, config, identity} = context;
+            this.targets.set(context, {id: target.id, sentAt: now(), nodes: listed.length});
+            this.worker?.postMessage({id: target.id, grid: {nodes: listed.map(({all, serving}) => [...all.slice(serving), ...all.slice(0, serving)]),
+                initialNodes: config.nodes.length, segmentSize, hello: Uint8Array.from(context.conn(0).helloFrame(true)),
+                timeoutMs: Math.min(connectTimeoutMs, 2 ** 31 - 1), ...identity?.exportSettings()}});
         }
         return target.id;
     }
 
     /** Unregisters a closed grid. If it was the last one, stops the thread and returns true. */
     unregister(context: Context): boolean {
-        this.targets.get(context)?.forEach(({id}) => this.worker?.postMessage({id}));
+        const target = this.targets.get(context);
+        if (target)
+            this.worker?.postMessage({id: target.id});
         if (!this.targets.delete(context) || this.targets.size > 0)
             return false;
         process.off("exit", this.onExit);
@@ -119,7 +123,6 @@ export function unregisterGrid(context: Context): void {
 export class LeaseSlot {
     private readonly thread = thread ??= new LeaseThread();
     private words: BigUint64Array | undefined = this.thread.allocate();
-    private node = 0;
 
     constructor(private readonly queue: SlotQueue) {}
 
@@ -151,7 +154,7 @@ export class LeaseSlot {
     postpone(since: bigint): void {
         if (!this.words)
             return;
-        this.thread.target(this.queue.context, this.node);
+        this.thread.target(this.queue.context);
         Atomics.store(this.words, WORDS.due, since + BigInt(Math.ceil(this.queue.renewalMs * 1.25e6)));
     }
 
@@ -172,9 +175,10 @@ export class LeaseSlot {
         this.words = undefined;
     }
 
-    private writeQueue(words: BigUint64Array, {node, part}: PartLocation): void {
-        this.node = node;
-        words[WORDS.target] = this.thread.target(this.queue.context, node);
+    private writeQueue(words: BigUint64Array, {entry, part}: PartLocation): void {
+        const {context} = this.queue;
+        words[WORDS.grid] = this.thread.target(context);
+        words[WORDS.entry] = slotAddress(context.initialSize, entry.slot);
         words[WORDS.address] = part.address;
         words[WORDS.length] = part.length;
         words[WORDS.partId] = part.id;

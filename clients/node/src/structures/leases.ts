@@ -2,7 +2,7 @@
 // Renews the leases of the jobs that this program holds.
 import {callAt, type Context, now} from "../base/context.js";
 import type {TxnId} from "../wire/packer.js";
-import type {PartLocation} from "./backing_regions.js";
+import type {PartLocation} from "./opener.js";
 import {isFailureCode, LeaseSlot, type SlotQueue, unregisterGrid} from "./lease_thread.js";
 
 const RENEWALS = 3; // renewals per lease period

@@ -6,7 +6,7 @@ import {fail, hasStatus} from "../base/errors.js";
 import type {Integer} from "../base/split.js";
 import {type CallOptions, checkTimeout} from "../conn/call.js";
 import {LogAppendSchema, type LogReadResult, type LogState as LogStateMessage, type OpenPartResult} from "../gen/mcomp_pb.js";
-import type {GridAccess} from "./backing_regions.js";
+import type {GridAccess} from "./access.js";
 import {pauseForRetry, requestWaitMs} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
 import {Structure} from "./structure.js";
@@ -93,9 +93,10 @@ export class LogStore extends Structure {
     /** Reads as many of the next entries as fit into one response. Returns none if `waitMs` elapses first. */
     async next({number, timeMs}: Position, waitMs: number, options: CallOptions): Promise<LogReadResult> {
         this.access.checkOpen();
-        const read = {after: BigInt(number), afterTimeMs: timeMs, waitMs: Math.ceil(waitMs)};
+        const read = {after: BigInt(number), afterTimeMs: timeMs}, end = now() + waitMs;
+        const remainingMs = () => Math.ceil(Math.max(0, Math.min(waitMs, end - now()))); // the wait does not start over when the log moves
         try {
-            return await this.query<LogReadResult>((part) => ({case: "logRead", value: {part, ...read}}), "logRead", options);
+            return await this.query<LogReadResult>(({part}) => ({case: "logRead", value: {part, ...read, waitMs: remainingMs()}}), "logRead", options);
         } catch (error) {
             if (hasStatus(error, "OUT_OF_RANGE")) // this error is reported once; the program may then read the new log from any position
                 this.position = START;

@@ -8,7 +8,7 @@ import type {CallOptions} from "../conn/call.js";
 import {Refusal, StepSchema, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
 import {type Items, Plan, Share} from "../txn/plan.js";
 import {type CommitOptions, Run} from "../txn/run.js";
-import type {PartLocation} from "./backing_regions.js";
+import type {PartLocation} from "./opener.js";
 import {keyOf, type StepOp, type Structure} from "./structure.js";
 
 /** A dictionary or queue change that was refused, which aborted the whole transaction. */
@@ -134,6 +134,8 @@ export async function commitWithSteps(items: Items, steps: readonly StepItem[], 
         const locations: PartLocation[] = [];
         for (const {structure, step} of steps)
             locations.push(await structure.locate(keyOf(step), callOptions));
+        for (const {structure} of steps)
+            structure.shareNodesWith(context);
         const plan = new StepPlan(items, context, steps, locations);
         try {
             if (await new Run(context, plan, options, defaultMs).run()) {
@@ -148,7 +150,7 @@ export async function commitWithSteps(items: Items, steps: readonly StepItem[], 
                         + "node: upgrade it"});
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
-            steps.forEach(({structure}, i) => structure.invalidate(locations[i]!)); // a region has grown or been replaced since it was opened
+            steps.forEach(({structure}, i) => structure.invalidate(locations[i]!)); // a part has moved, been split or been replaced since it was opened
             continue;
         }
         const {refused} = plan;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Base class of dictionaries, queues and logs: sends queries and single-step transactions.
 import {fromBinary} from "@bufbuild/protobuf";
+import {now} from "../base/context.js";
 import {fail, hasStatus, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {CallOptions} from "../conn/call.js";
@@ -9,7 +10,9 @@ import {Share, Work} from "../txn/plan.js";
 import {Run} from "../txn/run.js";
 import type {Op} from "../wire/frame.js";
 import type {TxnId} from "../wire/packer.js";
-import {BackingRegions, type PartLocation, type ResultKind} from "./backing_regions.js";
+import type {ResultKind} from "./access.js";
+import {BackingRegions} from "./backing_regions.js";
+import type {PartLocation} from "./opener.js";
 
 export type StepOp = Step["step"];
 
@@ -101,24 +104,17 @@ export abstract class Structure extends BackingRegions {
         this.invalidate(location);
     }
 
-    /** Sends a read-only request to the part with this key or number. Returns undefined if there is no such part. */
-    async queryPart<Result extends object>(keyOrPart: Uint8Array | number, op: (part: Part) => Op, kind: ResultKind,
-        options: CallOptions): Promise<Result | undefined> {
+    /** Sends a read-only request to the part with this key or hash. `op` is called for each attempt. */
+    async query<Result extends object>(op: (location: PartLocation) => Op, kind: ResultKind, options: CallOptions,
+        keyOrHash: Uint8Array | number = 0): Promise<Result> {
         for (;;) {
-            const location = this.cachedLocation(keyOrPart) ?? await this.locate(keyOrPart, options);
-            if (!location)
-                return undefined;
+            const location = this.cachedLocation(keyOrHash) ?? await this.locate(keyOrHash, options);
             try {
-                return await this.access.request(location.node, op(location.part), kind, options) as Result;
+                return await this.access.request(location.node, op(location), kind, options) as Result;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
             }
         }
-    }
-
-    /** Sends a read-only request to the key's part, or to part 0 if no key is given. */
-    query<Result extends object>(op: (part: Part) => Op, kind: ResultKind, options: CallOptions, key: Uint8Array | 0 = 0): Promise<Result> {
-        return this.queryPart<Result>(key, op, kind, options) as Promise<Result>;
     }
 
     /** Executes one step as a transaction. Grows the structure if it is full. Errors: StepRefusedError. */
@@ -130,6 +126,7 @@ export abstract class Structure extends BackingRegions {
         if (content instanceof Uint8Array && content.length > maxMessage)
             throw fail("INVALID_ARGUMENT", `a value of ${content.length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`);
         const {context, defaultMs} = this.access, operation = operationName(step.case!), key = keyOf(step);
+        const waitEnd = options.waitMs ? now() + options.waitMs : 0;
         for (;;) {
             const location = this.cachedLocation(key) ?? await this.locate(key, options), work = new StepWork(location, step, options);
             try {
@@ -137,6 +134,8 @@ export abstract class Structure extends BackingRegions {
                     return work.result!;
             } catch (error) {
                 this.invalidateIfMoved(location, error);
+                if (waitEnd) // the wait does not start over when the queue moves
+                    options = {...options, waitMs: Math.max(0, waitEnd - now())};
                 continue;
             }
             if (work.refusal !== Refusal.FULL)

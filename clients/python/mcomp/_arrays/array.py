@@ -33,7 +33,7 @@ NEED_FORM = frozenset(("can_cast", "common_type", "empty_like", "full_like", "is
 def takes_end(grid: Any, array: Strided) -> bool:
     """Whether it has bytes where the names of regions and locks are, or would be."""
     end = grid._options.end
-    return end is not None and array.address + array.nbytes > end.begin
+    return end is not None and end.overlaps(array.address, array.nbytes)
 
 
 def check_out(array: Strided, out: Any) -> np.ndarray[Any, Any]:
@@ -119,7 +119,7 @@ class GridArray(np.lib.mixins.NDArrayOperatorsMixin, Strided):
             self.region.refresh()
         if sys.platform == "linux":
             from .mapped_segment import map_node  # it needs what only Linux has
-            mapping, begin = map_node(self.grid, min(node, self.grid.config.nodes - 1))
+            mapping, begin = map_node(self.grid, min(node, len(self.grid.config._listed) - 1))
             return np.ndarray(self.shape, self.dtype, mapping, begin + offset + self.address - plain.address if self.size else 0, self.strides)
         raise FailedPrecondition("only programs on a node's own machine can read its memory, and nodes run on Linux: use read()")
 

@@ -14,6 +14,7 @@ from ..errors import FailedPrecondition
 assert sys.platform == "linux"  # makes mypy skip the rest on other platforms
 
 if TYPE_CHECKING:
+    from .._conn.endpoints import NodeHello
     from .._client.grid import Grid
 
 MAGIC, VERSION, READY = 0x474553504D4F434D, 2, 0x59444552
@@ -31,7 +32,7 @@ def _has_server(file: int) -> bool:
     return bool(LOCK.unpack(found)[0] != fcntl.F_UNLCK)
 
 
-def _find_data(file: int, expected: tuple[int, int]) -> int | None:
+def _find_data(file: int, expected: NodeHello) -> int | None:
     """Returns the offset of the data section. Returns None if this is not the segment that the node reported, or direct reads are off."""
     header = os.pread(file, HEADER_BYTES, 0)
     if len(header) < HEADER_BYTES or not _has_server(file):
@@ -39,9 +40,9 @@ def _find_data(file: int, expected: tuple[int, int]) -> int | None:
     magic, version, _, identity = HEADER.unpack_from(header)
     allowed, needs = READING.unpack_from(header, READING_AT)
     (ready,) = struct.unpack_from("<I", header, READY_AT)
-    if (magic, version, ready, needs, identity) != (MAGIC, VERSION, READY, 0, expected[0]):
+    if (magic, version, ready, needs, identity) != (MAGIC, VERSION, READY, 0, expected.segment_id):
         return None
-    if allowed % 2 == 0 or allowed < expected[1]:  # `allowed` increases with each restore, even if the connection stays open
+    if allowed % 2 == 0 or allowed < expected.local_reads:  # `allowed` increases with each restore, even if the connection stays open
         return None
     for number in range(SECTIONS_MAX):
         kind, _, offset, _, _ = SECTION.unpack_from(header, SECTIONS + number * SECTION.size)
@@ -52,13 +53,13 @@ def _find_data(file: int, expected: tuple[int, int]) -> int | None:
 
 def map_node(grid: Grid, node: int) -> tuple[mmap.mmap, int]:
     """Returns a read-only mapping of the node's segment, and the offset of the data in it. Raises FailedPrecondition."""
-    if 0 <= node < grid.config.nodes and grid.config.second_addresses[node] is not None:
+    if node in grid.config._listed and grid.config._listed[node].second_address is not None:
         raise FailedPrecondition(f"the memory of node {node} cannot be read from here: its bytes have two copies, and this one may be out of date")
     grid.status(node)  # ensures a live connection, so that the cached Hello is current
     expected = grid._options.hellos[node]
     path = f"/dev/shm/mcomp.{grid.config.grid}.{node}"
     reason = "the node does not allow it: mcomp.cfg must give you read = \"all\", and must not have oplog.reads"
-    if expected[1]:
+    if expected.local_reads:
         try:
             file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         except OSError as error:

@@ -24,7 +24,7 @@ class CallInfo:
         self.ranges = ranges  #: (address, length) pairs that the call accesses; for a call with several ranges, only those it writes
         nodes = {node for one in ranges for node, _, _ in config.by_node(*one)}
         self.node = nodes.pop() if len(nodes) == 1 else None  #: the node that stores all ranges, or None if there are several or it is unknown
-        self.address = config.addresses[self.node] if self.node is not None else None  #: address of that node's server
+        self.address = config._listed[self.node].address if self.node is not None else None  #: address of that node's server
         self.duration = 0.0  #: in seconds; set when the call ends
         self.error: BaseException | None = None  #: the exception that the call raised, if any
         self.kept: dict[Any, Any] = {}  #: storage for hooks, to keep state such as a span until the call ends

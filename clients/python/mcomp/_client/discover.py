@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from .._base import wire
 from .._base.url import Files, Url
-from .._conn.ops import Piece, PlainOp, Why
+from .._conn.ops import Op, Piece, PlainOp, Why
 from .._data.calls import Call, result
-from ..config import MESSAGE_BYTES_MAX, Config, Endpoint, parse_endpoint
+from ..config import MESSAGE_BYTES_MAX, NODES_MAX, Config, Endpoint, NodeConfig, parse_endpoint
 from ..errors import InvalidArgument, Outcome, Status, Unauthenticated
 
 if TYPE_CHECKING:
@@ -28,6 +28,7 @@ class SeedConfig(Config):
         self.grid, self.segment_size, self.max_message = grid if any(files) else "", 0, MESSAGE_BYTES_MAX
         self.addresses = tuple(map(parse_endpoint, addresses))
         self.snapshot_addresses, self.second_addresses = (), (None,) * len(addresses)
+        self._listed, self._joined = dict(enumerate(map(NodeConfig, self.addresses))), set()
         self.ca = os.path.abspath(ca) if ca else None
         if any(files) and not grid:
             from .._conn.tls import read_grid_name  # imported lazily, since it is slow to load
@@ -40,7 +41,8 @@ class SeedConfig(Config):
 class _Discovery(PlainOp):
     """Requests the status of all known nodes, then gets the other nodes' addresses from the first that responds."""
 
-    nodes = 0
+    nodes = 0  # including added ones
+    initial_nodes = 0
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)
@@ -60,21 +62,25 @@ class _Discovery(PlainOp):
         if answer.kind != piece.kind or piece.kind != wire.STATUS:
             return False
         status, given, number = answer.full.node_status, self.engine.config.addresses, piece.conn.node
-        if not status.node < status.nodes or not status.segment_size:
+        count = max(status.nodes, status.node_count)
+        if status.joining:
+            self.why = self.why or Why(Status.UNAVAILABLE, f"it is node {status.node}, which has not joined the grid yet", number)
+            return True
+        if not status.node < count <= NODES_MAX or not status.nodes or not status.segment_size:
             return False
         for other in list(self.pieces):
             if other is not piece:
                 self.withdraw(other)
-        if len(given) == status.nodes and status.node != number:
+        if len(given) == count and status.node != number:
             self.why = Why(Status.INVALID_ARGUMENT, f"it is node {status.node}: give the addresses of all nodes in their order, or that of one node", number)
             return True
-        self.nodes, self.value = status.nodes, (status.grid, status.segment_size)
-        self.addresses_by_node = dict(enumerate(given)) if len(given) == status.nodes else {}
+        self.nodes, self.initial_nodes, self.value = count, status.nodes, (status.grid, status.segment_size)
+        self.addresses_by_node = dict(enumerate(given)) if len(given) in (count, status.nodes) and status.node == number else {}
         hello, is_pair = piece.conn.told, bool(piece.conn.told.second_address)
         if is_pair and not self.record_address(status.node, hello):
             return False
         self.addresses_by_node.setdefault(status.node, given[number])
-        for node in range(status.nodes):
+        for node in range(count):
             if node not in self.addresses_by_node or (is_pair and node != status.node):
                 self.add_piece(number, wire.READ, node * status.segment_size, 1).index = node
         return True
@@ -105,18 +111,25 @@ class _Discovery(PlainOp):
             self.why = None  # ignore errors from other nodes, since one has responded
             config = self.engine.config
             max_bytes = min(conn.max_message for conn in self.engine.connections.values() if conn.max_message)
-            nodes = range(self.nodes)
+            nodes = range(self.initial_nodes)
             addresses, second_addresses = [self.addresses_by_node[node] for node in nodes], [self.second_by_node.get(node) for node in nodes]
-            self.value = *self.value, addresses, max_bytes, config.ca, (), second_addresses
+            added = [NodeConfig(self.addresses_by_node[node], second_address=self.second_by_node.get(node)) for node in range(len(nodes), self.nodes)]
+            self.value = *self.value, addresses, max_bytes, config.ca, (), second_addresses, (), added
         super().finish()
 
     def note(self, piece: Piece, outcome: Outcome) -> None:
         pass
 
 
+def _build_config(op: Op) -> Config:
+    config = Config(*result(op))
+    config._record_growth(len(config._listed))
+    return config
+
+
 def discover() -> Call[Config]:
     """Returns the call that discovers the configuration. Run it on a grid with a SeedConfig."""
-    return Call((), lambda engine, timeout: _Discovery(engine, timeout).begin(), lambda op: Config(*result(op))).named("connect")
+    return Call((), lambda engine, timeout: _Discovery(engine, timeout).begin(), _build_config).named("connect")
 
 
 def fetch_config(url: Url, files: Files, options: dict[str, Any]) -> Config:

@@ -2,6 +2,7 @@
 """The blocking interface."""
 from __future__ import annotations
 
+import contextlib
 import copy
 import math
 import os
@@ -20,6 +21,7 @@ from .._base.status import NodeStatus, PreparedTransaction
 from .._base.url import File, Url, is_url
 from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
+from .._data import growth
 from .._data import locks
 from .._data import regions as named
 from .._data.calls import Call, Data, Swap
@@ -29,7 +31,8 @@ from .._structures.dicts import DictMixin
 from .._structures.jobs import QueueMixin
 from .._structures.leases import has_jobs, is_failing, return_jobs
 from .._structures.logs import LogMixin
-from ..errors import Closed, InvalidArgument, NotFound, TimedOut
+from .._structures.placement import grow_region
+from ..errors import Closed, Error, InvalidArgument, NotFound, TimedOut
 from .handles import Region, Transaction
 from .options import Options, ConfigSource, _grids
 from .session import _Session, _move
@@ -132,8 +135,28 @@ class Grid(DictMixin, QueueMixin, LogMixin):
 
     @property
     def size(self) -> int:
-        """Bytes of the whole array."""
+        """Bytes of the initial nodes. It does not change when nodes are added."""
         return self.config.size
+
+    @property
+    def total_size(self) -> int:
+        """Bytes of all nodes, including the added ones that are known to have joined. For the current value, call :meth:`refresh_nodes` first."""
+        return self.config.total_size
+
+    @property
+    def total_nodes(self) -> int:
+        """The number of nodes in :attr:`total_size`."""
+        return self.config.total_nodes
+
+    def refresh_nodes(self, *, timeout: float | None = None) -> int:
+        """Ask the grid which nodes have been added, and return :attr:`total_nodes`. Regions and structures do this themselves. Call it before using raw
+        addresses on a node that the configuration does not list."""
+        return self._run(growth.refresh_nodes(), timeout)
+
+    def _try_refresh_nodes(self, timeout: float | None) -> None:
+        """Refreshes the nodes if a server responds soon. Snapshot processes also work while all servers are down."""
+        with contextlib.suppress(Error):
+            self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 
     # ---- bytes ----
 
@@ -289,12 +312,14 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         """Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told. The time-out is how long the
         snapshot processes may be silent, not how long they take."""
         from .._snapshots import exchange, files  # they need asyncio
+        self._try_refresh_nodes(timeout)
         with self._options.hook_scope("take_snapshot"):
             return exchange.run_blocking(files.take_snapshot(self._options, self._options.resolve_timeout(timeout)))
 
     def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
         """The snapshot files that the nodes have, the newest first."""
         from .._snapshots import exchange, files
+        self._try_refresh_nodes(timeout)
         with self._options.hook_scope("snapshots"):
             return exchange.run_blocking(files.list_snapshots(self._options, self._options.resolve_timeout(timeout)))
 
@@ -303,6 +328,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         has a journal, a ``datetime`` names the data of that moment."""
         from .._snapshots import exchange, files
         name, path = files.resolve_paths(file, path, self.config.grid)
+        self._try_refresh_nodes(timeout)
         with self._options.hook_scope("fetch_snapshot"):
             exchange.run_blocking(files.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout)))
         return path
@@ -324,9 +350,10 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
                 return self.restore_snapshot(opened, timeout=timeout)
+        count = self.refresh_nodes(timeout=timeout)
         restoring.check_fits(snapshot, self.config)
         with copy.copy(self) as own:  # whose connections end with it: that opens nodes that were only closed
-            nodes = [own.status(node, timeout=timeout) for node in range(self.config.nodes)]
+            nodes = [own.status(node, timeout=timeout) for node in range(count)]
             if not restoring.find_interrupted_restore(snapshot, nodes):
                 snapshot.verify()
             return own._run(restoring.restore(snapshot, nodes), timeout)
@@ -369,8 +396,9 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
-        """Make it ``length`` bytes long, if those behind it are free. Of an array, the first dimension grows. Raises :class:`ResourceExhausted`."""
-        return Region(self, self._steps(named.grow(self.config, name, length), timeout))
+        """Make it ``length`` bytes long, if those behind it are free. Of an array, the first dimension grows. Otherwise the servers move a dictionary, queue or
+        log to where it fits. Raises :class:`ResourceExhausted`."""
+        return Region(self, self._steps(grow_region(self, name, length), timeout))
 
     def drop_region(self, name: str, *, timeout: float | None = None) -> None:
         """Remove it, and overwrite its bytes with zeros unless it was created with ``at``."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Union
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks
 from .._base.portable import call_after_fork
 from .._base.url import Files, find_url
-from .._conn.endpoints import NodeAddresses
+from .._conn.endpoints import NodeAddresses, NodeHello
 from .._conn.engine import Engine, Watcher
 from .._conn.line_locks import LineLocks
 from .._data import regions as named
@@ -65,7 +65,7 @@ class Options:
         self.client_name, self.program = truncate_name(client_name or f"python-mcomp/{VERSION}"), truncate_name(client_name or program_name())
         self.places: dict[int, NodeAddresses] = {}  # this and the next three fields are shared by all engines
         self.region_epochs: dict[int, int] = {}
-        self.hellos: dict[int, tuple[int, int]] = {}
+        self.hellos: dict[int, NodeHello] = {}
         self.first_memory: dict[int, int] | None = {} if same_memory else None
         self.retry_writes = retry_writes
         self.end = named.DirectoryGuard(self.config) if self.config.segment_size else None

@@ -17,7 +17,7 @@ from .._base.hooks import connection_lost, connection_made
 from .._base.portable import CONNECTING_CODES, Socket, error_text
 from .._version import VERSION
 from ..errors import Outcome, Status, Unauthenticated
-from .endpoints import DnsLookup
+from .endpoints import DnsLookup, NodeHello
 from .ops import GHOST, SENT, WAITING, Piece, Why, cut, system_error
 from .receive import Receiver
 from .unix_socket import connect
@@ -276,7 +276,7 @@ class Connection(Receiver):
         if config.segment_size:  # else that is about to be learnt
             hello.grid, hello.segment_size, hello.nodes, hello.node_plus_one = config.grid, config.segment_size, config.nodes, self.node + 1
         hello.program, hello.library, hello.process_id = self.engine.program, f"python-mcomp/{VERSION}", os.getpid()
-        hello.takes_farewell, hello.unix_key = True, unix_key
+        hello.takes_farewell, hello.supports_growth, hello.unix_key = True, True, unix_key
         if self.engine.end is not None and self.engine.end.is_claimed:
             hello.end_use = END_USE_OWN
         self.rest = [memoryview(wire.frame(request))]
@@ -308,8 +308,9 @@ class Connection(Receiver):
         if self.probe is not None:
             self.probe.stop_probing()
             self.probe.resolve_address()
-        self.engine.hellos[self.node] = hello.segment_id, hello.local_reads
+        self.engine.hellos[self.node] = NodeHello(hello.segment_id, hello.local_reads, hello.migration)
         self.engine.region_epochs[self.node] = hello.region_epoch
+        self.engine.config._record_growth(hello.node_count)
         if self.engine.hooks:
             connection_made(self)
         self.max_message, self.answer_most = min(hello.max_message, self.engine.config.max_message), hello.max_message

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ..config import Config, Endpoint
 
 if TYPE_CHECKING:
     from .connection import Connection
+
+
+class NodeHello(NamedTuple):
+    """Fields of a node's last HelloResult."""
+
+    segment_id: int
+    local_reads: int
+    migration: int
 
 
 class ServerAddress:
@@ -24,7 +32,7 @@ class NodeAddresses:
     """The server processes of one node. A replicated node has two: either may be the primary, and the backup refuses requests."""
 
     def __init__(self, config: Config, node: int) -> None:
-        self.set_addresses(config.addresses[node], config.second_addresses[node])
+        self.set_addresses(config._listed[node].address, config._listed[node].second_address)
 
     def set_addresses(self, home: Endpoint, second: Endpoint | None) -> None:
         """Replaces the addresses, and assumes that the home process is the primary."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from ..config import Config, parse_endpoint
 from ..errors import Status
 from .connection import Connection
-from .endpoints import DnsLookup, NodeAddresses
+from .endpoints import DnsLookup, NodeAddresses, NodeHello
 from .failover_probe import FailoverProbe
 from .line_locks import LineLockRequest, LineLocks
 from .ops import Op, Why
@@ -61,7 +61,7 @@ class Engine:
         self.now = time.monotonic()
         self.connections: dict[int, Connection] = {}
         self.places: dict[int, NodeAddresses] = {}  # of nodes that were used
-        self.hellos: dict[int, tuple[int, int]] = {}  # of each node, as last told: id of its memory, and HelloResult.local_reads
+        self.hellos: dict[int, NodeHello] = {}
         self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: it is older, and has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
         self.retry_writes = False

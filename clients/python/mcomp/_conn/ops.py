@@ -190,7 +190,7 @@ def failure(engine: Engine, why: Why, spans: Sequence[Span]) -> Error:
     """The exception for the caller."""
     text = why.text
     if why.node is not None:  # its number is only known once the grid is
-        address = engine.config.addresses[why.node]
+        address = engine.config._listed[why.node].address
         text = f"node {why.node} ({address}): {text}" if engine.config.segment_size else f"{address}: {text}"
     return make_error(why.status, text, node=why.node, spans=spans)
 

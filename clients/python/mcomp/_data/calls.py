@@ -332,8 +332,8 @@ NAMES = {wire.STATUS: "status", wire.NEW_REGION_EPOCH: "new_region_epoch", wire.
 
 def _ask(config: Config, node: int, kind: int, value: Callable[[Any], T], wanted: dict[str, int] | None = None,
          check: Callable[[Any], bool] = lambda _: True) -> Call[T]:
-    if not 0 <= node < config.nodes:
-        raise OutOfRange(f"there is no node {node}; the last one is {config.nodes - 1}")
+    if not 0 <= node < len(config._listed):
+        raise OutOfRange(f"there is no node {node}; the last one is {len(config._listed) - 1}")
     return Call((), lambda engine, timeout: NodeOp(engine, timeout, node, kind, wanted or {}, check).begin(), value).named(NAMES[kind])
 
 

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Named ranges of the grid. Their directory is stored in the grid's last bytes; see docs/internals/regions.md.
+"""Named ranges of the grid. Their directory is stored in the last bytes of the initial nodes; see docs/internals/regions.md.
 
 Functions that access the grid are generators of calls, so that both the blocking and the asyncio interface can run them.
 """
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import math
 import re
@@ -13,8 +14,9 @@ import time
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any, Callable, NamedTuple, TypeVar
 
-from ..config import Config
+from ..config import NODES_MAX, Config
 from .calls import Call, Items, new_region_epoch, read
+from .growth import refresh_nodes
 from ..errors import (AlreadyExists, CompareFailed, DataLoss, Error, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied,
                      ResourceExhausted, Status)
 
@@ -22,10 +24,13 @@ T = TypeVar("T")
 Steps = Generator[Call[Any], Any, T]
 PAGE_BYTES, ENTRY_BYTES, ID_BYTES, SLOTS_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
 HEADER = struct.Struct("<8sIIQQI4x")
-ENTRY = struct.Struct("<QIIQQQQ24sI4x64s8Q48x")
+ENTRY = struct.Struct("<QIIQQQQ24sII64s8QQQ24sII")
+EXTENDED_ADDRESS_AT = 208  # offset of the address in an extended entry
+SLOTS_RESERVED = 16  # slots at the end of a full-size directory that only the servers' migrations use
+PLACEHOLDER, PLACEHOLDER_BYTES = "mcomp/placeholder", 64  # the region at which older clients see all extended entries
 MAGIC, VERSION = b"mcompdir", 1
 IN_USE, DROPPED = 1, 2
-IN_PLACE, ONE_NODE = 1, 2
+IN_PLACE, ONE_NODE, PROTECTED, EXTENDED = 1, 2, 4, 8
 DICT_PREFIX, JOBS_PREFIX, LOG_PREFIX = "dict/", "jobs/", "log/"  # name prefixes of the regions of data structures, each on one node
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")
 PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictionary regions
@@ -50,6 +55,9 @@ class RegionInfo:
     in_place: bool = False  #: true if created with ``at``
     one_node: bool = False  #: true if created with ``node``
     place: int = dataclasses.field(default=0, compare=False, repr=False)  #: slot number in the directory
+    _hashes: tuple[int, int] | None = dataclasses.field(default=None, repr=False)  # first and last key hash of a part of a split dictionary
+    _protected: bool = dataclasses.field(default=False, repr=False)  # older clients may not change the entry
+    _placeholder: int | None = dataclasses.field(default=None, repr=False)  # the placeholder's address if the region is on added nodes
 
     @property
     def end(self) -> int:
@@ -71,9 +79,12 @@ class Entry(NamedTuple):
     def encode(self) -> bytes:
         """Returns the entry in its stored format."""
         one = self.info
-        flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node
-        return ENTRY.pack(one.id, self.state, flags, one.address, one.length, one.alignment, one.created_ns, (one.dtype or "").encode(), len(one.shape),
-                          one.name.encode(), *one.shape, *[0] * (DIMENSIONS_MAX - len(one.shape)))
+        flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node | PROTECTED * one._protected
+        plain, extended = (one.address, one.length, (one.dtype or "").encode(), len(one.shape)), (0, 0, b"", 0)
+        if one._placeholder is not None:  # older clients see one byte of the placeholder
+            flags, plain, extended = flags | EXTENDED, (one._placeholder, 1, b"", 0), plain
+        return ENTRY.pack(one.id, self.state, flags, *plain[:2], one.alignment, one.created_ns, *plain[2:], extended[3], one.name.encode(), *one.shape,
+                          *[0] * (DIMENSIONS_MAX - len(one.shape)), *extended[:3], *one._hashes or (0, 0))
 
 
 def check_name(name: str) -> str:
@@ -107,7 +118,8 @@ class Directory:
             raise FailedPrecondition(f"the grid's region directory has format {version}, and this package knows only format {VERSION}: update it")
         if not self.places or self.used > self.places or not self.next_id or self.places * ENTRY_BYTES + PAGE_BYTES > segment_size:
             raise DataLoss("the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid")
-        self.segment_size = segment_size
+        self.size, self.segment_size = size, segment_size
+        self.total_size = size  # including the added nodes on which regions may be placed
         self.header = header
         self.top = size - PAGE_BYTES  # address of the header
         self.begin = (self.top - self.places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
@@ -125,16 +137,21 @@ class Directory:
 
     def decode_entry(self, place: int, data: bytes) -> Entry | None:
         """Parses one slot, and returns None if it is free. Raises DataLoss."""
-        one, state, flags, address, length, alignment, created_ns, dtype, dimensions, name, *shape = ENTRY.unpack(data)
+        one, state, flags, address, length, alignment, created_ns, dtype, dimensions, extended_dimensions, name, *rest = ENTRY.unpack(data)
         if not one and not state:
             return None
+        placeholder, is_placed = None, address + length <= self.begin
+        if flags & EXTENDED:
+            placeholder, (address, length, dtype), dimensions = address, rest[DIMENSIONS_MAX:-2], extended_dimensions
+            is_placed = flags & PROTECTED and placeholder < self.begin and self.size <= address <= NODES_MAX * self.segment_size - length
+        hashes = (rest[-2], rest[-1]) if flags & PROTECTED and any(rest[-2:]) else None
         text, kind = (field.rstrip(b"\0").decode("latin-1") for field in (name, dtype))
-        known = tuple(shape[:dimensions])
-        is_valid = one and state in (IN_USE, DROPPED) and length and address + length <= self.begin and NAME.fullmatch(text)
+        known = tuple(rest[:min(dimensions, DIMENSIONS_MAX)])
+        is_valid = one and state in (IN_USE, DROPPED) and length and is_placed and NAME.fullmatch(text) and (not hashes or hashes[0] < hashes[1])
         if not is_valid or dimensions > DIMENSIONS_MAX or (length != element_size(kind) * math.prod(known) if kind else dimensions):
             raise DataLoss(f"entry {place} of the region directory is damaged: a program wrote over it")
         return Entry(place, state, RegionInfo(text, address, length, kind or None, known, one, alignment, created_ns, bool(flags & IN_PLACE),
-                                              bool(flags & ONE_NODE), place))
+                                              bool(flags & ONE_NODE), place, hashes, bool(flags & PROTECTED), placeholder))
 
     def regions(self) -> list[RegionInfo]:
         """Returns the regions that have not been dropped."""
@@ -152,15 +169,31 @@ class Directory:
     def free_slot(self) -> int | None:
         """Returns a free slot, or None if the directory is full."""
         taken = {entry.place for entry in self.entries}
-        return next((place for place in range(self.places) if place not in taken), None)
+        usable = self.places - SLOTS_RESERVED if self.places >= SLOTS_MAX else self.places
+        return next((place for place in range(usable) if place not in taken), None)
+
+    def limit_at(self, address: int) -> int:
+        """Returns the address up to which a region that starts at `address` may extend. The end of the last added node stays free, because the directory
+        moves there when the data is restored into a grid that starts with all these nodes."""
+        return self.begin if address < self.size else max(self.size, self.total_size - default_directory_pages(self.segment_size) * PAGE_BYTES)
+
+    def free_bytes(self, node: int) -> int:
+        """Returns the number of bytes on a node that are available to regions and belong to none."""
+        begin = node * self.segment_size
+        end = min(begin + self.segment_size, self.limit_at(begin))
+        return end - begin - sum(max(0, min(one.info.end, end) - max(one.info.address, begin)) for one in self.entries)
 
     def find_space(self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()) -> int | None:
-        """Returns a free address for a new region, or None. Prefers a range on a single node. `used` lists (start, end) ranges that are in use but belong to
-        no region."""
+        """Returns a free address for a new region, or None. Prefers the initial nodes, and then a range on a single node. `used` lists (start, end) ranges
+        that are in use but belong to no region."""
         taken = sorted([(entry.info.address, entry.info.end) for entry in self.entries] + list(used))
         k = self.segment_size
-        ranges = [(first, min(first + k, self.begin)) for first in range(0, self.begin, k) if node is None or node == first // k]
-        for first, end in ranges + ([(0, self.begin)] if node is None else []):
+        ranges = []
+        for start in 0, self.size:
+            limit = self.limit_at(start)
+            ranges += [(first, min(first + k, limit)) for first in range(start, limit, k) if node in (None, first // k)]
+            ranges += [(start, limit)] if node is None else []
+        for first, end in ranges:
             at = -(-first // alignment) * alignment
             for begins, ends in taken:
                 if begins < at + length and ends > at:
@@ -208,9 +241,14 @@ def load(config: Config) -> Steps[Directory]:
             for at in range(directory.address_of(directory.used - 1), directory.top, piece):
                 data += yield read(config, at, min(piece, directory.top - at))
             if (yield read(config, directory.top, HEADER.size)) == directory.header:
-                return directory.decode(data)
+                break
     except PermissionDenied as error:
         raise PermissionDenied(f"you may not read the region directory, which has the names: {error}", node=error.node) from error
+    for entry in directory.decode(data).entries:
+        if entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size:
+            raise DataLoss(f"entry {entry.place} of the region directory is damaged: the grid has no node at its address {entry.info.address:#x}")
+    directory.total_size = config.total_size
+    return directory
 
 
 class DirectoryGuard:
@@ -222,10 +260,14 @@ class DirectoryGuard:
         self.is_claimed = False  #: an array has data in the directory's space, so nodes refuse to create a directory. Only a restore can add one
         self.is_checked = False  #: the space was checked once; check again only for writes that overlap the directory
 
+    def overlaps(self, address: int, length: int) -> bool:
+        """Returns true if the range has bytes of the directory's space."""
+        return address < self.config.size and address + length > self.begin
+
     def write(self, places: Sequence[tuple[int, memoryview]]) -> Steps[bool]:
         """Checks a write to the array. Returns true when the array first claims the directory's space, which the nodes must then be told. Raises
         FailedPrecondition if the write would overwrite region entries."""
-        reaches = any(address + len(data) > self.begin for address, data in places)
+        reaches = any(self.overlaps(address, len(data)) for address, data in places)
         if (self.is_claimed or self.is_checked) and not reaches:
             return False
         try:
@@ -337,48 +379,76 @@ def clear_dropped(config: Config, directory: Directory, only: int | None = None)
                 break
 
 
+def _choose_address(directory: Directory, spec: RegionInfo, node: int | None, used: Sequence[tuple[int, int]]) -> int | None:
+    """Returns the address for a new region, or None if there is no free space."""
+    if not spec.in_place:
+        return directory.find_space(spec.length, spec.alignment, node, used)
+    taken = [entry for entry in directory.entries if entry.info.address < spec.end and entry.info.end > spec.address]
+    if spec.end > directory.limit_at(spec.address):
+        raise OutOfRange(f"a region may extend up to {directory.limit_at(spec.address):#x}: the bytes after that are for the region directory, or beyond "
+                         "the end of the grid")
+    if any(entry.state == IN_USE for entry in taken):
+        raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
+    return None if taken else spec.address
+
+
+def _find_placeholder(config: Config, directory: Directory) -> Steps[int | None]:
+    """Returns the address of the placeholder. If the directory has none, creates it and returns None."""
+    found = next((info for info in directory.regions() if info.name == PLACEHOLDER), None)
+    if found is None:
+        with contextlib.suppress(AlreadyExists):
+            yield from create(config, RegionInfo(PLACEHOLDER, 0, PLACEHOLDER_BYTES, one_node=True, _protected=True), config.nodes - 1, False)
+        return None
+    if not found._protected:
+        raise FailedPrecondition(f"regions on added nodes need the name {PLACEHOLDER}, and a program has taken it: drop that region")
+    return found.address
+
+
+def load_or_create(config: Config) -> Steps[Directory]:
+    """Reads the directory, creating it if the grid has none."""
+    while True:
+        try:
+            return (yield from load(config))
+        except NotFound:
+            yield from create_directory(config)
+
+
 def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
     """Creates a region or, with `exist_ok`, returns a matching one. Raises NotFound if the region `parent` is given and no longer exists."""
     used: list[tuple[int, int]] = []
+    if (node or 0) >= config.nodes or spec.address >= config.size:
+        yield refresh_nodes()
+    if (node or 0) >= config.total_nodes:
+        raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     while True:
-        try:
-            directory = yield from load(config)
-        except NotFound:
-            yield from create_directory(config)
-            continue
-        if parent is not None and not any(info.is_same(parent) for info in directory.regions()):
+        directory = yield from load_or_create(config)
+        if parent is not None and not any(info.is_same(parent) and info._hashes is None for info in directory.regions()):
             raise NotFound(f"region {parent.name} was dropped")
         for info in directory.regions():
             if info.name == spec.name:
                 if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
                     return info
                 raise AlreadyExists(f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else ""))
-        place, address = directory.free_slot(), spec.address if spec.in_place else None
-        if spec.in_place:
-            taken = [entry for entry in directory.entries if entry.info.address < spec.end and entry.info.end > spec.address]
-            if spec.end > directory.begin:
-                raise OutOfRange(f"a region may extend up to {directory.begin:#x}: only the region directory follows, at the end of the grid")
-            if any(entry.state == IN_USE for entry in taken):
-                raise AlreadyExists(f"region {taken[0].info.name} has bytes of this range")
-            address = None if taken else address
-        elif place is not None:
-            address = directory.find_space(spec.length, spec.alignment, node, used)
+        place, address = directory.free_slot(), _choose_address(directory, spec, node, used)
         if address is None or place is None:
-            if not any(entry.state == DROPPED for entry in directory.entries):
+            if any(entry.state == DROPPED for entry in directory.entries):
+                yield from clear_dropped(config, directory)
+            elif place is None:
+                raise ResourceExhausted("the region directory is full: drop one that is not needed, or keep several things in one region")
+            elif node is not None or (yield refresh_nodes()) * config.segment_size == directory.total_size:
                 hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
-                raise ResourceExhausted("the region directory is full: drop one that is not needed, or keep several things in one region"
-                                        if place is None else
-                                        f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed")
-            yield from clear_dropped(config, directory)
+                raise ResourceExhausted(f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed, or add a node")
             continue
-        yield from advance_epochs(config, address, address + spec.length)
-        if not spec.in_place:
-            at = yield from find_used(config, address, address + spec.length)
-            if at < address + spec.length:
-                used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.begin, spec.length))))
-                continue
         info = dataclasses.replace(spec, address=address, id=directory.next_id, created_ns=time.time_ns(), place=place)
-        if (yield from store(config, directory, Entry(place, IN_USE, info))):
+        if address >= config.size:
+            info = dataclasses.replace(info, _protected=True, _placeholder=(yield from _find_placeholder(config, directory)))
+            if info._placeholder is None:
+                continue
+        yield from advance_epochs(config, address, info.end)
+        at = info.end if spec.in_place else (yield from find_used(config, address, info.end))
+        if at < info.end:
+            used.append((at // PAGE_BYTES * PAGE_BYTES, (yield from find_unused(config, at + 1, directory.limit_at(address), spec.length))))
+        elif (yield from store(config, directory, Entry(place, IN_USE, info))):
             return info
 
 
@@ -391,11 +461,15 @@ def grow(config: Config, name: str, length: int) -> Steps[RegionInfo]:
         if length == info.length:
             yield from notify_log_growth(config, info)
             return info
+        if name == PLACEHOLDER and info._protected:
+            raise FailedPrecondition(f"region {name} stands for the regions on added nodes, and cannot grow")
         row = info.length // info.shape[0] if info.shape else 0 if info.dtype else 1
         if length < info.length or not row or length % row:
             raise InvalidArgument(f"region {name} has {info.length} bytes and cannot have {length}: only more" + (f", in rows of {row}" if row > 1 else ""))
-        others = [other for other in directory.entries if other.info.address >= info.end]
-        limit = min([other.info.address for other in others] + [directory.begin])
+        if info.address >= config.size and info.address + length > directory.limit_at(info.address):
+            directory.total_size = (yield refresh_nodes()) * config.segment_size
+        others = [other for other in directory.entries if info.end <= other.info.address < directory.limit_at(info.address)]
+        limit = others[0].info.address if others else directory.limit_at(info.address)
         border = (info.address // config.segment_size + 1) * config.segment_size
         if info.one_node or (info.end <= border < limit and (yield from holds_structure(config, info))):
             limit = min(limit, border)
@@ -446,6 +520,8 @@ def drop(config: Config, name: str) -> Steps[None]:
         by_name = {entry.info.name: entry for entry in directory.entries if entry.state == IN_USE}
         if name in by_name and parent_dictionary(by_name[name].info) in by_name:
             raise FailedPrecondition(f"region {name} is a part of the dictionary in {first_part_name(name)}: drop that")
+        if name == PLACEHOLDER and any(entry.info._placeholder is not None for entry in directory.entries):
+            raise FailedPrecondition(f"region {name} stands for the regions on added nodes: drop those first")
         dropped = [entry for entry in by_name.values() if name in (entry.info.name, parent_dictionary(entry.info))] or [directory.find(name)]
         if (yield from store(config, directory, *(entry._replace(state=0 if entry.info.in_place else DROPPED) for entry in dropped))):
             break
@@ -474,8 +550,8 @@ def region_spec(config: Config, name: str, length: int | None, dtype: Any, shape
     alignment = alignment or (1 if at is not None else PAGE_BYTES if length >= PAGE_BYTES else 64)
     if alignment < 1 or alignment & (alignment - 1):
         raise InvalidArgument(f"the alignment of {alignment} is not a power of 2")
-    if node is not None and not 0 <= node < config.nodes:
-        raise InvalidArgument(f"there is no node {node}: the grid has {config.nodes}")
+    if node is not None and node < 0:
+        raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     if at is not None and (at < 0 or at % alignment):
         raise InvalidArgument(f"{at} is no address that is a multiple of {alignment}")
     if at is not None and node is not None and {at // config.segment_size, (at + length - 1) // config.segment_size} != {node}:
@@ -523,7 +599,10 @@ class RegionBase:
     def fences(self) -> tuple[tuple[int, bytes], ...]:
         """The (address, bytes) pairs that stop matching the grid when the region is dropped."""
         entry, at = Entry(self.info.place, IN_USE, self.info).encode(), self.grid.config.size - PAGE_BYTES - (self.info.place + 1) * ENTRY_BYTES
-        return (at, entry[:24]), (at + 40, entry[40:48])  # compares the entry's id, state, flags and address, and its creation time
+        fields = [(0, 24), (40, 8)]  # the entry's id, state, flags and address, and its creation time
+        if self.info._placeholder is not None:
+            fields.append((EXTENDED_ADDRESS_AT, 8))
+        return tuple((at + offset, entry[offset:offset + length]) for offset, length in fields)
 
     def _update_info(self, now: RegionInfo) -> None:
         if now.id != self.info.id:

@@ -58,7 +58,7 @@ class DaemonConnection:
 
     def __init__(self, options: Options, node: int) -> None:
         self.options, self.node = options, node
-        self.address: Endpoint | None = options.config.snapshot_addresses[node]
+        self.address: Endpoint | None = options.config._listed[node].snapshot_address
         self.last_id = 0
         self.data = bytearray()  # receive buffer
         self.reader: asyncio.StreamReader | None = None
@@ -124,8 +124,8 @@ class DaemonConnection:
 
     async def _open(self, kind: str, seconds: float | None) -> None:
         """Connects to a daemon that can serve this kind of request."""
-        config = self.options.config
-        first, second = config.snapshot_addresses[self.node], config.second_snapshot_addresses[self.node]
+        node = self.options.config._listed[self.node]
+        first, second = node.snapshot_address, node.second_snapshot_address
         if first and second:
             limits = 0 if kind in FILE_REQUESTS else FAILOVER_TIMEOUT_S, PROBE_TIMEOUT_S
             failover_timeout, probe_timeout = (limit if seconds is None else min(limit, seconds) for limit in limits)

@@ -63,10 +63,10 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
     """Returns the leader's node number. Queries the nodes in order until one leads or names a reachable leader."""
     silent: dict[int, Error] = {}
     has_response = False
-    for queried in range(options.config.nodes):
+    for queried in range(options.config.total_nodes):
         node = queried
         for _ in range(2):  # try the queried node first, then the leader that it names
-            if node in silent or node >= options.config.nodes:
+            if node in silent or node >= options.config.total_nodes:
                 break
             async with DaemonConnection(options, node) as conn:
                 try:
@@ -181,7 +181,7 @@ async def _rebuild_past(options: Options, node: int, name: str, seconds: float |
 
 async def _fetch_past(options: Options, name: str, path: str, seconds: float | None) -> None:
     """Fetches the latest state, up to the given time, that the journals of all nodes have. Each node supplies its own segment."""
-    nodes = range(options.config.nodes)
+    nodes = range(options.config.total_nodes)
     while True:
         headers = await asyncio.gather(*(_rebuild_past(options, node, name, seconds) for node in nodes))
         common_ns = min(header.cut_utc_ns for header in headers)
@@ -208,7 +208,7 @@ async def fetch_snapshot(options: Options, name: str, path: str, timeout: float)
 
 async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
     """Runs query() for all nodes concurrently. Gives up on slow nodes after STRAGGLER_TIMEOUT_S if another has succeeded."""
-    tasks = [asyncio.ensure_future(query(node)) for node in range(options.config.nodes)]
+    tasks = [asyncio.ensure_future(query(node)) for node in range(options.config.total_nodes)]
     try:
         await asyncio.wait(tasks, timeout=STRAGGLER_TIMEOUT_S)
         if not any(task.done() and task.exception() is None for task in tasks):
@@ -243,7 +243,7 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
             known = files.get((file.name, is_valid))
             header, nodes = _parse_header(file.header) if is_valid else None, known.nodes + (node,) if known else (node,)
             files[file.name, is_valid] = SnapshotFile(file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged")
-    if len(found.silent) == options.config.nodes:
+    if len(found.silent) == options.config.total_nodes:
         raise found.silent[0]
     if all(since_ns):
         found.past_since = EPOCH + datetime.timedelta(microseconds=-(-max(since_ns) // 1000))

@@ -47,10 +47,18 @@ class Chunk(NamedTuple):
 
 
 def check_fits(snapshot: Snapshot, config: Config) -> None:
-    """Raises OutOfRange if the snapshot is larger than the grid."""
-    if snapshot.size > config.size:
-        raise OutOfRange(f"restore from {snapshot.path}: its array of {snapshot.size} bytes does not fit into this grid of {config.size}: raise segment_size "
-                         "or nodes in mcomp.cfg")
+    """Raises OutOfRange if the snapshot is larger than the grid, and FailedPrecondition if regions would have to move to or from added nodes."""
+    if snapshot.size > config.total_size:
+        raise OutOfRange(f"restore from {snapshot.path}: its array of {snapshot.size} bytes does not fit into this grid of {config.total_size}: raise "
+                         "segment_size or nodes in mcomp.cfg, or add nodes")
+    if not _has_same_shape(snapshot, config) and (snapshot.size > snapshot._initial_size or config.total_nodes > config.nodes):
+        raise FailedPrecondition(f"restore from {snapshot.path}: its segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp "
+                                 "snapshot restore'")
+
+
+def _has_same_shape(snapshot: Snapshot, config: Config) -> bool:
+    """Returns true if the snapshot has the grid's segment size and initial nodes, so that the region directory stays in place."""
+    return (snapshot.header.segment_size, snapshot._initial_size) == (config.segment_size, config.size)
 
 
 def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) -> int:
@@ -66,7 +74,7 @@ def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) ->
 def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
     """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the snapshot's."""
     old = snapshot.header
-    if (old.segment_size, old.nodes) == (config.segment_size, config.nodes):
+    if _has_same_shape(snapshot, config):
         return []
     header = snapshot.read(snapshot.size - regions.PAGE_BYTES, regions.HEADER.size)
     try:
@@ -142,7 +150,7 @@ class _RestoreOp(PlainOp):
         self.snapshot, self.finishes, self.previous_ids = snapshot, bool(restore_id), previous_ids
         self.patches = [] if restore_id else directory_patches(snapshot, engine.config)
         self.restarting: set[int] = set()  # nodes whose restore must start over
-        self.attempts = [1] * engine.config.nodes
+        self.attempts = [1] * len(previous_ids)
         self.id = restore_id or random.SystemRandom().randrange(1, 1 << 64)
         self.changed, self.serving = self.finishes, 0
         self.stored_bytes = self.zeroed_bytes = self.phase = 0
@@ -150,7 +158,7 @@ class _RestoreOp(PlainOp):
         self.chunks: dict[int, Iterator[Chunk]] = {}  # remaining chunks of each node
         self.sending: deque[int] = deque()  # round-robin queue of the nodes that have chunks left
         self.sent: dict[Piece, Chunk] = {}
-        nodes = range(engine.config.nodes)
+        nodes = range(len(previous_ids))
         # Node 0 goes first and alone, so that one of two concurrent restores is refused there before it has closed any other node.
         self.steps: list[tuple[int, int, Sequence[int]]] = [(wire.RESTORE_END, SERVE, nodes)] if restore_id else [
             (wire.RESTORE_BEGIN, 0, nodes[:1]), (wire.RESTORE_BEGIN, 0, nodes[1:]), (wire.RESTORE_DATA, 0, nodes), (wire.RESTORE_END, COMPLETE, nodes),
@@ -201,6 +209,7 @@ class _RestoreOp(PlainOp):
         if piece.kind == wire.RESTORE_BEGIN:
             begin = request.restore_begin
             begin.restore_id, begin.file, begin.round = self.id, self.snapshot.identity, self.snapshot.header.round
+            begin.node_count = len(self.previous_ids)
         elif piece.kind == wire.STATUS:
             request.status.SetInParent()
         elif piece.kind == wire.RESTORE_END:
@@ -265,7 +274,7 @@ class _RestoreOp(PlainOp):
         else:
             rest = "nothing was changed" if not self.changed else "the nodes refuse requests until a restore completes: restore it again"
             if self.serving:
-                rest = f"{self.serving} of {self.engine.config.nodes} nodes serve the snapshot, the others refuse requests: restore it again to finish"
+                rest = f"{self.serving} of {len(self.previous_ids)} nodes serve the snapshot, the others refuse requests: restore it again to finish"
             self.why = self.why._replace(text=f"{self.why.text}; {rest}")
         super().finish()
 

@@ -5,14 +5,17 @@ Operations are generators of calls, so that the blocking and the asyncio interfa
 """
 from __future__ import annotations
 
+import zlib
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, MutableMapping
 from collections.abc import ItemsView, ValuesView
 from typing import Any, NamedTuple
 
 from .._base import wire
 from .._data.regions import DICT_PREFIX, Steps
-from ..errors import FailedPrecondition, InvalidArgument, KeyNotFound
+from ..errors import FailedPrecondition, InvalidArgument, KeyNotFound, NotFound
+from .layout import HASHES
 from .parts import RANGE, Refused, Structure, check_integer, milliseconds
+from .requests import part_request
 from .values import decode, decode_text, encode, pack
 
 MISSING: Any = object()
@@ -42,6 +45,14 @@ class Allowance(NamedTuple):
 
 
 # ---- shared by both interfaces ----
+
+class ScanRange(NamedTuple):
+    """Keys that a scan has yet to return: those with hashes from `first` to `last`, from the cursor on."""
+
+    first: int = 0
+    last: int = HASHES - 1
+    cursor: int = 0
+
 
 class DictOps(Structure):
     """The operations on a dictionary, which is opened on first use."""
@@ -139,16 +150,27 @@ class DictOps(Structure):
         found: bool = (yield from self._change("dict_remove", key)).found
         return found
 
-    def scan_page(self, position: int, only_keys: bool) -> Steps[tuple[list[tuple[Any, Any]], int]]:
-        """Returns a page of entries and the position of the next page, or 0 at the end. Bits 64 and up of a position are the part number."""
-        number, begin = divmod(position, 1 << 64)
-        found = yield from self.query(wire.DICT_SCAN, {"from": begin, "only_keys": only_keys}, number=number)
-        if found is None:
-            return [], 0
-        entries = [(self.decode_key(one.key), None if only_keys else decode(one.value)) for one in found.entries]
+    def scan_page(self, pending: list[ScanRange], only_keys: bool) -> Steps[list[tuple[Any, Any]]]:
+        """Returns a page of entries from the last range in `pending`, and replaces that range with what remains of it. The halves of a split part keep its
+        slots, so both continue at the same cursor."""
+        first, last, cursor = pending[-1]
+        while True:
+            layout = self.layout or (yield from self.get_layout())
+            part = layout.part_at(first)
+            try:
+                found = yield part_request(self.grid.config, part, wire.DICT_SCAN, {"from": cursor, "only_keys": only_keys})
+                break
+            except NotFound:
+                self.forget(layout, part)
+        pending.pop()
+        if part.last < last:
+            pending.append(ScanRange(part.last + 1, last, cursor))
         if found.next:
-            return entries, number << 64 | found.next
-        return entries, number + 1 << 64
+            pending.append(ScanRange(first, min(last, part.last), found.next))
+        entries = found.entries
+        if part.first < first or part.last > last:  # a restore has undone a split
+            entries = [one for one in entries if first <= zlib.crc32(one.key) <= last]
+        return [(self.decode_key(one.key), None if only_keys else decode(one.value)) for one in entries]
 
     def _change(self, kind: str, key: Any, **fields: Any) -> Steps[Any]:
         stored = self.key(key)
@@ -249,10 +271,9 @@ class Dictionary(MutableMapping[Any, Any]):
         return dict.fromkeys(keys, value)
 
     def _scan(self, only_keys: bool) -> Iterator[tuple[Any, Any]]:
-        position = -1
-        while position:
-            some, position = self._run(self._entries.scan_page(max(position, 0), only_keys))
-            yield from some
+        pending = [ScanRange()]
+        while pending:
+            yield from self._run(self._entries.scan_page(pending, only_keys))
 
     def __iter__(self) -> Iterator[Any]:
         """Iterate over the keys. A key that exists throughout the iteration is yielded exactly once."""
@@ -328,9 +349,8 @@ class DictMixin:
             sessions["ana"] = {"cart": [3, 7]}
             sessions.add("visits", 1)
 
-        ``size``: size of a new dictionary, in bytes or as "1GiB"; by default it grows while there is space. ``expire``: lifetime in seconds of the entries
-        stored through this object. ``keys``: str or bytes. ``nodes``: partition a new dictionary over this many nodes, or "all", for more capacity and
-        speed. Programs that open it later detect this.
+        It grows as needed. ``size``: its initial size, in bytes or as "1GiB". ``expire``: lifetime in seconds of the entries stored through this object.
+        ``keys``: str or bytes. ``nodes``: partition a new dictionary over this many nodes, or "all", for more speed. Programs that open it later detect this.
         """
         return Dictionary(self, DictOps(self, name, False, size, expire, keys, nodes))
 
@@ -408,10 +428,9 @@ class AsyncDictionary:
             yield one
 
     async def _scan(self, only_keys: bool) -> AsyncIterator[tuple[Any, Any]]:
-        position = -1
-        while position:
-            some, position = await self._run(self._entries.scan_page(max(position, 0), only_keys))
-            for one in some:
+        pending = [ScanRange()]
+        while pending:
+            for one in await self._run(self._entries.scan_page(pending, only_keys)):
                 yield one
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
@@ -75,9 +76,13 @@ class _Reader:
 
     def fetch(self) -> Steps[list[Any]]:
         """Returns the next LogEntry messages, if any."""
-        wait_ms = 0 if self.needs_time else math.ceil(self.wait.request_seconds() * 1000)
+        seconds = 0 if self.needs_time else self.wait.request_seconds()
+        end = time.monotonic() + seconds
+
+        def build_request() -> dict[str, Any]:  # the wait does not start over when the log moves
+            return {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": math.ceil(max(0.0, min(seconds, end - time.monotonic())) * 1000)}
         try:
-            found = yield from self.events.query(wire.LOG_READ, {"after": self.after, "after_time_ms": self.time_ms, "wait_ms": wait_ms}, wait_ms > 0)
+            found = yield from self.events.query(wire.LOG_READ, build_request, seconds > 0)
         except OutOfRange:
             self.events.position = 0, 0  # the error is raised once; after that, the new log may be read from anywhere
             raise

@@ -17,7 +17,8 @@ from .._txn.plan import Item, Plan, Share, compare_failed
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .dicts import AsyncDictionary, Dictionary
 from .jobs import milliseconds as delay_ms
-from .parts import FULL, JOB_LOST, RANGE, TYPE, Structure, PartLocation, Step, StepResult, milliseconds
+from .layout import Layout, PartLocation
+from .parts import FULL, JOB_LOST, RANGE, TYPE, Structure, Step, StepResult, milliseconds
 from .values import decode, encode
 
 if TYPE_CHECKING:
@@ -159,7 +160,8 @@ class TransactionItems(calls.Items):
         if (other_config.grid, other_config.addresses) != (ours.grid, ours.addresses):
             raise InvalidArgument(f"{part.region} was opened with another Grid, whose name or node addresses differ: open it with that of the transaction")
         part = copy.copy(part)
-        part.grid = self._grid
+        part.grid, part.suspects = self._grid, set()
+        ours._record_growth(other_config.total_nodes, other_config.added_nodes)  # a cached part may be on an added node
         return part
 
     def _step(self: SelfT, part: Structure, kind: str, fields: dict[str, Any], text: str, value: Callable[[Any], Any] = lambda _: True,
@@ -244,10 +246,10 @@ class TransactionItems(calls.Items):
         if wait:
             raise InvalidArgument("a transaction that changes dictionaries or queues cannot wait: leave out wait, or those")
         while True:
-            roots: list[PartLocation] = []
+            layouts: list[Layout] = []
             for one in self._steps:
-                roots.append((yield from one.part.get_location()))
-            places = [root.part_for(one.key) for root, one in zip(roots, self._steps)]
+                layouts.append((yield from one.part.get_layout()))
+            places = [layout.part_for(one.key) for layout, one in zip(layouts, self._steps)]
             plan = StepsPlan(self._config, self._items, self._steps, places)
             build_call = functools.partial(calls.run_plan, plan, calls.result, attempts)
             try:
@@ -258,12 +260,12 @@ class TransactionItems(calls.Items):
             except StepRefused as error:
                 if error.reason != "full":
                     raise
-                yield from self._steps[error.step].part.grow_part(roots[error.step], places[error.step])
-            except NotFound as error:  # a structure's region has grown or been replaced since it was opened
+                yield from self._steps[error.step].part.grow_part(layouts[error.step], places[error.step])
+            except NotFound as error:  # a part has grown, moved, been split or been replaced since it was opened
                 if error.node is None:  # the transaction's own region no longer exists
                     raise
-                for one, root in zip(self._steps, roots):
-                    one.part.forget(root)
+                for one, layout, place in zip(self._steps, layouts, places):
+                    one.part.forget(layout, place)
             else:
                 break
         for one in self._steps:

@@ -263,15 +263,15 @@ class Sized(Protocol):
     """Something with a number of bytes: a Config, or a snapshot."""
 
     @property
-    def size(self) -> int:
-        """Bytes."""
+    def _address_limit(self) -> int:
+        """The end of the valid addresses."""
 
 
 def check_range(config: Sized, address: int, length: int, what: str) -> tuple[int, int]:
     """It must lie in the grid. Returns both as integers of Python, whatever kind they are."""
     address, length = operator.index(address), operator.index(length)
-    if address < 0 or length < 0 or address + length > config.size:
-        raise OutOfRange(f"{what}, {length} bytes at {address:#x}, does not lie in the grid, which has {config.size} bytes",
+    if address < 0 or length < 0 or address + length > config._address_limit:
+        raise OutOfRange(f"{what}, {length} bytes at {address:#x}, does not lie in the grid, which has {config._address_limit} bytes",
                          spans=[Span(address, length, Outcome.NOT_DONE)])
     return address, length
 
@@ -280,7 +280,7 @@ def check_word(config: Config, address: int, what: str) -> int:
     """A word must lie in the grid, and on one node. Returns its address as above."""
     address = operator.index(address)
     node, at = divmod(address, config.segment_size)
-    if not 0 <= node < len(config.addresses) or at + wire.WORD_BYTES > config.segment_size:
+    if not 0 <= node < len(config._listed) or at + wire.WORD_BYTES > config.segment_size:
         check_range(config, address, wire.WORD_BYTES, what)
         raise InvalidArgument(f"{what} at {address:#x} spans nodes {node} and {node + 1}; it must be on a single node",
                               spans=[Span(address, wire.WORD_BYTES, Outcome.NOT_DONE)])

@@ -90,8 +90,7 @@ def ok(grid, segment_size, nodes, addresses, max_message=None, **more):
     for key, name in (("snapshots", "snapshot_addresses"), ("seconds", "second_addresses"), ("second_snapshots", "second_snapshot_addresses")):
         if key in more:
             wanted[name] = [address and {"host": address[0], "port": address[1]} for address in more[key]]
-    if "ca" in more:
-        wanted["ca"] = more["ca"]
+    wanted.update({key: more[key] for key in ("ca", "added_nodes") if key in more})
     return {"ok": wanted}
 
 
@@ -378,10 +377,26 @@ def syntax_rows():
     yield "not_a_configuration", b"MCSNAP1\n\x00\x01\x02\x03", error(2, "text")
 
 
+def growth_rows():
+    one, two = 'added_node 1 { address = "b:1" }\n', 'added_node 2 { address = "c:1"  snapshot_address = "C:2" }\n'
+    yield "added_nodes", SOUND + two + one, ok("g", 8192, 1, ONE, added_nodes=[["b:1", "", "", ""], ["c:1", "c:2", "", ""]])
+    pair = "added_node 3 { second_snapshot_address = d:4  second_address = d:3  snapshot_address = d:2  address = d:1 }\n"
+    yield "added_node_with_two_copies", TWO_COPIES + pair, ok("production", 16 * 2**30, 3, [(f"10.0.0.{i}", 7100) for i in (1, 2, 3)],
+                                                              added_nodes=[["d:1", "d:2", "d:3", "d:4"]])
+    yield "added_node_leaves_a_gap", SOUND + two, error(5, "added_node 2", "gap")
+    yield "added_node_counted_in_nodes", SOUND.replace("nodes = 1", "nodes = 2") + one, error(5, "added_node 1", "first 2 nodes")
+    yield "added_node_written_as_node", SOUND + one.replace("added_", ""), error(5, "added_node 1")
+    yield "added_node_twice", SOUND + one + one, error(6, "twice")
+    yield "added_node_without_address", SOUND + "added_node 1 { }\n", error(5, "address")
+    yield "added_node_with_a_used_address", SOUND + one.replace("b:1", "192.0.2.1:7100"), error(5, "192.0.2.1:7100", "already")
+    yield "added_node_in_capitals", SOUND + one.replace("added_node", "Added_Node"), error(5, "added_node")
+    yield "added_node_over_63_bits", SOUND.replace("8KiB", "4EiB") + one, error(2, "segment_size", "2^63")
+
+
 def cases():
     out, files = [], {}
     for rows in (good_rows(), encoding_rows(), layout_rows(), host_rows(), missing_rows(), twice_rows(), value_rows(), syntax_rows(), other_rows(),
-                 security_rows()):
+                 security_rows(), growth_rows()):
         for name, text, wanted in rows:
             file = f"{name}.cfg"
             files[file] = text if isinstance(text, bytes) else text.encode()

@@ -87,6 +87,14 @@ def three_nodes(pb):
                  held(2 * k + WINDOW, bytes(PAGE) + BOTTLES + bytes(PAGE))], [(3 * k, 1), (3 * k - 1, 2)])
 
 
+def added_nodes(pb):
+    image = Image(pb, PAGE, 3, initial_nodes=2)
+    packed(image, PAGE, {0: page(b"initial", PAGE - 7)})
+    packed(image, 2 * PAGE, {0: page(b"added")})
+    yield sound("added_node", "The array includes the added node.", image, [held(2 * PAGE - 7, b"initialadded")], [(3 * PAGE, 1)])
+    yield damaged("header_more_initial_nodes", "It has more initial nodes than nodes.", "header", Image(pb, PAGE, 2, initial_nodes=3).finish()[0])
+
+
 def large_ones(pb):
     image = Image(pb, 4096, 256)
     for node in range(0, 256, 5):
@@ -226,7 +234,7 @@ def damaged_chunks(pb):
 
 def cases(snapshot):
     rows = []
-    for group in (small_ones, zstd_frames, three_nodes, large_ones, damaged_ends, damaged_index, damaged_blocks, damaged_chunks):
+    for group in (small_ones, zstd_frames, three_nodes, added_nodes, large_ones, damaged_ends, damaged_index, damaged_blocks, damaged_chunks):
         rows += group(snapshot)
     out = []
     for case, _ in rows:

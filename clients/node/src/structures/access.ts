@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+// What dictionaries, queues and logs need from their grid, and the OpenPart request.
+import {create, type MessageInitShape} from "@bufbuild/protobuf";
+import type {Context} from "../base/context.js";
+import {hasStatus, McompError} from "../base/errors.js";
+import {nodeOf} from "../base/split.js";
+import type {CallOptions} from "../conn/call.js";
+import {type OpenPartResult, OpenPartSchema, type Response} from "../gen/mcomp_pb.js";
+import type {Grid} from "../grid.js";
+import type {Entry} from "../regions/directory.js";
+import type {Regions} from "../regions/regions.js";
+import type {Op} from "../wire/frame.js";
+
+export type ResultKind = NonNullable<Response["result"]["case"]>;
+
+/** The fields of an OpenPart request. */
+export type OpenFields = Exclude<MessageInitShape<typeof OpenPartSchema>, {$typeName: string}>;
+
+/** The services of a Grid that a structure uses. */
+export interface GridAccess {
+    readonly grid: Grid;
+    readonly context: Context;
+    readonly defaultMs: number;
+    readonly request: (node: number, op: Op, kind: ResultKind, options: CallOptions) => Promise<object>;
+    readonly regions: (options: CallOptions) => Regions;
+    /** Throws CANCELLED if the grid is closed. */
+    checkOpen(): void;
+}
+
+/** Describes a structure, and how to create it. */
+export interface StructureSpec {
+    readonly name: string;
+    /** Name of the first region. */
+    readonly region: string;
+    /** Initial size in bytes, or undefined for the default. */
+    readonly length: bigint | undefined;
+    /** The type and options of a new structure. Exactly one member is set. */
+    readonly options: {readonly dict?: {readonly cache: boolean; readonly parts: number}; readonly jobs?: {readonly attempts: number}; readonly log?: object};
+}
+
+/** Sends OpenPart to a node. Errors: UNIMPLEMENTED, with advice to upgrade, if the server is too old. */
+export async function requestOpen(access: GridAccess, node: number, fields: OpenFields, options: CallOptions): Promise<OpenPartResult> {
+    try {
+        return await access.request(node, {case: "openPart", value: create(OpenPartSchema, fields)}, "openPart", options) as OpenPartResult;
+    } catch (cause) {
+        if (!hasStatus(cause, "UNIMPLEMENTED"))
+            throw cause;
+        throw new McompError({status: "UNIMPLEMENTED", node, cause,
+            text: `the server of node ${node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it`});
+    }
+}
+
+/** Sends OpenPart for a region. The epoch keeps the node from acting on memory that now belongs to another region. Errors: NOT_FOUND or OUT_OF_RANGE if the
+ *  region was dropped or moved, or a restore has removed or shortened it. */
+export function sendOpen(access: GridAccess, entry: Entry, id: bigint, fields: OpenFields, options: CallOptions): Promise<OpenPartResult> {
+    const {address, length} = entry;
+    return access.regions(options).open(entry).runTransaction([{address, length: Number(length)}], options,
+        (guarded) => requestOpen(access, nodeOf(access.context, address), {...fields, part: {address, length, id}}, guarded));
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+// Opens the parts of a dictionary, queue or log, and creates those that are missing. docs/reference/protocol.md has the rules.
+import {create} from "@bufbuild/protobuf";
+import {fail, hasStatus, ignoreStatus} from "../base/errors.js";
+import {nodeOf} from "../base/split.js";
+import type {CallOptions} from "../conn/call.js";
+import {type OpenPartResult, type Part, PartSchema} from "../gen/mcomp_pb.js";
+import {endOf, type Entry, hasEntry, type HashRange} from "../regions/directory.js";
+import {type GridAccess, type OpenFields, sendOpen, type StructureSpec} from "./access.js";
+import {equalRange, listSplitParts, numberOfPart, owningDictionary, regionOfPart, toggleId} from "./parts.js";
+import {createRegion} from "./placement.js";
+
+/** The location of one open part of a structure, and the hashes of its keys. */
+export interface PartLocation extends HashRange {
+    readonly entry: Entry;
+    readonly node: number;
+    readonly part: Part;
+}
+
+/** An open structure. */
+export interface Opened {
+    /** All parts, sorted by hash range. */
+    readonly locations: readonly PartLocation[];
+    /** The responses for the parts that were opened; for all if the contents were counted. */
+    readonly results: [OpenPartResult, ...OpenPartResult[]];
+}
+
+/** What to do in an attempt to open a structure. */
+export interface OpenRequest {
+    /** Have the nodes count the contents. */
+    readonly count: boolean;
+    /** Hashes whose parts must be opened even if the dictionary is split, since they may be missing. */
+    readonly suspects: readonly number[];
+    /** Throws if a region holds a different kind of structure. */
+    readonly checkKind: (found: OpenPartResult) => void;
+}
+
+/** The directory has changed since it was read, so the attempt must start over. */
+class Moved extends Error {}
+
+/** Returns the fields of DictOptions that give a new part the hash range of its region. */
+function rangeOptions({hashes}: Entry): {hashFirst: number; hashLast: number} {
+    return {hashFirst: hashes?.first ?? 0, hashLast: hashes?.last ?? 0};
+}
+
+/** One attempt to open a structure. */
+export class Opener {
+    private entries: readonly Entry[] = [];
+    private first!: Entry;
+    /** OpenPart.expected_bytes for the regions that this attempt has created. */
+    private readonly expectedBytes = new Map<string, bigint | undefined>();
+
+    constructor(private readonly access: GridAccess, private readonly spec: StructureSpec, private readonly request: OpenRequest,
+        private readonly options: CallOptions) {}
+
+    /** Returns undefined if a region has changed meanwhile. */
+    async open(): Promise<Opened | undefined> {
+        this.entries = await this.access.regions(this.options).entries();
+        try {
+            this.first = await this.findRegion(0);
+            return await (this.first.hashes ? this.openSplit() : this.openUnsplit());
+        } catch (error) {
+            if (error instanceof Moved)
+                return undefined;
+            throw error;
+        }
+    }
+
+    private locate(entry: Entry, id: bigint, hashes: HashRange): PartLocation {
+        const {address, length} = entry;
+        return {...hashes, entry, node: nodeOf(this.access.context, address), part: create(PartSchema, {address, length, id})};
+    }
+
+    private async openUnsplit(): Promise<Opened> {
+        const found = await this.openFirst(), parts = Math.max(1, found.dict?.options?.parts ?? 1);
+        const locations = [this.locate(this.first, found.id, equalRange(0, parts))], results: Opened["results"] = [found];
+        for (let part = 1; part < parts; part++) {
+            const entry = await this.findRegion(part);
+            results.push(await this.tryOpen(entry, found.id) ?? await this.createLater(entry, found));
+            locations.push(this.locate(entry, found.id, equalRange(part, parts)));
+        }
+        return {locations, results};
+    }
+
+    /** Opens as few parts as possible. The id of one gives those of all. */
+    private async openSplit(): Promise<Opened> {
+        const {count, suspects, checkKind} = this.request, parts = listSplitParts(this.spec.region, this.entries), opened = new Map<Entry, OpenPartResult>();
+        const needed = suspects.length > 0 ? suspects : [0];
+        let seed = 0n;
+        for (const entry of parts.filter(({hashes}) => count || needed.some((hash) => hashes!.first <= hash && hash <= hashes!.last))) {
+            const found = entry === this.first ? await this.openFirst()
+                : await this.tryOpen(entry, 0n) ?? await this.createLater(entry, await this.openFirst());
+            checkKind(found);
+            opened.set(entry, found);
+            seed = toggleId(found.id, entry);
+        }
+        return {locations: parts.map((entry) => this.locate(entry, opened.get(entry)?.id ?? toggleId(seed, entry), entry.hashes!)),
+            results: [...opened.values()] as Opened["results"]};
+    }
+
+    /** Returns a part's entry, creating the region if there is none. That of a later part is missing if the dictionary's creator has not got to it. */
+    private async findRegion(part: number): Promise<Entry> {
+        const {access, spec} = this, name = regionOfPart(spec.region, part);
+        let entry = this.entries.find((item) => item.name === name);
+        if (!entry) {
+            const created = await createRegion(access, spec, part, part > 0 ? this.first : undefined, this.options).catch(ignoreStatus("NOT_FOUND"));
+            if (!created || created.entry.hashes)
+                throw new Moved();
+            this.expectedBytes.set(name, created.expectedBytes);
+            entry = created.entry;
+        }
+        if (nodeOf(access.context, entry.address) !== nodeOf(access.context, endOf(entry) - 1n))
+            throw fail("FAILED_PRECONDITION", `the region ${name} extends to a second node, and it has to be on one: save the region to a file, drop `
+                + "it, create it again with --node, and load the file");
+        return entry;
+    }
+
+    /** Opens or creates the part in the structure's first region. */
+    private async openFirst(): Promise<OpenPartResult> {
+        const found = await this.tryOpen(this.first, 0n) ?? await this.createFirst();
+        this.request.checkKind(found);
+        return found;
+    }
+
+    /** If the node of a dictionary's first part has lost its memory, the other parts still belong to the dictionary, so it gets their seed and count. */
+    private async createFirst(): Promise<OpenPartResult> {
+        const {first, spec: {options: {dict}}} = this;
+        if (!dict)
+            return this.send(first, 0n, this.spec.options);
+        const later = (await this.access.regions(this.options).entries())
+            .filter((other) => owningDictionary(other) === first.name && (first.hashes ? other.hashes : other.id > first.id));
+        const parts = later.length > 0 ? 1 + Math.max(...later.map(({name}) => numberOfPart(name))) : dict.parts;
+        const options = {...dict, parts: first.hashes ? 1 : parts, ...rangeOptions(first)};
+        for (const entry of later) {
+            const found = await this.tryOpen(entry, 0n);
+            if (found) // otherwise this part was lost too
+                return this.send(first, toggleId(toggleId(found.id, entry), first), {dict: {...options, cache: found.dict?.options?.cache ?? false}});
+        }
+        return this.send(first, 0n, {dict: options});
+    }
+
+    /** Creates a later part, given the response for the first. */
+    private async createLater(entry: Entry, {id, dict}: OpenPartResult): Promise<OpenPartResult> {
+        const found = await this.send(entry, toggleId(toggleId(id, this.first), entry), {dict: {cache: dict!.options!.cache, ...rangeOptions(entry)}})
+            .catch(ignoreStatus("NOT_FOUND"));
+        if (!found)
+            throw fail("FAILED_PRECONDITION", `the region ${entry.name} is left from an earlier dictionary ${this.spec.name}: run 'mcomp region drop `
+                + `${this.spec.region}', which drops this one, too`);
+        return found;
+    }
+
+    /** Opens a part without creating it. Returns undefined if the node does not find it. */
+    private tryOpen(entry: Entry, id: bigint): Promise<OpenPartResult | undefined> {
+        return this.send(entry, id, {}).catch(ignoreStatus("NOT_FOUND"));
+    }
+
+    private async send(entry: Entry, id: bigint, creation: OpenFields): Promise<OpenPartResult> {
+        try {
+            const fields = {...creation, count: this.request.count, expectedBytes: this.expectedBytes.get(entry.name) ?? 0n};
+            const found = await sendOpen(this.access, entry, id, fields, this.options), {hashFirst, hashLast} = rangeOptions(entry);
+            if ((found.dict?.options?.hashFirst ?? 0) !== hashFirst || (found.dict?.options?.hashLast ?? 0) !== hashLast)
+                throw fail("DATA_LOSS", `the region ${entry.name} holds other keys than the region directory says: restore the dictionary from a snapshot, `
+                    + "or drop it");
+            return found;
+        } catch (error) {
+            if (!(["NOT_FOUND", "OUT_OF_RANGE", "DATA_LOSS"] as const).some((status) => hasStatus(error, status)))
+                throw error;
+            const now = await this.access.regions(this.options).entries();
+            throw hasEntry(now, entry) && hasEntry(now, this.first) ? error : new Moved();
+        }
+    }
+}

@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Opens the parts of a dictionary, job queue or log, and creates those that are missing. docs/reference/protocol.md has the rules."""
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from .._data import regions
+from .._data.regions import RegionInfo, Steps
+from ..errors import DataLoss, FailedPrecondition, NotFound
+from .layout import Layout, PartLocation, equal_range, list_split_parts, toggle_id
+from .placement import create_region
+from .requests import REGION_GONE_ERRORS, send_open
+
+if TYPE_CHECKING:
+    from .parts import Structure
+
+
+class _Moved(Exception):
+    """The directory has changed since it was read, so the attempt must start over."""
+
+
+def _add_counts(total: Any, state: Any) -> None:
+    for name in ("entries", "used_bytes", "room_bytes", "dropped"):
+        setattr(total, name, getattr(total, name) + getattr(state, name))
+
+
+def _range_options(info: RegionInfo) -> dict[str, int]:
+    """Returns the fields of DictOptions that give a new part the hash range of its region."""
+    return dict(zip(("hash_first", "hash_last"), info._hashes or ()))
+
+
+class Opener:
+    """One attempt to open a structure. With `count`, the nodes count the contents. `suspects` has hashes whose parts must be opened even if the dictionary
+    is split, since they may be missing."""
+
+    def __init__(self, structure: Structure, count: bool, suspects: set[int]) -> None:
+        self.structure, self.grid, self.count, self.suspects = structure, structure.grid, count, suspects
+        self.seen = dict(self.grid._options.region_epochs)  # from before the directory is read
+        self.regions: dict[str, RegionInfo] = {}
+        self.expected_bytes: dict[str, int] = {}  # for the regions that this attempt has created
+
+    def open(self) -> Steps[tuple[Layout, Any] | None]:
+        """Returns the layout and the state, or None if a region has changed meanwhile."""
+        self.regions = {info.name: info for info in (yield from regions.list_regions(self.grid.config))}
+        try:
+            first = yield from self._find_region(self.structure.region)
+            return (yield from self._open_split() if first._hashes else self._open_unsplit(first))
+        except _Moved:
+            return None
+
+    def _open_unsplit(self, first: RegionInfo) -> Steps[tuple[Layout, Any]]:
+        found = yield from self._open_first()
+        state, count = self.structure.check_state(found), max(1, found.dict.options.parts)
+        parts = [PartLocation(first, found.id, equal_range(0, count))]
+        for number in range(1, count):
+            info = yield from self._find_region(f"dict-{number}/{self.structure.name}", number, first)
+            later = (yield from self._send(info, found.id)) or (yield from self._create_later(info, found))
+            parts.append(PartLocation(info, found.id, equal_range(number, count)))
+            _add_counts(state, later.dict)
+        return Layout(parts), state
+
+    def _open_split(self) -> Steps[tuple[Layout, Any]]:
+        """Opens as few parts as possible. The id of one gives those of all."""
+        parts = list_split_parts(self.structure.region, self.regions.values())
+        unopened = Layout([PartLocation(info, 0) for info in parts])
+        ids, states = {}, []
+        for info in parts if self.count else {unopened.part_at(key_hash).info for key_hash in self.suspects or {0}}:
+            if info.name == self.structure.region:
+                found = yield from self._open_first()
+            else:
+                found = (yield from self._send(info, 0)) or (yield from self._create_later(info, (yield from self._open_first())))
+            ids[info.name], seed = found.id, toggle_id(found.id, info)
+            states.append(self.structure.check_state(found))
+        for state in states[1:]:
+            _add_counts(states[0], state)
+        return Layout([PartLocation(info, ids.get(info.name, toggle_id(seed, info))) for info in parts]), states[0]
+
+    def _find_region(self, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
+        """Returns a part's region, creating it if there is none. That of a later part is missing if the dictionary's creator has not got to it."""
+        if name not in self.regions:
+            try:
+                self.regions[name], self.expected_bytes[name] = yield from create_region(self.structure, name, number, parent)
+            except NotFound:
+                raise _Moved from None
+            if self.regions[name]._hashes:
+                raise _Moved
+        info = self.regions[name]
+        first, last = (address // self.grid.config.segment_size for address in (info.address, info.end - 1))
+        if first != last:
+            raise FailedPrecondition(f"the region {name} extends from node {first} to node {last}, and it has to be on one: save the "
+                                     "region to a file, drop it, create it again with --node, and load the file")
+        return info
+
+    def _open_first(self) -> Steps[Any]:
+        """Opens or creates the part in the structure's first region."""
+        first, part_id, options = self.regions[self.structure.region], 0, self.structure.options
+        found = yield from self._send(first, 0)
+        if found is not None:
+            return found
+        if "dict" in options:
+            part_id, options = yield from self._plan_first(first)
+        return (yield from self._send(first, part_id, options))
+
+    def _plan_first(self, first: RegionInfo) -> Steps[tuple[int, dict[str, Any]]]:
+        """Returns the id and options for creating a dictionary's missing first part. If its node has lost its memory, the later parts still belong to the
+        dictionary, so it gets their seed and count."""
+        part_id, options = 0, {**self.structure.options["dict"], **_range_options(first)}
+        now = yield from regions.list_regions(self.grid.config)
+        if first not in now:
+            raise _Moved
+        later = [info for info in now if regions.parent_dictionary(info) == first.name and (info._hashes if first._hashes else info.id > first.id)]
+        if first._hashes:
+            options["parts"] = 1
+        elif later:
+            options["parts"] = 1 + max(int(info.name[len("dict-"):info.name.index("/")]) for info in later)
+        for info in later:
+            found = yield from self._send(info, 0)
+            if found is not None:  # otherwise this part was lost too
+                part_id, options["cache"] = toggle_id(toggle_id(found.id, info), first), found.dict.options.cache
+                break
+        return part_id, {"dict": options}
+
+    def _create_later(self, info: RegionInfo, first_found: Any) -> Steps[Any]:
+        """Creates a later part, given the OpenPartResult of the first."""
+        first = self.regions[self.structure.region]
+        part_id = toggle_id(toggle_id(first_found.id, first), info)
+        try:
+            return (yield from self._send(info, part_id, {"dict": {"cache": first_found.dict.options.cache, **_range_options(info)}}))
+        except NotFound:
+            raise FailedPrecondition(f"the region {info.name} is left from an earlier dictionary {self.structure.name}: run 'mcomp region drop "
+                                     f"{first.name}', which drops this one, too") from None
+
+    def _send(self, info: RegionInfo, part_id: int, create: dict[str, Any] | None = None) -> Steps[Any]:
+        """Sends OpenPart, with the options in `create` if the part may be created. Without them, returns None if the node does not find the part."""
+        fields = {"count": self.count, **create, "expected_bytes": self.expected_bytes.get(info.name, 0)} if create else {"count": self.count}
+        try:
+            found = yield from send_open(self.grid, info, self.seen, part_id, fields)
+        except REGION_GONE_ERRORS:
+            yield from self._check_unchanged(info)
+            if create:
+                raise
+            return None
+        if (found.dict.options.hash_first, found.dict.options.hash_last) != (info._hashes or (0, 0)):
+            yield from self._check_unchanged(info)
+            raise DataLoss(f"the region {info.name} holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it")
+        return found
+
+    def _check_unchanged(self, info: RegionInfo) -> Steps[None]:
+        """Raises _Moved if this region or the first has been dropped, resized, moved or split."""
+        now = yield from regions.list_regions(self.grid.config)
+        if info not in now or self.regions[self.structure.region] not in now:
+            raise _Moved

@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Requests to the parts of dictionaries, job queues and logs, other than steps."""
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Union
+
+from .._base import wire
+from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
+from .._data.calls import Call, result
+from .._data.epochs import are_stale, confirm
+from .._data.regions import RegionBase, RegionInfo, Steps
+from ..errors import Aborted, Error, NotFound, OutOfRange, Status, make_error
+from .layout import PartLocation
+
+if TYPE_CHECKING:
+    from .._conn.engine import Engine
+    from ..config import Config
+
+REQUESTS = wire.Request.DESCRIPTOR.fields_by_number
+REQUEST_NAMES = {number: one.name for number, one in REQUESTS.items()}  # operation names for hooks
+REGION_GONE_ERRORS = (NotFound, OutOfRange)  # the region was dropped or moved, or a restore removed or shortened it
+Message = Union[bytes, "dict[str, Any]"]  # a serialized message, or its fields
+
+
+class PartOp(NodeOp):
+    """A read-only request to a data structure."""
+
+    def __init__(self, engine: Engine, timeout: float, question: Question) -> None:
+        super().__init__(engine, timeout, question.node, question.kind, {}, lambda _: True)
+        self.question = question
+
+    def encode(self, piece: Any, timeout_ms: int) -> list[wire.Buffer]:
+        return [wire.ask_request(piece.id, timeout_ms, piece.kind, self.question.body, self.question.epoch)]
+
+
+def node_request(node: int, kind: int, body: bytes, epoch: int = 0) -> Call[Any]:
+    """Returns the call that sends a serialized request to a node."""
+    question = Question(node, kind, body, epoch)
+    call: Call[Any] = Call((), lambda engine, timeout: PartOp(engine, timeout, question).begin(), result)
+    call.question, call.operation = question, REQUEST_NAMES[kind]
+    return call
+
+
+def part_request(config: Config, part: PartLocation, kind: int, message: Message, epochs: Epochs = NO_EPOCHS) -> Call[Any]:
+    """Returns the call that sends a request to a part. `message` omits the Part field."""
+    rest = message if isinstance(message, bytes) else wire.MESSAGES[REQUESTS[kind].message_type.full_name](**message).SerializeToString()
+    node = part.address // config.segment_size
+    return node_request(node, kind, part.field + rest, epochs.get(node, 0))
+
+
+def explain_old_server(error: Error, node: int) -> Error:
+    """Replaces an UNIMPLEMENTED error with one that asks for a server upgrade. Returns other errors unchanged."""
+    if error.status is not Status.UNIMPLEMENTED:
+        return error
+    return make_error(error.status, f"the server of node {node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it", node=node)
+
+
+def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: dict[str, Any]) -> Steps[Any]:
+    """Sends OpenPart guarded by epochs, so that the node never acts on another region's bytes. `seen` has the nodes' epochs from before `info` was read.
+    Raises one of REGION_GONE_ERRORS if the region is no longer there."""
+    region = RegionBase(info)
+    region.grid, region.epochs = grid, dict(seen)
+    while True:
+        epochs = yield from confirm(region, [(info.address, info.length)])
+        try:
+            return (yield part_request(grid.config, PartLocation(info, part_id), wire.OPEN_PART, fields, epochs))
+        except Aborted:
+            if not are_stale(region, epochs):
+                raise
+        except Error as error:
+            raise explain_old_server(error, info.address // grid.config.segment_size) from None
