@@ -235,6 +235,7 @@ static void assume_role(struct failover *failover)
 static void start_timer(struct failover *failover, ev_timer *timer, double seconds)
 {
     ev_timer_stop(failover->loop, timer);
+    ev_now_update(failover->loop); /* a change of role may have blocked the loop for seconds */
     ev_timer_set(timer, seconds, 0.);
     ev_timer_start(failover->loop, timer);
 }

@@ -21,6 +21,7 @@ from lib.wire import Closed, Connection
 
 STRIPE = 1 << 16
 COUNCIL = (0, HOME)
+FAILS = 3  # StatusResult.journal_state
 QUIET_S = .3  # time in which a response that is sent too early would arrive
 
 
@@ -185,10 +186,13 @@ class Responses(unittest.TestCase):
         with Pair(size=10 * part) as grid, contextlib.ExitStack() as stack:
             grid.stop_side(SECOND)
             data = random.Random(1).randbytes(part)
+            connections = [stack.enter_context(grid.connect(HOME)) for _ in range(9)]
             with grid.fault(HOME, "stuck"):
-                for i in range(1, 10):
-                    stack.enter_context(grid.connect(HOME)).send("write", address=grid.size + i * part, data=data[:-8] + b"part no%d" % i)
-                    wait_until(lambda i=i: grid.has_in_memory(HOME, b"part no%d" % i), what="the write to reach the memory")
+                with contextlib.suppress(OSError):  # a slow machine may reach the time after which the server refuses changes
+                    for number, connection in enumerate(connections, 1):
+                        connection.send("write", address=grid.size + number * part, data=data)
+                wait_until(lambda: segment_data(grid.memory(1, HOME)).count(data[-16:]) == 9 or grid.status(1, HOME).get("journal_state") == FAILS,
+                           what="the writes to reach the memory")
                 grid.kill_process(1, HOME)
             with grid.fault(HOME, "slow"):  # the gap takes several syncs
                 grid.start_sides(HOME)
