@@ -206,6 +206,18 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal(struct mcomp *gr
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms,
                                                                         struct mcomp_error *error);
 
+/** How many disks protect a node with two copies and a journal. In other grids, and from a process that does not serve, only `sync_ns` is set. */
+struct mcomp_disks {
+    uint32_t count;          /* journals that have every acknowledged byte: 0, 1 or 2 */
+    uint32_t recent_resyncs; /* resyncs that the serving process has started in the last hour */
+    uint64_t sync_ns;        /* total time of mcomp_journal.syncs */
+    char text[256];          /* why `count` is not 2; for people */
+};
+
+/** Errors: as mcomp_node_status(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_node_disks(struct mcomp *grid, uint32_t node, struct mcomp_disks *disks, uint32_t timeout_ms,
+                                                              struct mcomp_error *error);
+
 /** 1: reads take the bytes of this node from the memory of this machine, without asking its server (docs/reference/guarantees.md). 0: they ask; also as long as
  *  this handle has not reached the node. Sends nothing. */
 MCOMP_API int mcomp_node_is_local(struct mcomp *grid, uint32_t node);

@@ -40,8 +40,11 @@ struct mcomp_recovery {
     uint32_t mark_round;    /* while rolled back to a mark and not yet serving: the last snapshot round before the mark; otherwise 0 */
     uint32_t journal_round; /* in the same state: the last snapshot round in its entire journal; otherwise 0 */
     uint32_t history_round; /* round of the snapshot that history_ns refers to; always 0 from servers of version 0.3 or older */
-    uint32_t padding;       /* always 0 */
-    uint64_t reserved[2];   /* always 0 */
+    /* With `look`, two copies and a journal: nonzero if the node's other process has a copy on its disk, or may have. If has_journal is set too,
+     * MCOMP_RECOVER_JOURNAL continues with that copy. other_copy_ns is the time of its last change, or 0 if that is unknown. */
+    uint32_t has_other_copy;
+    uint64_t other_copy_ns;
+    uint64_t reserved[1];   /* always 0 */
 };
 
 /** Queries a node's recovery state. If `look` is nonzero, the node also checks its snapshot directory. Errors: those of

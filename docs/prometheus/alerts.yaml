@@ -14,12 +14,21 @@ groups:
           description: "They are down or cannot be reached. With two copies of each byte, the next failure can lose data; else the node's bytes cannot be used."
       - alert: McompOneCopy
         expr: |
-          count by (grid) ((mcomp_copies < 2) * on (instance) group_left (grid) mcomp_info unless on (job) ALERTS{alertname="McompNodeDown"})
+          count by (grid) ((mcomp_copies < 2) * on (instance) group_left (grid) mcomp_info
+            unless on (job) ALERTS{alertname=~"McompNodeDown|McompJournalFails"})
         for: 10m # to fill one takes a while
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.grid }} have one copy of their bytes instead of two"
           description: "The next failure can lose them. mcomp doctor says why there is no second copy."
+      - alert: McompOneDisk
+        expr: |
+          count by (grid) (((mcomp_disks < 2) and mcomp_copies == 2 unless mcomp_journal_failed > 0) * on (instance) group_left (grid) mcomp_info)
+        for: 1h # to switch the journal on takes a while
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} nodes of {{ $labels.grid }} have two copies, but not on two disks"
+          description: "A power cut of all machines and one lost disk can lose their data. mcomp doctor names the process without a journal."
       - alert: McompMemoryLost
         expr: sum by (grid) (mcomp_memory_lost * on (instance) group_left (grid) mcomp_info) > 0
         for: 1m # if all nodes lost theirs, they recover by themselves
@@ -48,8 +57,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} takes no changes, since the disk of its journal takes none"
-          description: "mcomp doctor says why. The node works again as soon as the disk does."
+          summary: "{{ $labels.instance }} cannot write its journal"
+          description: "Its node refuses changes, or runs with one copy of two, until the disk works again. mcomp doctor says why."
       - alert: McompJournalLate
         expr: mcomp_journal_late > 0
         for: 1m

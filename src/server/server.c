@@ -21,9 +21,11 @@
 #include "server/journal/replicated.h"
 #include "server/migration/shared.h"
 #include "server/migration/thread.h"
+#include "server/monitor/disks_status.h"
 #include "server/recovery/first_start.h"
 #include "server/recovery/load_snapshot.h"
 #include "server/recovery/lost_memory.h"
+#include "server/recovery/other_process.h"
 #include "server/replication/primary.h"
 #include "server/request/lock_service.h"
 #include "server/snapshot_agent.h"
@@ -106,6 +108,19 @@ static void see_rounds(struct server *server)
     free(entries);
 }
 
+/** Takes over a copy that lacks acknowledged changes, as an operator has chosen. The journal's writer clears the flag once it has recorded the result. */
+static enum mcomp_status accept_stale_copy(struct server *server, struct err *err)
+{
+    uint64_t id;
+    if (journal_generate_id(&id, err) != MCOMP_OK)
+        return err->code;
+    segment_renew_identity(server->node.segment, id);
+    server->journal.stamp = (struct journal_stamp){0}; /* a new history, so that no other journal counts as ahead of this one */
+    server->has_stale_copy = true;
+    log_line(LOG_WARN, "recover", "done", "", "as chosen, the node continues with the copy of this process: what it acknowledged without it is lost");
+    return MCOMP_OK;
+}
+
 /** restore_file tells the snapshot at restore_path; *restore: its bytes are to be put in. */
 static enum mcomp_status open_segment(struct server *server, uint64_t restore_file, bool *restore, struct err *err)
 {
@@ -119,6 +134,8 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     options.preserve_limit = config->snapshot.preserve_limit;
     options.preserve_keep_s = config->snapshot.interval_ns <= PRESERVE_KEEP_S * UINT64_C(1000000000) ? PRESERVE_KEEP_S : 0;
     enum mcomp_status code = segment_open(&server->node.segment, &options, err);
+    if (code == MCOMP_OK && server->journal.file && journal_get_info(server->journal.file)->stale)
+        code = accept_stale_copy(server, err);
     if (code != MCOMP_OK)
         return code;
     if (config->copies > 1)
@@ -134,7 +151,7 @@ static enum mcomp_status open_segment(struct server *server, uint64_t restore_fi
     node->waiting = &server->waiting;
     const struct segment_info info = segment_info(server->node.segment);
     log_segment(server, &info);
-    if (info.created || server->journal.was_replayed) /* a salvaged journal may lack the last rounds */
+    if (info.created || server->journal.was_replayed || server->has_stale_copy) /* a salvaged journal may lack the last rounds */
         see_rounds(server);
     *restore = info.restoring;
     if (server->restore_path && !info.restoring)
@@ -157,9 +174,8 @@ static enum mcomp_status open_restoring(struct server *server, struct err *err)
 static enum mcomp_status start_locks(struct server *server, struct err *err)
 {
     const struct segment_info info = segment_info(server->node.segment);
-    enum lock_memory memory = info.restoring || (info.created && server->had_bytes) ? LOCK_MEMORY_REPLACED
-                              : info.created                                        ? LOCK_MEMORY_NEW
-                                                                                    : LOCK_MEMORY_KEPT;
+    bool is_replaced = info.restoring || (info.created && server->had_bytes) || server->has_stale_copy;
+    enum lock_memory memory = is_replaced ? LOCK_MEMORY_REPLACED : info.created ? LOCK_MEMORY_NEW : LOCK_MEMORY_KEPT;
     return lock_service_start(&server->node.locks, &server->node, memory, err);
 }
 
@@ -269,7 +285,7 @@ static void keep_note(struct server *server)
 {
     const struct segment_info info = segment_info(server->node.segment);
     bool lost = segment_lost_s(server->node.segment) != 0, empty = lost && info.created && !info.restoring && server->config.on_loss == CONFIG_ON_LOSS_EMPTY &&
-                 !server->node.lost->journal.is_waiting;
+                 !server->node.lost->journal.is_waiting && !other_process_has_journal(&server->config); /* the other process may have a copy */
     if (empty)
         log_line(LOG_WARN, "segment", "create", "", "on_loss = \"empty\": the node begins with zeros");
     if (lost && !empty)
@@ -291,6 +307,12 @@ static void wish_cb(void *arg, enum council_kind wish, uint64_t seen)
 {
     const struct server *server = arg;
     council_member_propose(server->council, wish, seen);
+}
+
+static void resign_cb(void *arg)
+{
+    const struct server *server = arg;
+    server->resign(server->resign_arg);
 }
 
 /** Before the segment is in use: the node's other process, or its journal, is to have all that happens to it. */
@@ -316,6 +338,7 @@ static enum mcomp_status open_receivers(struct server *server, struct err *err)
                                             .feed = server->node.feed,
                                             .journal = server->journal.writer,
                                             .propose = wish_cb,
+                                            .resign = resign_cb,
                                             .arg = server};
     return primary_open(&server->node.primary, &options, err);
 }
@@ -591,6 +614,7 @@ void server_fill_journal(const struct config *config, const struct node_journal 
     result->journal_text = text;
     result->journal_used = status.used;
     result->journal_syncs = status.syncs;
+    result->journal_sync_ns = status.sync_ns;
     result->journal_slow_syncs = status.slow_syncs;
     result->journal_unmarked_ms = config_node_count(config) > 1 ? status.unmarked_ns / 1000000u : 0;
 }
@@ -632,6 +656,8 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     server_fill_journal(config, &server->journal, result);
     static _Thread_local struct migration_status migration; /* until the thread has encoded the result */
     result->migration = migration_get_status(server->node.migration, config, &migration);
+    if (server->node.primary && server->journal.writer)
+        disks_status_fill(server->node.primary, result);
     txn_sessions_fill_status(server->node.sessions, result);
     txn_cleanup_fill_status(server->cleanup, result);
     const struct lockmgr_counts locks = lock_service_get_counts(server->node.locks);

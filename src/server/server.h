@@ -44,6 +44,9 @@ struct server {
     _Atomic bool is_deposed;           /* another process serves the node: its clients are cut off without another word */
     bool had_bytes;                    /* the node has served bytes before, though perhaps not those of this memory */
     bool primary_partner_is_identical; /* after server_stop(): the other copy has exactly the same bytes */
+    bool has_stale_copy;               /* this server has taken over a copy that lacks acknowledged changes */
+    void (*resign)(void *arg);         /* with two copies, before server_start(): see primary_options.resign */
+    void *resign_arg;
     bool copies_ended;                 /* before server_start(), and after server_stop(): two copies were switched off in this process */
     _Atomic bool exposed;              /* there is no TLS, and other machines can connect */
     struct tenants tenants;

@@ -119,6 +119,17 @@ class Alerts(unittest.TestCase):
         servers[2].set(copies=then(2, 1, 80))
         self.check(servers, {25: (), 40: ("McompOneCopy",), 70: ("McompOneCopy",), 85: ()})
 
+    def test_a_backup_has_no_journal(self):
+        servers = grid_of_two()
+        servers[2].set(disks=then(2, 1, 100))
+        self.check(servers, {40: (), 90: ("McompOneDisk",), 105: ()})
+
+    def test_a_failing_disk_is_told_once(self):
+        servers = grid_of_two()
+        servers[2].set(disks=then(2, 1), copies=then(2, 1))
+        servers[5].set(journal_failed=then(0, 1))
+        self.check(servers, {25: ("McompJournalFails",), 100: ("McompJournalFails",)})
+
     def test_a_long_pause_is_told_once(self):
         servers = grid_of_two()
         for server in servers[:2] + servers[3:5]:  # the leader's machine, and that with the copy of the file

@@ -86,10 +86,10 @@ class DiskFaults:
 
     def _cut_and_lose_disk(self, machines: list[int]) -> str:
         """The first machine loses its disk, unless a pair has just come apart: a process that serves alone has the only copy."""
-        changes = self.grid.count_role_changes()
+        changes = self.grid.count_role_changes(machines[0])
         self.grid.wait_for_two_copies()
         self.grid.cut_power(*machines)
-        is_safe = self.grid.count_role_changes() == changes
+        is_safe = self.grid.count_role_changes(machines[0]) == changes
         if is_safe:
             self.grid.lose_disk(machines[0])
         self._start_in_any_order(machines)

@@ -10,7 +10,9 @@
 import contextlib
 import os
 import random
+import re
 import shutil
+import subprocess
 import tempfile
 import unittest
 from collections.abc import Iterator
@@ -74,9 +76,23 @@ class DurableGrid(ReplicatedGrid):
             if entry.is_dir():
                 shutil.rmtree(entry.path)
 
-    def count_role_changes(self) -> int:
-        """Returns a number that grows whenever a server logs a change of its role or its partner's."""
-        return sum(server.log().count("mod=copies") for server in self.processes.values())
+    def reset_process(self, node: int, side: int) -> None:
+        """Deletes the memory and the journal of a process that is not running."""
+        subprocess.run([program("mcompd"), "--config", self.config_of(node, side), "--node", str(node), "--reset", *(["--second"] if side == SECOND else [])],
+                       check=True, capture_output=True)
+
+    def status(self, node: int, side: int) -> dict:
+        """Also restarts the process if it has exited because of its disk, as systemd would."""
+        server = self.processes[node, side]
+        if not server.killed and server.process.poll():
+            if server.process.returncode != 1 or not re.search(r"the disk does not answer|\.mcjournal", server.log().splitlines()[-1]):
+                raise AssertionError(f"the process {node, side} has exited with {server.process.returncode}")
+            self.start_processes((node, side))
+        return super().status(node, side)
+
+    def count_role_changes(self, *machines: int) -> int:
+        """Returns a number that grows whenever a server on these machines logs a change of its role or its partner's."""
+        return sum(self.processes[process].log().count("mod=copies") for machine in machines for process in self.processes_of(machine))
 
     def assert_journals_match_memory(self) -> None:
         """Cuts all power, and checks that each journal replays to the data that the memory had. No client may be writing. Leaves the machines off."""

@@ -9,6 +9,8 @@ CONDITIONAL_METRICS = {
     # with a journal; checked by test_journal.py
     "mcomp_journal_whole", "mcomp_journal_failed", "mcomp_journal_late", "mcomp_journal_bytes", "mcomp_journal_used_bytes",
     "mcomp_journal_syncs_total", "mcomp_journal_sync_seconds_total", "mcomp_journal_slow_syncs_total", "mcomp_journal_unmarked_seconds",
+    # with both; checked by test_failing_disks.py
+    "mcomp_disks", "mcomp_journal_replayed_bytes",
     # with dictionaries, job queues or event logs
     "mcomp_structure_entries", "mcomp_structure_used_bytes", "mcomp_structure_room_bytes",
     "mcomp_structure_dropped_total",

@@ -88,6 +88,7 @@ SCHEMA = {
         62: ("copy_role", "uint"), 63: ("second_process", "bool"), 64: ("copies", "uint"), 65: ("copy_filled", "uint"), 66: ("copy_text", "string"),
         67: ("delay_ns", "uint"), 68: ("journal_state", "uint"), 69: ("journal_text", "string"), 70: ("journal_used", "uint"),
         71: ("journal_syncs", "uint"), 72: ("journal_slow_syncs", "uint"), 73: ("journal_unmarked_ms", "uint"), 74: ("journal_warning", "string"),
+        77: ("journal_sync_ns", "uint"), 78: ("disks", "uint"), 79: ("disks_text", "string"), 80: ("recent_resyncs", "uint"),
         75: ("snapshot_addresses", "*string"), 76: ("second_snapshot_addresses", "*string"),
         100: ("node_count", "uint"), 101: ("added_nodes", "*AddedNode"), 102: ("joining", "bool"), 103: ("join_text", "string"), 104: ("joined_ns", "uint"),
         110: ("migration", "MigrationStatus")},

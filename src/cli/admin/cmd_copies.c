@@ -8,8 +8,10 @@
 
 #include "base/clock.h"
 #include "base/parallel.h"
+#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/inspect/copies.h"
+#include "cli/inspect/journal_state.h"
 #include "cli/output/output.h"
 #include "mcomp_look.h"
 
@@ -43,6 +45,8 @@ struct process_report {
     uint32_t timeout_ms;
     enum mcomp_status status;
     struct mcomp_copy_state state;
+    struct mcomp_journal journal; /* Zero if it has none. */
+    struct mcomp_disks disks;
     struct mcomp_error error;
 };
 
@@ -50,6 +54,11 @@ static void *query_process(void *arg)
 {
     struct process_report *process = arg;
     process->status = mcomp_node_copy(process->grid, process->node, &process->state, process->timeout_ms, &process->error);
+    struct mcomp_error ignored;
+    if (process->status != MCOMP_OK || mcomp_node_journal(process->grid, process->node, &process->journal, process->timeout_ms, &ignored) != MCOMP_OK)
+        process->journal = (struct mcomp_journal){0};
+    if (!process->journal.state || mcomp_node_disks(process->grid, process->node, &process->disks, process->timeout_ms, &ignored) != MCOMP_OK)
+        process->disks = (struct mcomp_disks){0};
     return NULL;
 }
 
@@ -73,8 +82,26 @@ static const char *problem_text(const struct process_report *process)
     return process->status != MCOMP_OK ? process->error.text : process->state.text;
 }
 
-enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMNS };
-static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"}};
+enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMN_JOURNAL, COLUMN_SYNC, COLUMNS };
+static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = true}, {.title = "PROCESS"}, {.title = "ROLE"}, {.title = "ADDRESS"},
+                                                     {.title = "JOURNAL"}, {.title = "SYNC", .right = true}};
+
+static bool has_any_journal(const struct process_report *processes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (processes[i].journal.state != MCOMP_JOURNAL_STATE_NONE)
+            return true;
+    return false;
+}
+
+static void fill_journal(struct table_cell *row, const struct process_report *process)
+{
+    const struct mcomp_journal *journal = &process->journal;
+    char time[UNITS_TEXT_BYTES];
+    snprintf(row[COLUMN_JOURNAL].text, TABLE_CELL_BYTES, "%s", journal_state_text(journal, false));
+    row[COLUMN_JOURNAL].colour = journal->state == MCOMP_JOURNAL_STATE_WHOLE ? COLOUR_GREEN : COLOUR_YELLOW;
+    snprintf(row[COLUMN_SYNC].text, TABLE_CELL_BYTES, "%s", journal->syncs ? units_format_duration(process->disks.sync_ns / journal->syncs, time) : "-");
+}
 
 static bool fill_table(struct table *table, const struct process_report *processes, uint32_t count)
 {
@@ -93,6 +120,8 @@ static bool fill_table(struct table *table, const struct process_report *process
             snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_name(process));
         row[COLUMN_ROLE].colour = healthy ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
         snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", mcomp_node_address(process->grid, process->node));
+        if (table->column_count == COLUMNS)
+            fill_journal(row, process);
     }
     return true;
 }
@@ -110,6 +139,9 @@ static json_t *processes_json(const struct process_report *processes, uint32_t c
             json_object_set_new(object, "text", output_json_text(process->state.text));
         else
             json_object_set_new(object, "error", cli_error_json(&process->error));
+        journal_state_add_json(object, &process->journal);
+        if (process->journal.state != MCOMP_JOURNAL_STATE_NONE)
+            json_object_set_new(object, "journal_sync_ns", output_json_number(process->disks.sync_ns));
         json_array_append_new(array, object);
     }
     return array;
@@ -121,7 +153,7 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
     if (cli->json) {
         code = cli_json_done(cli, output_json(processes_json(processes, count)));
     } else {
-        struct table table = {.columns = columns, .column_count = COLUMNS};
+        struct table table = {.columns = columns, .column_count = has_any_journal(processes, count) ? COLUMNS : COLUMN_JOURNAL};
         if (!cli_print_table(cli, &table, fill_table(&table, processes, count)))
             return CLI_FAILED;
         fflush(stdout);
@@ -130,6 +162,8 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
         bool backup = processes[i].status == MCOMP_OK && processes[i].state.role == MCOMP_COPY_ROLE_BACKUP;
         if (!backup && problem_text(&processes[i])[0])
             cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem_text(&processes[i]));
+        if (processes[i].journal.state == MCOMP_JOURNAL_STATE_FAILS)
+            cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node, i % 2 ? "second" : "home", processes[i].journal.text);
         if (processes[i].status != MCOMP_OK && code == CLI_DONE)
             code = CLI_UNREACHABLE;
     }
@@ -173,6 +207,15 @@ static enum cli_exit show_unreplicated(const struct cli *cli)
     return CLI_DONE;
 }
 
+/** Returns the number of nodes, including added ones, that both handles know. Processes that do not respond are reported later. */
+static uint32_t count_nodes(const struct cli *cli, struct mcomp *const grid[2])
+{
+    struct mcomp_error ignored;
+    for (int second = 0; second < 2; second++)
+        (void)!mcomp_refresh_nodes(grid[second], cli_timeout_ms(cli), &ignored);
+    return mcomp_total_nodes(grid[0]) < mcomp_total_nodes(grid[1]) ? mcomp_total_nodes(grid[0]) : mcomp_total_nodes(grid[1]);
+}
+
 static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
 {
     const struct mcomp_options default_options = {0};
@@ -186,7 +229,7 @@ static enum cli_exit show_copies(const struct cli *cli, uint64_t wait_ns)
         if (status != MCOMP_OK)
             code = cli_fail(cli, &error, false);
     }
-    uint32_t count = code == CLI_DONE ? 2 * mcomp_nodes(grid[0]) : 0;
+    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, grid) : 0;
     struct process_report *processes = calloc(count + 1, sizeof *processes);
     if (!processes)
         code = cli_quit(cli, CLI_FAILED, "out of memory");
@@ -280,7 +323,13 @@ static enum cli_exit disable_replication(const struct cli *cli)
     struct mcomp *grid;
     if (cli_open(cli, 0, &grid) != MCOMP_OK)
         return CLI_FAILED;
-    uint32_t count = mcomp_nodes(grid), timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
+    struct mcomp_error error;
+    uint32_t timeout_ms = cli_other_timeout_ms(cli, END_TIMEOUT_MS);
+    if (mcomp_refresh_nodes(grid, timeout_ms, &error) != MCOMP_OK) { /* an added node must not be left with two copies */
+        mcomp_close(grid);
+        return cli_fail(cli, &error, false);
+    }
+    uint32_t count = mcomp_total_nodes(grid);
     struct teardown_state *teardowns = calloc(count, sizeof *teardowns);
     uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
     while (teardowns && advance_teardown(cli, grid, teardowns, count) > 0 && clock_mono_ns() < end_ns)

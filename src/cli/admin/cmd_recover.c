@@ -168,6 +168,9 @@ static void explain_state(const struct grid_state *state)
         if (node->health != NODE_UNREACHABLE && node->recovery.missing[0])
             printf("node %" PRIu32 " cannot reach %s, whose machine may have a newer snapshot: start it first, if it will come back\n", i,
                    node->recovery.missing);
+        else if (node->health == NODE_LOST && node->recovery.has_other_copy && !node->recovery.has_journal)
+            printf("node %" PRIu32 " may have newer data than any snapshot in the journal of its other process, which cannot use it now: see 'mcomp copies', "
+                   "repair its disk if necessary, and restart it\n", i);
         if (node->health != NODE_UNREACHABLE && node->recovery.saved_problem[0])
             printf("node %" PRIu32 " has snapshots that cannot be used: %s\n", i, node->recovery.saved_problem);
     }
@@ -184,8 +187,27 @@ static void explain_state(const struct grid_state *state)
            state->snapshot_node);
 }
 
+/** With two copies, a lost node's journal is that of its other process. */
+static void explain_other_copies(const struct grid_state *state)
+{
+    char when[CLOCK_TEXT_BYTES];
+    for (uint32_t i = 0, listed = 0; i < state->count; i++) {
+        const struct mcomp_recovery *recovery = &state->nodes[i].recovery;
+        if (state->nodes[i].health == NODE_LOST && recovery->has_journal)
+            printf("  %-9s node %" PRIu32 " continues with the copy of its other process%s%s.\n"
+                   "            What the node acknowledged without that process is lost\n", listed++ ? "" : "journal", i,
+                   recovery->other_copy_ns ? ", last changed at " : "", recovery->other_copy_ns ? clock_format_utc(recovery->other_copy_ns, when) : "");
+    }
+}
+
 static void explain_journals(const struct grid_state *state)
 {
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_other_copy) {
+            explain_other_copies(state);
+            return;
+        }
+    }
     printf("  journal   ");
     for (uint32_t i = 0, listed = 0; i < state->count; i++)
         if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal)
@@ -312,7 +334,8 @@ static enum cli_exit recover_from_journals(struct grid_state *state)
         return cli_quit(state->cli, CLI_FAILED, "no node that lost its memory has a journal to come back from");
     for (uint32_t i = 0; i < state->count; i++)
         if (state->nodes[i].health == NODE_LOST && state->nodes[i].recovery.has_journal &&
-            mcomp_node_recover(state->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK)
+            (mcomp_node_recover(state->grid, i, MCOMP_RECOVER_JOURNAL, 0, timeout_ms, &error) != MCOMP_OK ||
+             (state->nodes[i].recovery.has_other_copy && wait_for_recovery(state, i, &error) != MCOMP_OK)))
             return cli_fail(state->cli, &error, false);
     do {
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
@@ -420,7 +443,8 @@ const struct command command_recover = {
                    "newest snapshot by itself. If only some did, and the others have changed since,\n"
                    "continuing either mixes data of two moments or loses recent writes, so these\n"
                    "nodes refuse requests until you choose:\n"
-                   "  journal   these nodes get all that is in their journals (journal = \"1s\")\n"
+                   "  journal   these nodes get all that is in their journals (journal = \"1s\"),\n"
+                   "            or with two copies, in those of their other processes\n"
                    "  rewind    all nodes go back to the newest snapshot\n"
                    "  snapshot  only the nodes that lost their memory do; the others keep their data\n"
                    "  empty     these nodes start with zeros; the others keep their data\n"

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
+#include "cli/admin/disks_check.h"
 #include "cli/commands.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/findings.h"
@@ -37,6 +38,7 @@ struct doctor {
     struct findings findings;
     struct patient *patients;       /* owned; GRID_NODES_MAX elements, like the next */
     struct node_growth *growth;
+    struct disks_report *disks;     /* owned; one for each node */
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
 };
 
@@ -126,6 +128,9 @@ static void ask_server(struct patient *patient, uint32_t timeout_ms)
     if (patient->journal.state == MCOMP_JOURNAL_STATE_NONE ||
         mcomp_node_journal_warning(doctor->grid, patient->node, patient->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
         patient->journal_warning[0] = 0;
+    struct disks_report *report = &doctor->disks[patient->node];
+    if (patient->copy.role && mcomp_node_disks(doctor->grid, patient->node, &report->disks, timeout_ms, &ignored) == MCOMP_OK)
+        report->copy = patient->copy;
 }
 
 static void ask(void *arg, uint32_t node)
@@ -337,7 +342,10 @@ static void report_single_copy(struct doctor *doctor, const struct patient *pati
     if (strstr(copy->text, "does not follow"))
         snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
                  copy->second ? node->address.text : node->second_address.text);
-    find_at(doctor, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has only one copy of its data: %s: %s", patient->node, copy->text, remedy);
+    else if (strstr(copy->text, "refuses to follow") || strstr(copy->text, "--reset")) /* the text has the cause, and waiting may not help */
+        snprintf(remedy, sizeof remedy, "see 'Two copies' in docs/run/troubleshooting.md");
+    find_at(doctor, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has %s: %s: %s", patient->node,
+            patient->journal.state == MCOMP_JOURNAL_STATE_WHOLE ? "its data on one disk only" : "only one copy of its data", copy->text, remedy);
 }
 
 /** Nodes that the next failure would take away. */
@@ -367,7 +375,6 @@ static void check_copies(struct doctor *doctor, const struct patient *patients, 
         find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two, and survive the loss of a machine", well, count);
 }
 
-#define SLOW_SHARE 100u /* one sync in so many may be slow */
 #define UNMARKED_MS 10000u /* marks are made about once a second */
 
 /** After a power cut of all nodes, they go back to the last mark. */
@@ -392,8 +399,8 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
         const struct mcomp_journal *journal = &patients[i].journal;
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
         whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].journal_warning[0];
-        if (patients[i].journal_warning[0])
-            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %s", i, patients[i].journal_warning);
+        disks_check_journal(&doctor->findings, i, !patients[i].copy.role ? "" : patients[i].copy.second ? ", second process" : ", home process", journal,
+                            patients[i].journal_warning);
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
             find_at(doctor, i, GRADE_BAD, "journal", "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
         else if (journal->state == MCOMP_JOURNAL_STATE_FIRST)
@@ -402,13 +409,12 @@ static void check_journals(struct doctor *doctor, const struct patient *patients
             find_at(doctor, i, GRADE_BAD, "journal",
                     "clients wait for the journal of node %" PRIu32 ", since %s: set journal_directory to a faster disk, or one "
                  "with less other work", i, journal->text);
-        if (is_mode_known && !lax && journal->slow_syncs * SLOW_SHARE > journal->syncs)
-            find_at(doctor, i, GRADE_HINT, "journal", "node %" PRIu32 ": %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
-                 "journal_directory to a faster disk, or one with less other work", i, journal->slow_syncs, journal->syncs);
     }
     if (lax)
         check_marks(doctor, patients, count);
-    if (known && whole == known && !is_mode_known)
+    if (doctor->config->copies > 1)
+        disks_check(&doctor->findings, doctor->cli, doctor->disks, count);
+    else if (known && whole == known && !is_mode_known)
         find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have a complete journal, and survive a power cut", whole, count);
     else if (known && whole == known)
         find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have all their data on disk%s, and survive a power cut", whole, count,
@@ -659,8 +665,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
     doctor.patients = calloc(GRID_NODES_MAX, sizeof *doctor.patients);
     doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
-    enum cli_exit code = doctor.patients && doctor.growth ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    doctor.disks = calloc(GRID_NODES_MAX, sizeof *doctor.disks);
+    enum cli_exit code = doctor.patients && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
     free(doctor.patients);
+    free(doctor.disks);
     free(doctor.growth);
     config_free(&config);
     return code;

@@ -44,6 +44,7 @@ struct asked {
     struct mcomp_security *security; /* owned; NULL: it has not told */
     struct mcomp_copy_state copy;    /* zero: the node has one copy of each byte, or has not told */
     struct mcomp_journal journal;    /* zero: the node has none, or has not told */
+    struct mcomp_disks disks;
     struct node_growth growth;
     const struct config *config;     /* borrowed */
     bool ask_snapshot;               /* its snapshot process, too */
@@ -67,6 +68,8 @@ static void query_node(struct asked *asked)
         asked->copy = (struct mcomp_copy_state){0};
     if (asked->outcome != MCOMP_OK || mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
         asked->journal = (struct mcomp_journal){0};
+    if (!asked->copy.role || !asked->journal.state || mcomp_node_disks(asked->grid, asked->node, &asked->disks, asked->timeout_ms, &ignored) != MCOMP_OK)
+        asked->disks = (struct mcomp_disks){0};
     if (asked->outcome == MCOMP_OK)
         growth_query(asked->grid, asked->node, &asked->growth, asked->timeout_ms);
     if (asked->ask_snapshot)
@@ -134,7 +137,8 @@ static const char *address_of(const struct asked *asked)
 
 enum { COLUMN_NODE, COLUMN_STATE, COLUMN_ADDRESS, COLUMN_SEGMENT, COLUMN_CONNECTIONS, COLUMN_OPS, COLUMN_READ, COLUMN_WRITE, COLUMN_ADD,
        COLUMN_CAS, COLUMN_MULTI, COLUMN_TXN, COLUMN_PREPARED, COLUMN_ERRORS, COLUMN_TRIP, COLUMN_UPTIME,
-       COLUMN_COPIES, /* the last: only shown where nodes have two, or a journal in their place */
+       COLUMN_COPIES,  /* only shown where nodes have two, or a journal in their place */
+       COLUMN_JOURNAL, /* only shown where nodes have both */
        COLUMNS };
 
 static const struct table_column columns[COLUMNS] = {
@@ -144,7 +148,7 @@ static const struct table_column columns[COLUMNS] = {
     [COLUMN_ADD] = {"ADD", true, 4},         [COLUMN_CAS] = {"CAS", true, 4},       [COLUMN_MULTI] = {"MULTI", true, 4},
     [COLUMN_TXN] = {"TXN", true, 4},         [COLUMN_PREPARED] = {"PREPARED", true, 2},
     [COLUMN_ERRORS] = {"ERRORS", true, 2},   [COLUMN_TRIP] = {"ROUND TRIP", true, 0},
-    [COLUMN_UPTIME] = {"UPTIME", true, 1},   [COLUMN_COPIES] = {"COPIES", false, 0},
+    [COLUMN_UPTIME] = {"UPTIME", true, 1},   [COLUMN_COPIES] = {"COPIES", false, 0}, [COLUMN_JOURNAL] = {"JOURNAL", false, 0},
 };
 
 static void fill_count(struct table_cell *row, int column, uint64_t count)
@@ -190,9 +194,15 @@ static void fill_copies(struct table_cell *cell, const struct asked *asked)
 
 static void fill_journal(struct table_cell *cell, const struct asked *asked)
 {
-    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE; /* only the file has the mode */
+    bool is_whole = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE;
+    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role; /* only the file has the mode */
+    if (is_whole && asked->copy.copies == 2 && asked->disks.count < 2) { /* the backup has no complete journal */
+        snprintf(cell->text, TABLE_CELL_BYTES, "-");
+        cell->colour = COLOUR_YELLOW;
+        return;
+    }
     snprintf(cell->text, TABLE_CELL_BYTES, "%s", is_on ? "on" : journal_state_text(&asked->journal, asked->config->journal.mode == CONFIG_JOURNAL_1S));
-    cell->colour = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE && !asked->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
+    cell->colour = is_whole && !asked->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 
 /** Zeros that are none: the node does not tell this user what others do. */
@@ -277,9 +287,9 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
         journal |= asked[i].journal.state != MCOMP_JOURNAL_STATE_NONE;
     struct table_column shown[COLUMNS];
     memcpy(shown, columns, sizeof shown);
-    if (journal)
-        shown[COLUMN_COPIES].title = "JOURNAL";
-    struct table table = {.columns = shown, .column_count = copies || journal ? COLUMNS : COLUMN_COPIES};
+    const int journal_column = copies ? COLUMN_JOURNAL : COLUMN_COPIES;
+    shown[journal_column] = columns[COLUMN_JOURNAL];
+    struct table table = {.columns = shown, .column_count = (size_t)COLUMN_COPIES + copies + journal};
     for (uint32_t i = 0; i < count; i++) {
         struct table_cell *row = table_row(&table);
         if (!row)
@@ -294,8 +304,8 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
             fill_up(row, &asked[i].status);
         if (up && copies)
             fill_copies(&row[COLUMN_COPIES], &asked[i]);
-        else if (up && journal)
-            fill_journal(&row[COLUMN_COPIES], &asked[i]);
+        if (up && journal)
+            fill_journal(&row[journal_column], &asked[i]);
         if (asked[i].security && asked[i].security->partial)
             hide_counts(row);
     }
@@ -425,6 +435,7 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
         json_object_set_new(object, "unix_socket", json_boolean(mcomp_node_uses_unix(grid, asked[i].node)));
         copies_add_json(object, &asked[i].copy);
         journal_state_add_json(object, &asked[i].journal);
+        journal_state_add_disks_json(object, &asked[i].disks);
         growth_add_json(object, &asked[i].growth);
         if (asked[i].has_recovery)
             add_recovery(object, &asked[i].recovery);
@@ -477,6 +488,8 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
         if (strcmp(state_name(&asked[i]), "up") == 0) {
             if (asked[i].copy.copies == 1)
                 cli_message(cli, "node %" PRIu32 " has only one copy of its data: %s", asked[i].node, asked[i].copy.text);
+            if (asked[i].copy.copies == 2 && asked[i].disks.text[0] && !asked[i].journal.text[0])
+                cli_message(cli, "node %" PRIu32 " has its data on one disk only: %s", asked[i].node, asked[i].disks.text);
             if (asked[i].journal.text[0])
                 cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].journal), asked[i].journal.text);
             continue;

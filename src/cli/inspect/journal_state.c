@@ -24,3 +24,11 @@ void journal_state_add_json(json_t *object, const struct mcomp_journal *journal)
     json_object_set_new(object, "journal_unmarked_ms", output_json_number(journal->unmarked_ms));
     json_object_set_new(object, "journal_slow_syncs", output_json_number(journal->slow_syncs));
 }
+
+void journal_state_add_disks_json(json_t *object, const struct mcomp_disks *disks)
+{
+    if (!journal_state_has_disks(disks))
+        return;
+    json_object_set_new(object, "disks", json_integer(disks->count));
+    json_object_set_new(object, "disks_text", output_json_text(disks->text));
+}

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/snapshot/ask_all_nodes.h"
 
+#include <stdlib.h>
+
 #include "base/parallel.h"
 
 struct query_job {
@@ -20,8 +22,11 @@ static void *query_node(void *arg)
         return NULL;
     uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
     enum mcomp_status status = MCOMP_OK;
-    if (!target->exchange.config)
+    if (!target->exchange.config && target->is_pinned)
+        status = exchange_open_process(&target->exchange, query->config, query->node, target->second, deadline_ns, &target->err);
+    else if (!target->exchange.config)
         status = exchange_open(&target->exchange, query->config, query->node, deadline_ns, &target->err);
+    target->second = target->exchange.second;
     if (status == MCOMP_OK)
         status = exchange_ask(&target->exchange, &query->request, query->result, deadline_ns, &target->response, &target->err);
     if (status != MCOMP_OK)
@@ -48,6 +53,43 @@ void query_all_nodes(struct node_query *node, const struct config *config, const
     for (uint32_t i = 0; i < config_node_count(config); i++)
         requests[i] = request;
     query_each_node(node, config, requests, result, timeout_ns);
+}
+
+bool node_query_pin_other(struct node_query *asked, struct node_query *other, const struct config_node *node)
+{
+    if (!node->second_snapshot_address.host[0])
+        return false;
+    asked->second = asked->exchange.config ? asked->exchange.second : asked->second;
+    other->second = !asked->second;
+    asked->is_pinned = other->is_pinned = true;
+    return true;
+}
+
+static uint64_t history_start(const struct node_query *listed)
+{
+    return listed->response && listed->response->list->past_since_ns ? listed->response->list->past_since_ns : UINT64_MAX;
+}
+
+uint64_t query_history_start(struct node_query *listed, const struct config *config, uint64_t timeout_ns)
+{
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list), *requests[GRID_NODES_MAX] = {0};
+    uint32_t count = config_node_count(config);
+    uint64_t start_ns = 0;
+    struct node_query *other = calloc(count, sizeof *other);
+    if (!other)
+        return 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (listed[i].response && node_query_pin_other(&listed[i], &other[i], &config->node[i]))
+            requests[i] = &request;
+    query_each_node(other, config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t node_ns = history_start(&listed[i]) < history_start(&other[i]) ? history_start(&listed[i]) : history_start(&other[i]);
+        start_ns = node_ns > start_ns ? node_ns : start_ns;
+    }
+    node_query_close(other, count);
+    free(other);
+    return start_ns == UINT64_MAX ? 0 : start_ns;
 }
 
 void node_query_reset(struct node_query *node, uint32_t nodes)

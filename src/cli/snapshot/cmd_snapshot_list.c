@@ -221,23 +221,20 @@ static struct listed describe(const ListedFile *file, bool json)
 }
 
 /** From when on each moment can be shown. */
-static void print_past(const struct node_query *asked, uint32_t nodes)
+static void print_past(struct node_query *asked, const struct config *config)
 {
     char since[CLOCK_TEXT_BYTES];
-    uint64_t since_ns = 0;
-    for (uint32_t i = 0; i < nodes; i++) {
-        uint64_t own_ns = asked[i].response ? asked[i].response->list->past_since_ns : 0;
-        if (own_ns == 0)
-            return;
-        since_ns = own_ns > since_ns ? own_ns : since_ns;
-    }
+    uint64_t since_ns = query_history_start(asked, config, OTHERS_NS);
+    if (since_ns == 0)
+        return;
     printf("each moment since %s is there, too: write @TIME in place of a file, as in @16:44:10 or @-5min\n",
            clock_format_utc(since_ns + 999999999u, since));
 }
 
 /** One line for each file, with all nodes that have it. */
-static enum cli_exit print_answers(const struct cli *cli, const struct node_query *asked, uint32_t nodes)
+static enum cli_exit print_answers(const struct cli *cli, struct node_query *asked, const struct config *config)
 {
+    uint32_t nodes = config_node_count(config);
     size_t total = 0, count = 0;
     for (uint32_t i = 0; i < nodes; i++)
         total += asked[i].response ? asked[i].response->list->n_file : 0;
@@ -268,7 +265,7 @@ static enum cli_exit print_answers(const struct cli *cli, const struct node_quer
     free(files);
     free(found);
     if (code == CLI_DONE && !cli->json)
-        print_past(asked, nodes);
+        print_past(asked, config);
     for (uint32_t i = 0; i < nodes && !cli->json; i++)
         if (!asked[i].response)
             cli_message(cli, "files that only node %" PRIu32 " has are missing: %s", i, asked[i].err.text);
@@ -297,7 +294,7 @@ static enum cli_exit ask_grid(const struct cli *cli, const struct config *config
     status = exchange_ask(&leader->exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, exchange_deadline(timeout_ns), &leader->response, &err);
     if (status == MCOMP_OK)
         query_all_nodes(asked, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns > 0 && timeout_ns < OTHERS_NS ? timeout_ns : OTHERS_NS);
-    enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config_node_count(config)) : cli_fail_err(cli, &err);
+    enum cli_exit code = status == MCOMP_OK ? print_answers(cli, asked, config) : cli_fail_err(cli, &err);
     node_query_close(asked, config_node_count(config));
     free(asked);
     return code;

@@ -130,10 +130,12 @@ static enum mcomp_status open_either(struct exchange *exchange, struct tls_conte
     return open_one(exchange, context, deadline_ns, err);
 }
 
-enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns, struct err *err)
+/** Connects to the process in exchange->second, or with `finds_acting` to the one that acts for the node. */
+static enum mcomp_status open_exchange(struct exchange *exchange, bool finds_acting, uint64_t deadline_ns, struct err *err)
 {
+    const struct config *config = exchange->config;
     struct tls_context *context = NULL;
-    *exchange = (struct exchange){.config = config, .node = node, .channel.fd = -1};
+    uint32_t node = exchange->node;
     if (!config->node[node].snapshot_address.host[0])
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s: node %" PRIu32 " has no snapshot_address: give each node one, as in node %" PRIu32
@@ -142,9 +144,22 @@ enum mcomp_status exchange_open(struct exchange *exchange, const struct config *
     enum mcomp_status status = tls_files_open_client(&context, config, NULL, err);
     if (status != MCOMP_OK)
         return wrap(exchange, err);
-    status = (config->node[node].second_snapshot_address.host[0] ? open_either : open_one)(exchange, context, deadline_ns, err);
+    status = (finds_acting ? open_either : open_one)(exchange, context, deadline_ns, err);
     tls_context_close(context);
     return status;
+}
+
+enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns, struct err *err)
+{
+    *exchange = (struct exchange){.config = config, .node = node, .channel.fd = -1};
+    return open_exchange(exchange, config->node[node].second_snapshot_address.host[0] != 0, deadline_ns, err);
+}
+
+enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, uint32_t node, bool second, uint64_t deadline_ns,
+                                        struct err *err)
+{
+    *exchange = (struct exchange){.config = config, .node = node, .second = second, .channel.fd = -1};
+    return open_exchange(exchange, false, deadline_ns, err);
 }
 
 void exchange_close(struct exchange *exchange)

@@ -43,6 +43,9 @@ struct exchange {
  *  UNAUTHENTICATED. */
 MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const struct config *config, uint32_t node, uint64_t deadline_ns,
                                            struct err *err);
+/** Like exchange_open(), but for a node with two snapshot processes, connects to the given one, whether or not it acts for the node. */
+MUST_CHECK enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, uint32_t node, bool second, uint64_t deadline_ns,
+                                                   struct err *err);
 void exchange_close(struct exchange *exchange);
 
 /** Send a request; its id and grid are filled in here. Errors: as of open; the connection is of no more use. */

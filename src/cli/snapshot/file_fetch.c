@@ -22,7 +22,8 @@
 /* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none has offered the file. */
 #define PROBE_TIMEOUT_NS 2000000000u
 #define NODES_TEXT_BYTES 160u
-#define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. Journal marks are a second apart. */
+#define MARK_INTERVAL_NS UINT64_C(1000000000) /* Journal marks are at least this far apart. */
+#define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. */
 
 typedef Mcomp__Snapshot__V1__PullResult PullResult;
 
@@ -37,6 +38,8 @@ struct fetcher {
     const struct cli *cli;
     const struct config *config;
     struct node_query *node;   /* Per node. A node with a response has the data, and the response holds the header. */
+    struct node_query *other;  /* Per node with two snapshot processes: the one that is not in `node`. Used only for a point in time. */
+    bool is_other_down[GRID_NODES_MAX];
     struct pull_request *pull; /* Per node. */
     uint64_t timeout_ns;       /* Timeout for each request. */
     struct fetched_file *file; /* The result. Its ranges select what to fetch. */
@@ -236,27 +239,69 @@ static enum mcomp_status set_time_error(const struct node_query *node, uint32_t 
     return err->code;
 }
 
-/** Polls the required nodes until all have rebuilt the point-in-time data from their journals. */
-static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progress *progress, struct err *err)
+/** Polls the selected snapshot processes until each has rebuilt the point-in-time data from its journal, or has failed. Clears `selected`. */
+static void poll_rebuilds(struct fetcher *fetcher, struct node_query *queries, bool selected[GRID_NODES_MAX], struct progress *progress)
 {
-    for (bool ready = false; !ready;) {
+    for (bool is_pending = true; is_pending;) {
+        const exchange_request *requests[GRID_NODES_MAX] = {0};
         uint64_t done = 0;
-        request_headers(fetcher, fetcher->timeout_ns);
-        ready = true;
+        for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
+            requests[i] = selected[i] ? prepare_pull(fetcher, i, true) : NULL;
+        query_each_node(queries, fetcher->config, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL, fetcher->timeout_ns);
+        is_pending = false;
         for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
-            struct node_query *node = &fetcher->node[i];
-            uint32_t percent = 100;
-            if (fetcher->pull[i].ranges.count && !node_header(fetcher, i)) {
-                if (!node->response || !node->response->pull->made_percent)
-                    return set_time_error(node, i, err);
-                percent = node->response->pull->made_percent;
-                ready = false;
-                node_query_reset(node, 1);
-            }
-            done += fetcher->config->segment_size / 100 * percent;
+            const PullResult *result = requests[i] && queries[i].response ? queries[i].response->pull : NULL;
+            selected[i] = result && !result->header && result->made_percent;
+            done += fetcher->config->segment_size / 100 * (selected[i] ? result->made_percent : 100);
+            if (selected[i])
+                node_query_reset(&queries[i], 1);
+            is_pending |= selected[i];
         }
         progress_update(progress, done, clock_mono_ns());
     }
+}
+
+/** Returns the time of the data that a snapshot process has rebuilt, or 0. */
+static uint64_t rebuilt_time(const struct node_query *query)
+{
+    return query->response && query->response->pull->header ? query->response->pull->header->cut_utc_ns : 0;
+}
+
+/** With two copies, a journal has marks only for the periods in which its process served. So for each node whose data is older than it need be, asks the
+ *  other snapshot process, and continues with the one that has the later mark. */
+static void try_other_processes(struct fetcher *fetcher, struct progress *progress)
+{
+    bool asked[GRID_NODES_MAX] = {0}, selected[GRID_NODES_MAX];
+    uint64_t time_ns = 0;
+    (void)snapshot_is_time(fetcher->name, &time_ns);
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
+        asked[i] = fetcher->pull[i].ranges.count && rebuilt_time(&fetcher->node[i]) + MARK_INTERVAL_NS <= time_ns && !fetcher->is_other_down[i] &&
+                   node_query_pin_other(&fetcher->node[i], &fetcher->other[i], &fetcher->config->node[i]);
+    memcpy(selected, asked, sizeof selected);
+    poll_rebuilds(fetcher, fetcher->other, selected, progress);
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++) {
+        const struct node_query other = fetcher->other[i];
+        if (rebuilt_time(&other) > rebuilt_time(&fetcher->node[i])) {
+            fetcher->other[i] = fetcher->node[i];
+            fetcher->node[i] = other;
+        } else if (asked[i] && !other.response && (other.err.code == MCOMP_UNAVAILABLE || other.err.code == MCOMP_DEADLINE_EXCEEDED)) {
+            fetcher->is_other_down[i] = true;
+            cli_message(fetcher->cli, "warning: a journal that may have a closer moment cannot be read: %s", other.err.text);
+        }
+    }
+    node_query_reset(fetcher->other, config_node_count(fetcher->config));
+}
+
+/** Waits until all required nodes have rebuilt the point-in-time data from their journals. */
+static enum mcomp_status wait_for_rebuild(struct fetcher *fetcher, struct progress *progress, struct err *err)
+{
+    bool selected[GRID_NODES_MAX];
+    memset(selected, true, sizeof selected);
+    poll_rebuilds(fetcher, fetcher->node, selected, progress);
+    try_other_processes(fetcher, progress);
+    for (uint32_t i = 0; i < config_node_count(fetcher->config); i++)
+        if (fetcher->pull[i].ranges.count && !node_header(fetcher, i))
+            return set_time_error(&fetcher->node[i], i, err);
     return MCOMP_OK;
 }
 
@@ -548,13 +593,16 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
     snapshot_ranges_add(&file->ranges, 0, UINT64_MAX);
     fetcher.node = calloc(config_node_count(config), sizeof *fetcher.node);
     fetcher.pull = calloc(config_node_count(config), sizeof *fetcher.pull);
-    if (!fetcher.node || !fetcher.pull) {
+    fetcher.other = calloc(config_node_count(config), sizeof *fetcher.other);
+    if (!fetcher.node || !fetcher.other || !fetcher.pull) {
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     } else {
         status = fetcher.is_time ? fetch_time(&fetcher, name + 1, part, err) : fetch_snapshot(&fetcher, name, part, err);
         node_query_close(fetcher.node, config_node_count(config));
+        node_query_close(fetcher.other, config_node_count(config));
     }
     free(fetcher.node);
+    free(fetcher.other);
     free(fetcher.pull);
     return status;
 }

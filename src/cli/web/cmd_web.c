@@ -72,16 +72,10 @@ static enum mcomp_status find_journal_start(const void *arg, uint64_t *start_ns,
     if (!queries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     query_all_nodes(queries, config, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, LIST_TIMEOUT_NS);
-    uint64_t latest_ns = 0;
-    bool all_have_one = true;
-    for (uint32_t i = 0; code == MCOMP_OK && i < count; i++) {
-        uint64_t node_ns = queries[i].response ? queries[i].response->list->past_since_ns : 0;
+    for (uint32_t i = 0; code == MCOMP_OK && i < count; i++)
         if (!queries[i].response)
             code = err_set(err, queries[i].err.code, "%s", queries[i].err.text);
-        all_have_one &= node_ns != 0;
-        latest_ns = node_ns > latest_ns ? node_ns : latest_ns;
-    }
-    *start_ns = all_have_one ? latest_ns : 0;
+    *start_ns = code == MCOMP_OK ? query_history_start(queries, config, LIST_TIMEOUT_NS) : 0;
     node_query_close(queries, GRID_NODES_MAX);
     free(queries);
     return code;

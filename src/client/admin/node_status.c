@@ -168,6 +168,20 @@ enum mcomp_status mcomp_node_journal(struct mcomp *grid, uint32_t node, struct m
     return node_status_query(grid, node, take_journal, journal, timeout_ms, error);
 }
 
+static bool copy_disks(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct mcomp_disks *to = query->arg;
+    const Mcomp__V1__StatusResult *from = response->node_status;
+    *to = (struct mcomp_disks){.count = from->disks, .recent_resyncs = from->recent_resyncs, .sync_ns = from->journal_sync_ns};
+    text_show(to->text, sizeof to->text, from->disks_text, strlen(from->disks_text));
+    return true;
+}
+
+enum mcomp_status mcomp_node_disks(struct mcomp *grid, uint32_t node, struct mcomp_disks *disks, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return node_status_query(grid, node, copy_disks, disks, timeout_ms, error);
+}
+
 static bool copy_journal_warning(const struct query *query, const Mcomp__V1__Response *response)
 {
     const char *warning = response->node_status->journal_warning;

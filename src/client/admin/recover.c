@@ -39,6 +39,8 @@ static bool handle_recover_result(const struct query *query, const Mcomp__V1__Re
                                   .unchanged_since = from->unchanged_since,
                                   .has_journal = from->has_journal,
                                   .journal_ns = from->journal_ns,
+                                  .has_other_copy = from->has_other_copy,
+                                  .other_copy_ns = from->other_copy_ns,
                                   .mark_round = from->mark_round,
                                   .journal_round = from->journal_round};
     text_show(to->missing, sizeof to->missing, from->missing, strlen(from->missing));

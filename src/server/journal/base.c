@@ -148,6 +148,13 @@ bool journal_base_is_recorded(struct journal_base *base, uint64_t *end)
     return done;
 }
 
+bool journal_base_is_idle(struct journal_base *base, uint64_t *end)
+{
+    LOCK_GUARD(&base->lock);
+    *end = base->end;
+    return base->job == JOURNAL_JOB_NONE || base->done;
+}
+
 uint32_t journal_base_percent(const struct journal_base *base)
 {
     return (uint32_t)((uint64_t)atomic_load_explicit(&base->visited, memory_order_relaxed) * 100 / base->stripes);

@@ -37,6 +37,9 @@ uint32_t journal_base_progress(struct journal_base *base, uint64_t position);
 /** Returns true if the job is complete, and then sets *end to the position after its last record. */
 bool journal_base_is_recorded(struct journal_base *base, uint64_t *end);
 
+/** Returns true if no job is running, and then sets *end to the position after the last one's records. */
+bool journal_base_is_idle(struct journal_base *base, uint64_t *end);
+
 /** Returns the job's progress in percent of the segment. Any thread. */
 uint32_t journal_base_percent(const struct journal_base *base);
 

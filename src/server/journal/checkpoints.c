@@ -122,7 +122,7 @@ void writer_manage_bases(struct journal_writer *writer)
     if (writer->job == JOURNAL_JOB_BASE)
         finish_base(writer);
     check_damage(writer);
-    if (writer->job != JOURNAL_JOB_NONE || writer->options.follows || atomic_load(&writer->stopping))
+    if (writer->job != JOURNAL_JOB_NONE || writer->options.follows || atomic_load(&writer->stopping) || atomic_load(&writer->is_detached))
         return;
     uint64_t request = atomic_load(&writer->checkpoint_request) ? atomic_exchange(&writer->checkpoint_request, 0) : 0;
     uint32_t first_stripe;

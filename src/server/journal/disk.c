@@ -62,10 +62,11 @@ void writer_clear_failure(struct journal_writer *writer)
 {
     if (!atomic_load_explicit(&writer->refuses_changes, memory_order_relaxed))
         return;
-    pthread_mutex_lock(&writer->lock);
+    LOCK_GUARD(&writer->lock);
+    if (atomic_load(&writer->is_detached))
+        return;
     writer->problem = (struct err){.code = MCOMP_OK};
     atomic_store(&writer->refuses_changes, false);
-    pthread_mutex_unlock(&writer->lock);
     log_line(LOG_INFO, "journal", "write", "", "the disk takes changes again");
 }
 
@@ -75,16 +76,24 @@ static void drop_waiting_replies(struct journal_writer *writer)
         return;
     log_line(LOG_ERROR, "journal", "stop", "", "cannot write the last changes to disk: clients get no response for them. They are in memory, "
              "and the next server adds them to the journal");
+    pthread_mutex_lock(&writer->lock);
+    atomic_store(&writer->is_detached, true);
+    pthread_mutex_unlock(&writer->lock);
     feed_set_deposed(writer->options.feed);
     feed_abandon(writer->options.feed, &writer->receiver);
     feed_notify(writer->options.feed);
 }
 
-void journal_writer_check_disk(struct journal_writer *writer)
+uint64_t journal_writer_busy_ns(const struct journal_writer *writer)
 {
     uint64_t began_ns = atomic_load(&writer->io_started_ns), now_ns = clock_mono_ns();
+    return began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
+}
+
+void journal_writer_check_disk(struct journal_writer *writer)
+{
     bool stopping = atomic_load(&writer->stopping);
-    uint64_t elapsed_ns = began_ns && now_ns > began_ns ? now_ns - began_ns : 0;
+    uint64_t elapsed_ns = journal_writer_busy_ns(writer);
     if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses_changes)) {
         struct err err;
         err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s", elapsed_ns / 1000000000u);

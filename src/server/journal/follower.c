@@ -145,14 +145,6 @@ static void update_checkpoint(struct journal_writer *writer)
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }
 
-/** Clears the header's flags that describe data from before a resync. */
-static void forget_old_data(struct journal_writer *writer)
-{
-    writer_clear_lag_flag(writer);
-    (void)journal_writer_set_flag(writer, JOURNAL_FLAG_STALE, false);
-    writer_store_flags(writer);
-}
-
 /** Appends, syncs and reports the pending records. Returns true if any became durable. */
 static bool write_records(struct journal_writer *writer)
 {
@@ -178,7 +170,7 @@ static bool write_records(struct journal_writer *writer)
     atomic_store(&follower->is_full, false);
     writer_clear_failure(writer);
     if (has_resynced)
-        forget_old_data(writer);
+        writer_clear_old_flags(writer);
     update_checkpoint(writer);
     atomic_store(&writer->receiver.consumed, end);
     feed_advance(writer->options.feed, &writer->receiver);

@@ -61,10 +61,11 @@ enum mcomp_status journal_loader_start(struct journal_loader *loader, struct err
     return rc == 0 ? MCOMP_OK : err_thread(err, rc, "start the thread that loads the journal");
 }
 
-bool journal_loader_is_done(struct journal_loader *loader, char text[ERR_TEXT_BYTES])
+bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, char text[ERR_TEXT_BYTES])
 {
     LOCK_GUARD(&loader->lock);
-    if (loader->problem.code != MCOMP_OK)
+    *has_failed = loader->problem.code != MCOMP_OK;
+    if (*has_failed)
         snprintf(text, ERR_TEXT_BYTES, "%s", loader->problem.text);
     else
         snprintf(text, ERR_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal: try again", loader->options.node);

@@ -37,6 +37,13 @@ void writer_store_flags(struct journal_writer *writer)
         atomic_store(&writer->stored_flags, flags);
 }
 
+void writer_clear_old_flags(struct journal_writer *writer)
+{
+    writer_clear_lag_flag(writer);
+    (void)journal_writer_set_flag(writer, JOURNAL_FLAG_STALE, false);
+    writer_store_flags(writer);
+}
+
 bool journal_writer_set_flag(struct journal_writer *writer, enum journal_flag flag, bool on)
 {
     uint32_t before = on ? atomic_fetch_or(&writer->wanted_flags, (uint32_t)flag) : atomic_fetch_and(&writer->wanted_flags, ~(uint32_t)flag);
@@ -73,13 +80,16 @@ uint64_t journal_writer_committed(const struct journal_writer *writer)
 
 void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t position)
 {
-    if (atomic_exchange(&writer->checkpoint_request, position + 1) == 0)
+    if (atomic_load(&writer->is_detached))
+        detached_request_checkpoint(writer, position);
+    else if (atomic_exchange(&writer->checkpoint_request, position + 1) == 0)
         writer_request_work(writer);
 }
 
 bool journal_writer_has_earlier_checkpoint(const struct journal_writer *writer, uint64_t position)
 {
-    return atomic_load(&writer->checkpoint_from) <= position;
+    uint64_t end;
+    return atomic_load(&writer->checkpoint_from) <= position && !(atomic_load(&writer->is_detached) && journal_base_is_idle(writer->base, &end));
 }
 
 /* ---- stopping ---- */

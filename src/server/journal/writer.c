@@ -79,7 +79,14 @@ static void gather_records(struct journal_writer *writer)
 
 /* ---- marks ---- */
 
-static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
+static void dequeue_marks_locked(struct journal_writer *writer, uint32_t count)
+{
+    writer->mark_count -= count;
+    memmove(&writer->marks[0], &writer->marks[count], writer->mark_count * sizeof writer->marks[0]);
+    memmove(&writer->mark_tickets[0], &writer->mark_tickets[count], writer->mark_count * sizeof writer->mark_tickets[0]);
+}
+
+static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns, struct feed_ticket ticket)
 {
     struct journal_mark *last = &writer->last_mark, *newest = writer->mark_count ? &writer->marks[writer->mark_count - 1] : NULL;
     uint64_t position = segment_changes_end(writer->options.segment);
@@ -89,26 +96,29 @@ static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns)
         *newest = *last;
     } else {
         if (writer->mark_count == QUEUED_MARKS) /* the disk is behind: drop the oldest mark */
-            memmove(&writer->marks[0], &writer->marks[1], --writer->mark_count * sizeof writer->marks[0]);
+            dequeue_marks_locked(writer, 1);
         writer->marks[writer->mark_count++] = *last;
     }
+    writer->mark_tickets[writer->mark_count - 1] = ticket;
 }
 
 bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
 {
+    struct feed *feed = writer->options.feed;
+    const struct feed_ticket ticket = writer->options.start.history ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
     LOCK_GUARD(&writer->lock);
     if (time_ns <= writer->newest_mark_ns)
         return false;
     (void)timeline_observe(&writer->mark_timeline, writer->newest_mark_ns, time_ns, shift_ns, measured);
     writer->newest_mark_ns = time_ns;
-    queue_mark_locked(writer, time_ns);
+    queue_mark_locked(writer, time_ns, ticket);
     return true;
 }
 
 void journal_writer_repeat_mark(struct journal_writer *writer, uint64_t time_ns)
 {
     LOCK_GUARD(&writer->lock);
-    queue_mark_locked(writer, time_ns);
+    queue_mark_locked(writer, time_ns, (struct feed_ticket){0});
 }
 
 uint64_t journal_writer_newest_mark(struct journal_writer *writer, uint64_t *shift_ns)
@@ -132,13 +142,14 @@ static bool attach_marks(struct journal_writer *writer, uint64_t end)
     for (; dequeued < writer->mark_count && put < JOURNAL_MARKS && writer->marks[dequeued].position <= end; dequeued++) {
         if (writer->marks[dequeued].position < writer->marks_from)
             continue;
+        if (!feed_has_confirmed(writer->options.feed, &writer->mark_tickets[dequeued]))
+            break;
         journal_add_mark(writer->options.journal, &writer->marks[dequeued]);
         put++;
     }
     if (put)
         journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
-    writer->mark_count -= dequeued;
-    memmove(&writer->marks[0], &writer->marks[dequeued], writer->mark_count * sizeof writer->marks[0]);
+    dequeue_marks_locked(writer, dequeued);
     writer->marked_ns = put ? clock_mono_ns() : writer->marked_ns;
     pthread_mutex_unlock(&writer->lock);
     return put > 0;
@@ -149,7 +160,8 @@ static bool marks_are_due(struct journal_writer *writer, uint64_t now_ns)
 {
     uint64_t pause_ns = writer->options.async ? 0 : JOURNAL_MARK_NS / 2;
     pthread_mutex_lock(&writer->lock);
-    bool due = writer->mark_count && writer->job == JOURNAL_JOB_NONE && now_ns >= writer->marked_ns + pause_ns;
+    bool due = writer->mark_count && writer->job == JOURNAL_JOB_NONE && now_ns >= writer->marked_ns + pause_ns &&
+               feed_has_confirmed(writer->options.feed, &writer->mark_tickets[0]);
     pthread_mutex_unlock(&writer->lock);
     return due;
 }
@@ -176,22 +188,36 @@ static enum mcomp_status append_block(struct journal_writer *writer, uint32_t fl
     return journal_append(writer->options.journal, flags, records, bytes, err);
 }
 
-/** Appends all pending records, and sets *end to the position after the last one. */
+/** Like segment_changes_get(), but returns 0 once the ring no longer keeps the records for this writer. */
+static size_t get_records(struct journal_writer *writer, uint64_t position, const uint8_t **records)
+{
+    LOCK_GUARD(&writer->lock);
+    return atomic_load(&writer->is_detached) ? 0 : segment_changes_get(writer->options.segment, position, JOURNAL_BLOCK_BYTES, records);
+}
+
+static void release_records(struct journal_writer *writer, uint64_t end)
+{
+    LOCK_GUARD(&writer->lock);
+    if (!atomic_load(&writer->is_detached))
+        atomic_store(&writer->receiver.consumed, end);
+}
+
+/** Appends all pending records from position *end on, and advances *end past the last one. */
 static enum mcomp_status append_records(struct journal_writer *writer, uint64_t *end, struct err *err)
 {
     struct segment *segment = writer->options.segment;
     uint64_t until = segment_changes_end(segment), gap_end;
     uint32_t flags = writer->job == JOURNAL_JOB_GAP ? JOURNAL_GAP_BEGIN : 0;
     enum mcomp_status code = MCOMP_OK;
-    *end = atomic_load(&writer->receiver.consumed);
+    const uint64_t first = *end;
     while (code == MCOMP_OK && *end < until && !atomic_load(&writer->given_up)) {
         const uint8_t *records;
-        size_t bytes = segment_changes_get(segment, *end, JOURNAL_BLOCK_BYTES, &records);
+        size_t bytes = get_records(writer, *end, &records);
         if (bytes == 0)
             break;
         (void)attach_marks(writer, *end + bytes);
         code = append_block(writer, flags, records, bytes, *end + bytes, err);
-        if (writer_is_out_of_space(code, err) && *end != atomic_load(&writer->receiver.consumed))
+        if (writer_is_out_of_space(code, err) && *end != first)
             return MCOMP_OK; /* sync the blocks that fitted, or the next round would append them again */
         *end += bytes;
         if (code == MCOMP_OK && writer->job == JOURNAL_JOB_BASE)
@@ -217,7 +243,7 @@ static bool write_pending(struct journal_writer *writer)
 {
     struct err err;
     enum journal_job job = writer->job;
-    uint64_t end, taken = atomic_load(&writer->receiver.consumed), now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
+    uint64_t taken = atomic_load(&writer->receiver.consumed), end = taken, now_ns = clock_mono_ns(), all = segment_changes_end(writer->options.segment);
     atomic_store(&writer->has_request, false);
     bool marks = all == taken && marks_are_due(writer, now_ns);
     if (all == taken && job != JOURNAL_JOB_GAP && !marks) {
@@ -241,9 +267,9 @@ static bool write_pending(struct journal_writer *writer)
         return false;
     if (job != JOURNAL_JOB_NONE) /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
         feed_wake_others(writer->options.feed, &writer->receiver);
-    atomic_store(&writer->receiver.consumed, end);
+    release_records(writer, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
-        writer_clear_lag_flag(writer);
+        writer_clear_old_flags(writer);
     if (writer->job != JOURNAL_JOB_GAP || DEFECT(REPLY_INSIDE_GAP)) { /* a replay must not stop before the missing changes are all recorded */
         atomic_store(&writer->receiver.stored, end);
         if (end >= all)
@@ -292,6 +318,7 @@ static void record_position(struct journal_writer *writer, bool at_once)
         writer_clear_failure(writer);
     }
     atomic_store(&writer->header_position, journal_recorded_position(journal));
+    atomic_store(&writer->last_change_ns, journal_last_change_utc(journal));
 }
 
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer)
@@ -339,6 +366,12 @@ static void *writer_main(void *arg)
     for (uint32_t yields = 0; !should_exit(writer);) {
         if (writer->options.async)
             gather_records(writer);
+        if (atomic_load(&writer->is_detached)) {
+            if (!atomic_load(&writer->given_up))
+                detached_probe_disk(writer);
+            sleep_for(writer, IDLE_NS, false);
+            continue;
+        }
         check_paused(writer);
         bool has_file = verify_file(writer), wrote = has_file && (writer->options.follows ? follower_write_pending(writer) : write_pending(writer));
         if (has_file) {
@@ -386,6 +419,7 @@ void journal_writer_get_status(struct journal_writer *writer, struct journal_wri
     status->late = status->state == JOURNAL_STATE_WHOLE && async_until_ns != 0 && clock_coarse_ns() >= async_until_ns;
     status->percent = writer->options.follows ? atomic_load(&writer->follower.percent) : journal_base_percent(writer->base);
     status->bytes = journal_bytes(writer->options.journal);
+    status->last_change_ns = atomic_load(&writer->last_change_ns);
     status->used = atomic_load(&writer->used);
     status->syncs = atomic_load(&writer->syncs);
     status->sync_ns = atomic_load(&writer->sync_ns);
@@ -418,6 +452,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     pthread_mutex_init(&writer->lock, NULL);
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);
+    journal_set_cancel_flag(options->journal, &writer->is_detached);
     writer_init_flags(writer);
     writer_publish_stamp(writer);
     feed_add_receiver(options->feed, &writer->receiver);

@@ -57,6 +57,9 @@ void journal_writer_free(struct journal_writer *writer);
 /** Detects a sync that hangs. Call it once a second, from any thread. */
 void journal_writer_check_disk(struct journal_writer *writer);
 
+/** Returns for how long the write or sync in progress has run, or 0. Any thread. */
+uint64_t journal_writer_busy_ns(const struct journal_writer *writer);
+
 /** Returns the durable position that is stored in the file's header. It catches up with the last change within a second. Thread-safe. */
 uint64_t journal_writer_recorded_position(const struct journal_writer *writer);
 
@@ -71,6 +74,7 @@ static inline bool journal_writer_refuses_changes(const struct journal_writer *w
 
 /** Records a mark, a point in time that all nodes' journals share (snapd/past/marker.h). `time_ns` is by the leader's steady clock. Writes must be frozen on
  *  all nodes. shift_ns and measured are as for timeline_observe(). Returns false, and records nothing, unless the time is later than that of all earlier marks.
+ *  With two copies, the mark is written only once the backup has confirmed it, so a deposed primary never shows data that was not acknowledged.
  *  Thread-safe, like the next three functions. */
 MUST_CHECK bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured);
 
@@ -98,6 +102,7 @@ struct journal_writer_status {
     uint64_t sync_ns;     /* total time of all syncs */
     uint64_t slow_syncs;  /* syncs that took longer than JOURNAL_SLOW_NS */
     uint64_t unmarked_ns; /* time since the last mark was written, or since the start */
+    uint64_t last_change_ns; /* wall-clock time of the last change on disk, up to a second too early; 0 if unknown */
     bool late;            /* in asynchronous mode, replies wait because the disk is over a second behind */
     char problem[ERR_TEXT_BYTES]; /* the error, in state JOURNAL_STATE_FAILS */
 };

@@ -63,6 +63,9 @@ struct journal_writer {
     _Atomic bool stopping;          /* the server is shutting down */
     _Atomic bool must_exit;         /* no thread changes the segment any more */
     _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
+    _Atomic bool is_detached;       /* the ring no longer keeps records for this writer (detached.h); set under `lock` */
+    _Atomic bool has_recovered;     /* it is detached, and the disk works again */
+    _Atomic uint64_t last_change_ns; /* copy of journal_last_change_utc() */
     _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used;
     pthread_mutex_t lock;           /* guards the fields below */
@@ -73,6 +76,7 @@ struct journal_writer {
     struct journal_stamp stamp;     /* see journal_writer_get_stamp() */
     struct journal_mark last_mark; /* the newest mark, merged with earlier ones at the same position */
     struct journal_mark marks[QUEUED_MARKS]; /* marks not yet written, oldest first */
+    struct feed_ticket mark_tickets[QUEUED_MARKS]; /* each mark is written only once its ticket is confirmed */
     uint32_t mark_count;
     uint64_t newest_mark_ns;   /* time of the newest mark, written or not */
     struct timeline mark_timeline;
@@ -131,6 +135,17 @@ void writer_manage_bases(struct journal_writer *writer);
 /** Adopts the flags that the header has, or writes the header if other flags are wanted. */
 void writer_init_flags(struct journal_writer *writer);
 void writer_store_flags(struct journal_writer *writer);
+
+/** Clears the header's flags that describe the data from before a gap or resync. */
+void writer_clear_old_flags(struct journal_writer *writer);
+
+/* ---- detached.c ---- */
+
+/** Tests whether the disk of a detached writer works again. */
+void detached_probe_disk(struct journal_writer *writer);
+
+/** Implements journal_writer_request_checkpoint() for a detached writer, whose thread may hang. Call it on the thread that detached it. */
+void detached_request_checkpoint(struct journal_writer *writer, uint64_t position);
 
 /* ---- follower.c ---- */
 

@@ -31,7 +31,10 @@ typedef Mcomp__Snapshot__V1__RoundStatus RoundStatus;
 
 struct metrics {
     const struct config *config;              /* borrowed */
-    pthread_rwlock_t serving;                 /* guards the next */
+    pthread_rwlock_t serving;                 /* guards the next four */
+    struct journal_writer *standby_journal;   /* borrowed; the journal of a process that does not serve, or NULL */
+    bool journal_fails;                       /* such a process cannot open its journal */
+    const _Atomic uint64_t *replayed_bytes;   /* borrowed, or NULL */
     struct server *server;                    /* borrowed; NULL: the process does not serve the node now */
     pthread_mutex_t lock;                     /* guards the next, which may take seconds: each request has a thread, so that others are answered meanwhile */
     struct snapshot_status_client *snapshots; /* owned; NULL: the node has no snapshot process */
@@ -252,6 +255,8 @@ static void put_snapshots(FILE *out, const struct config *config, struct snapsho
     put_figures(out, figures, sizeof figures / sizeof *figures);
 }
 
+#define JOURNAL_FAILED_HELP "1: the process cannot write its journal. Unless another process serves the node, that refuses changes."
+
 static void put_journal(FILE *out, const struct config *config, struct journal_writer *writer)
 {
     struct journal_writer_status status;
@@ -259,7 +264,7 @@ static void put_journal(FILE *out, const struct config *config, struct journal_w
     const struct figure figures[] = {
         {"mcomp_journal_whole", "gauge", "1: the journal has every acknowledged byte; 0: it is getting its first copy of the data.",
          status.state != JOURNAL_STATE_FIRST},
-        {"mcomp_journal_failed", "gauge", "1: the journal's disk takes no changes, so the node takes none, either.", status.state == JOURNAL_STATE_FAILS},
+        {"mcomp_journal_failed", "gauge", JOURNAL_FAILED_HELP, status.state == JOURNAL_STATE_FAILS},
         {"mcomp_journal_late", "gauge", "1: with journal = \"1s\", the disk lacks changes that are older than a second, so clients wait.",
          status.late},
         {"mcomp_journal_bytes", "gauge", "Size of the journal's file.", status.bytes},
@@ -294,8 +299,26 @@ static void put_server(FILE *out, struct server *server, struct structure_counte
     };
     if (server->config.copies > 1)
         put_figures(out, copies, sizeof copies / sizeof *copies);
+    const struct figure disks = {"mcomp_disks", "gauge", "Journals that have every acknowledged byte of the node.", status.disks};
+    if (server->config.copies > 1 && server->journal.writer)
+        put_figures(out, &disks, 1);
     if (server->journal.writer)
         put_journal(out, &server->config, server->journal.writer);
+}
+
+/** Writes the metrics of a process that does not serve its node. */
+static void put_standby(FILE *out, const struct metrics *metrics)
+{
+    const struct figure failed = {"mcomp_journal_failed", "gauge", JOURNAL_FAILED_HELP, metrics->journal_fails};
+    if (metrics->standby_journal)
+        put_journal(out, metrics->config, metrics->standby_journal);
+    else if (metrics->journal_fails)
+        put_figures(out, &failed, 1);
+    if (!metrics->replayed_bytes)
+        return;
+    const struct figure replayed = {"mcomp_journal_replayed_bytes", "gauge", "Bytes that the process has read from its journal to rebuild its memory.",
+                                    atomic_load(metrics->replayed_bytes)};
+    put_figures(out, &replayed, 1);
 }
 
 /** The whole answer, to be freed with free(). NULL: no memory. */
@@ -313,6 +336,8 @@ static char *make_text(struct metrics *metrics, size_t *bytes)
             put_figures(out, &serves, 1);
         if (metrics->server)
             put_server(out, metrics->server, metrics->counter, all);
+        else
+            put_standby(out, metrics);
         pthread_rwlock_unlock(&metrics->serving);
         pthread_mutex_lock(&metrics->lock);
         if (metrics->snapshots)
@@ -537,6 +562,22 @@ void metrics_set_server(struct metrics *metrics, struct server *server)
     pthread_rwlock_wrlock(&metrics->serving);
     metrics->server = server;
     pthread_rwlock_unlock(&metrics->serving);
+}
+
+void metrics_set_standby_journal(struct metrics *metrics, struct journal_writer *journal, bool fails)
+{
+    if (!metrics)
+        return;
+    pthread_rwlock_wrlock(&metrics->serving);
+    metrics->standby_journal = journal;
+    metrics->journal_fails = fails;
+    pthread_rwlock_unlock(&metrics->serving);
+}
+
+void metrics_set_replayed_bytes(struct metrics *metrics, const _Atomic uint64_t *bytes)
+{
+    if (metrics)
+        metrics->replayed_bytes = bytes;
 }
 
 enum mcomp_status metrics_start(struct metrics *metrics, const struct config *config, uint32_t node, struct ev_loop *main_loop, struct err *err)

@@ -6,6 +6,7 @@
 
 #include "server/server.h"
 
+struct journal_writer;
 struct metrics;
 
 /** Take `port` of the addresses that the server listens at. Nothing happens, and *metrics is NULL, when port is 0.
@@ -21,6 +22,13 @@ void metrics_expect_long_work(struct metrics *metrics);
 /** Whose figures they are; NULL: the process does not serve its node now, as before the first call. The last server is not looked at any more when this
  *  returns: before server_stop(). NULL is allowed for metrics, too. */
 void metrics_set_server(struct metrics *metrics, struct server *server);
+
+/** Sets the journal of a process that does not serve: a borrowed writer, or NULL and whether opening the journal fails. The previous writer is not used after
+ *  this returns. `metrics` may be NULL. */
+void metrics_set_standby_journal(struct metrics *metrics, struct journal_writer *journal, bool fails);
+
+/** Sets a borrowed counter of replayed bytes. Call it before metrics_start(). `metrics` may be NULL. */
+void metrics_set_replayed_bytes(struct metrics *metrics, const _Atomic uint64_t *bytes);
 
 /** End the thread. NULL is allowed. */
 void metrics_stop(struct metrics *metrics);

@@ -30,6 +30,7 @@ struct decide_node {
     bool lost;                 /* the node lost its memory and has not been restored */
     bool restoring;            /* a restore is in progress, and its client is connected */
     bool other_process_down;   /* the node's other process, which may have newer snapshots, is not responding */
+    bool has_other_copy;       /* the journal of the node's other process has its data, or may have */
     bool has_snapshot_problem; /* the snapshot directory is unreadable or has unusable snapshots */
     enum decide_data_state data_state;
     uint64_t restore_id;       /* the restore that produced the node's data, or 0 */

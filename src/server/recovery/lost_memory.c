@@ -5,6 +5,7 @@
 
 #include "base/text.h"
 #include "server/recovery/first_start.h"
+#include "server/recovery/other_process.h"
 
 static bool snapshot_cb(void *arg, bool now)
 {
@@ -27,7 +28,10 @@ static void merge_rollback_cb(void *arg, const struct rollback *rollback)
 static enum mcomp_status replay_journal_cb(void *arg, struct err *err)
 {
     struct lost_memory *lost = arg;
-    return journal_recovery_decide(&lost->journal, 0, err);
+    if (!other_process_has_journal(lost->config))
+        return journal_recovery_decide(&lost->journal, 0, err);
+    lost->hand_over(lost->hand_over_arg);
+    return MCOMP_OK;
 }
 
 static uint64_t recheck_cb(void *arg)
@@ -87,7 +91,7 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
         node_state_merge_rollback(&lost->state, &(struct rollback){request->back_file, request->back_round});
     if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_MARK)
         code = journal_recovery_decide(&lost->journal, request->saved_file, err);
-    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.is_waiting)
+    else if (request->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL && !lost->journal.is_waiting && !other_process_has_journal(lost->config))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "this node has no journal to come back from, or has come back");
     else if (request->choice != MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED)
         code = recovery_submit(lost->recovery, (enum mcomp_recover_choice)request->choice, request->saved_file, err);
@@ -100,6 +104,9 @@ enum mcomp_status lost_memory_handle_recover(struct lost_memory *lost, const Mco
     }
     recovery_get_status(lost->recovery, &buffers->status);
     fill_journal_fields(&lost->journal, result, buffers);
+    result->has_journal |= buffers->source.can_use_other_copy;
+    result->has_other_copy = buffers->source.has_other_copy;
+    result->other_copy_ns = buffers->source.other_copy_ns;
     const struct local_snapshot *snapshot = &buffers->source.snapshot;
     struct rollback rollback = node_state_rollback(&lost->state);
     result->working = buffers->status.working;

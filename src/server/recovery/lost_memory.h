@@ -16,6 +16,8 @@ struct lost_memory {
     struct persistent_state state;
     struct journal_recovery journal;
     struct recovery *recovery; /* owned */
+    void (*hand_over)(void *arg); /* with two copies: gives the lost node to its other process; called on the recovery thread */
+    void *hand_over_arg;
     _Atomic uint64_t recovered_ns; /* when this process recovered the node's lost data, in ns since 1970; 0 if it has not */
     _Atomic uint64_t recovered_mark_ns; /* time of the mark that the data was recovered to; 0 if it came from a snapshot */
 };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/recovery/other_process.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 
 #define CONTACT_TIMEOUT_MS 1000u
 #define SCAN_TIMEOUT_MS 5000u /* allows for a slow disk */
+#define FLAG_POLL_MS 50
 #define FAILED_POLLS_MAX 10u        /* consecutive polls that may fail during a restore */
 
 void other_process_describe(const struct other_process *other, char *text, size_t bytes)
@@ -59,6 +61,22 @@ enum mcomp_status other_process_restore(const struct other_process *other, enum 
         status = mcomp_node_recover(grid, other->self, choice, snapshot_id, SCAN_TIMEOUT_MS, error);
     if (status == MCOMP_OK)
         status = await_restore(grid, other->self, pause, arg, error);
+    mcomp_close(grid);
+    return status;
+}
+
+enum mcomp_status other_process_accept_copy(const struct other_process *other, struct mcomp_error *error)
+{
+    struct mcomp *grid;
+    enum mcomp_status status = survey_connect_other(&grid, other->config, other->self, other->second, error);
+    if (status != MCOMP_OK)
+        return status;
+    for (uint32_t waited_ms = 0;; waited_ms += FLAG_POLL_MS) {
+        status = mcomp_node_recover(grid, other->self, MCOMP_RECOVER_JOURNAL, 0, SCAN_TIMEOUT_MS, error);
+        if (status != MCOMP_ABORTED || waited_ms >= SCAN_TIMEOUT_MS) /* ABORTED: its disk is still writing */
+            break;
+        (void)poll(NULL, 0, FLAG_POLL_MS);
+    }
     mcomp_close(grid);
     return status;
 }

@@ -22,6 +22,12 @@ static inline bool other_process_exists(const struct other_process *other)
     return other->config->copies > 1 && other->config->node[other->self].second_address.port != 0;
 }
 
+/** Returns true if both processes of each node have a journal. */
+static inline bool other_process_has_journal(const struct config *config)
+{
+    return config->copies > 1 && config->journal.mode != CONFIG_JOURNAL_OFF;
+}
+
 /** Formats a description for messages, such as "the home process at HOST:PORT". */
 void other_process_describe(const struct other_process *other, char *text, size_t bytes);
 
@@ -33,5 +39,9 @@ MUST_CHECK enum mcomp_status other_process_query(const struct other_process *oth
  *  returns false to cancel. Errors include UNAVAILABLE if the recovery failed, with the reason in *error, and CANCELLED. */
 MUST_CHECK enum mcomp_status other_process_restore(const struct other_process *other, enum mcomp_recover_choice choice, uint64_t snapshot_id,
                                                    bool (*pause)(void *arg, const char *progress), void *arg, struct mcomp_error *error);
+
+/** Has the other process note on its disk that its copy is to be served although it may lack acknowledged changes. Errors: FAILED_PRECONDITION if it has no
+ *  usable copy, or its disk fails; those of a connection. */
+MUST_CHECK enum mcomp_status other_process_accept_copy(const struct other_process *other, struct mcomp_error *error);
 
 #endif

@@ -15,8 +15,8 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/text.h"
-#include "base/units.h"
 #include "restore/restore.h"
+#include "server/recovery/describe.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
 #include "server/recovery/survey.h"
@@ -246,16 +246,6 @@ static void delegate_restore(struct recovery *recovery, enum mcomp_recover_choic
     set_failure(recovery, error.text);
 }
 
-static const char *describe_restore(char text[RECOVERY_TEXT_BYTES], const char *peer, const struct local_snapshot *snapshot)
-{
-    char when[CLOCK_TEXT_BYTES];
-    if (snapshot)
-        snprintf(text, RECOVERY_TEXT_BYTES, "%s the snapshot of %s", peer, clock_format_utc(snapshot->cut_ns, when));
-    else
-        snprintf(text, RECOVERY_TEXT_BYTES, "%s zeros", peer);
-    return text;
-}
-
 /* ---- automatic recovery ---- */
 
 /** Restores all nodes after all of them lost their memory. */
@@ -447,6 +437,24 @@ static bool try_auto_restore(struct recovery *recovery, struct mcomp *grid, stru
     return recovery->unchanged;
 }
 
+/** With two copies and a journal, a lost node's other process may have newer data than any snapshot, which only an operator may give up. Returns true
+ *  unless all lost nodes are known to have no such copy. */
+static bool awaits_other_copy(struct recovery *recovery, struct mcomp *grid, struct survey *survey)
+{
+    survey_query_all(survey, true, &recovery->stopping);
+    uint32_t node = 0;
+    while (node < survey->count && survey->nodes[node].answered && !(survey->nodes[node].lost && survey->nodes[node].has_other_copy))
+        node++;
+    if (node == survey->count)
+        return false;
+    if (!survey->nodes[node].answered)
+        apply_decision(recovery, grid, survey, (struct decision){DECIDE_WAIT, node, 0});
+    else
+        log_status(recovery, "the other process of node %" PRIu32 " %s an older copy, so you must decide: run 'mcomp recover'", node,
+                   survey->nodes[node].has_journal ? "has" : "may have");
+    return true;
+}
+
 static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
 {
     struct survey survey;
@@ -454,9 +462,10 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
         log_status(recovery, "the node is out of memory");
         return;
     }
-    if (recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
+    bool must_wait = other_process_has_journal(recovery->options.config) && awaits_other_copy(recovery, grid, &survey);
+    if (!must_wait && recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
         start_empty(recovery, grid, &survey);
-    if (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey)) {
+    if (must_wait || (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey))) {
         survey_close(&survey);
         return;
     }
@@ -508,20 +517,6 @@ static void fail_unreachable(struct recovery *recovery, struct mcomp *grid, uint
     set_failure(recovery, reason);
 }
 
-static const char *describe_choice(enum mcomp_recover_choice choice)
-{
-    switch (choice) {
-    case MCOMP_RECOVER_ALL:
-        return "all nodes lost their memory, and get";
-    case MCOMP_RECOVER_REWIND:
-        return "as chosen, all nodes go back to";
-    case MCOMP_RECOVER_UNCHANGED:
-        return "no other node has changed since, so the nodes that lost their memory get";
-    default:
-        return "as chosen, the nodes that lost their memory get";
-    }
-}
-
 /** Runs the restore for a recovery order. `source` is the snapshot, or NULL to restore zeros. */
 static void restore_for_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order, const struct recovery_source *source)
 {
@@ -564,8 +559,14 @@ static void replay_own_journal(struct recovery *recovery, struct mcomp *grid)
 static void execute_order(struct recovery *recovery, struct mcomp *grid, const struct recovery_order *order)
 {
     struct recovery_source source;
+    struct mcomp_error error;
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
-        replay_own_journal(recovery, grid);
+        if (other_process_has_journal(recovery->options.config) && !is_closed(recovery))
+            set_failure(recovery, "the node has its data");
+        else if (other_process_has_journal(recovery->options.config) && other_process_accept_copy(&recovery->other, &error) != MCOMP_OK)
+            set_failure(recovery, error.text);
+        else
+            replay_own_journal(recovery, grid);
         return;
     }
     if (order->choice == MCOMP_RECOVER_EMPTY) {
@@ -741,8 +742,12 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
     struct rollback rollback = recovery->options.get_rollback(recovery->options.arg);
     if (other_process_query(&recovery->other, &rollback, &report, &error) != MCOMP_OK) {
         other_process_describe(&recovery->other, source->missing, sizeof source->missing);
+        source->has_other_copy = other_process_has_journal(recovery->options.config);
         return;
     }
+    source->has_other_copy = report.has_other_copy;
+    source->can_use_other_copy = report.has_other_copy && report.has_journal && is_closed(recovery);
+    source->other_copy_ns = report.other_copy_ns;
     struct local_snapshot *snapshot = &source->snapshot;
     struct local_snapshot oldest = *snapshot;
     if (!snapshot->history_ns || (report.history_round && report.history_round < snapshot->history_round))

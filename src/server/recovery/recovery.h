@@ -27,7 +27,8 @@ struct recovery_options {
     struct rollback (*get_rollback)(void *arg);
     /** Records a rollback reported by another node, if it is later than the known one. */
     void (*merge_rollback)(void *arg, const struct rollback *rollback);
-    /** Tells a node that awaits a decision about its journal to replay all of it. Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
+    /** Tells a node that awaits a decision about its journal to replay all of it, or with two copies to hand the node to its other process.
+     *  Errors: FAILED_PRECONDITION if it is not waiting. May be NULL if it never
      *  waits. */
     enum mcomp_status (*replay_journal)(void *arg, struct err *err);
     /** Checks, while the node is serving, whether an empty start hid lost data. Returns the delay until the next check in ns, or 0 for none. */
@@ -81,6 +82,9 @@ void recovery_get_status(struct recovery *recovery, struct recovery_status *stat
 struct recovery_source {
     struct local_snapshot snapshot;
     bool on_other_process; /* the node's other process has the file; saved.path is empty */
+    /* With two copies and a journal: the other process has a copy or may have one; the node can continue with it; the time of its last change. */
+    bool has_other_copy, can_use_other_copy;
+    uint64_t other_copy_ns;
     char missing[160];     /* describes the other process if it does not respond; else empty */
 };
 

@@ -210,6 +210,7 @@ static bool query_node(struct survey *survey, uint32_t node, bool scan)
     survey->nodes[node] = (struct decide_node){.answered = true,
                                                .lost = report.lost_ns != 0,
                                                .restoring = report.restoring,
+                                               .has_other_copy = report.has_other_copy != 0,
                                                .other_process_down = report.missing[0] != 0,
                                                .has_snapshot_problem = report.saved_problem[0] != 0,
                                                .data_state = to_data_state(report.restore_state),

@@ -106,7 +106,7 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
         clear_partner(conn);
         code = check_sender(conn, records, err);
         if (code == MCOMP_OK)
-            code = backup_journal_connect(&backup->journal, records, err);
+            code = backup_journal_connect(&backup->journal, records, backup->row.has_backup, err);
         if (code == MCOMP_OK)
             set_partner(conn);
     } else if (backup->partner != conn) {
@@ -219,8 +219,14 @@ static void describe_role(const struct backup *backup, char text[REPLY_TEXT_BYTE
 {
     const struct config_node *node = &backup->config->node[backup->node];
     bool second = backup->row.side == COUNCIL_SECOND, primary_is_down = backup->sweeps_without_primary >= PRIMARY_DOWN_SWEEPS && !backup->row.has_backup;
-    if (backup->wait_reason[0])
+    uint64_t total = backup->replay ? atomic_load(&backup->replay->total) : 0;
+    if (total)
+        snprintf(text, REPLY_TEXT_BYTES, "this process of node %" PRIu32 " is reading its journal (%.0f %%): try again", backup->node,
+                 100. * (double)atomic_load(&backup->replay->bytes) / (double)total);
+    else if (backup->wait_reason[0])
         snprintf(text, REPLY_TEXT_BYTES, "%s", backup->wait_reason);
+    else if (primary_is_down && backup->journal.node.writer)
+        standby_copy_explain_wait(backup, text, REPLY_TEXT_BYTES);
     else
         snprintf(text, REPLY_TEXT_BYTES, "node %" PRIu32 " is served by its %s process, at %s%s", backup->node, second ? "second" : "home",
                  second ? node->second_address.text : node->address.text,
@@ -291,6 +297,9 @@ static struct outgoing *run_query(const struct backup_query *query)
     struct err err;
     if (lost_memory_handle_recover(query->backup->lost, &query->params, &result, &buffers, &err) != MCOMP_OK)
         return build_error(query->id, err.code, err.text);
+    result.has_other_copy = query->copy.may_exist;
+    result.has_journal = query->copy.is_usable;
+    result.other_copy_ns = query->copy.last_change_ns;
     return build_response(query->id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_RECOVER, &result);
 }
 
@@ -337,11 +346,18 @@ static struct outgoing *start_query(const struct backup_conn *conn, const Mcomp_
 {
     struct backup *backup = conn->backup;
     struct backup_query *query = backup->query, *end = query + BACKUP_QUERIES_MAX;
+    struct err err;
+    bool accepts_copy = request->recover->choice == MCOMP__V1__RECOVER__CHOICE__CHOICE_JOURNAL;
+    if (accepts_copy && standby_copy_accept(backup, &err) != MCOMP_OK)
+        return build_error(request->id, err.code, err.text);
     while (query < end && query->backup)
         query++;
     if (query == end)
         return build_error(request->id, MCOMP_RESOURCE_EXHAUSTED, "the process is answering other questions about lost memory: try again");
-    *query = (struct backup_query){.backup = backup, .caller = conn->number, .id = request->id, .params = *request->recover};
+    *query = (struct backup_query){.backup = backup, .caller = conn->number, .id = request->id, .params = *request->recover,
+                                   .copy = standby_copy_describe(backup)};
+    if (accepts_copy) /* that is done */
+        query->params.choice = MCOMP__V1__RECOVER__CHOICE__CHOICE_UNSPECIFIED;
     if (pthread_create(&query->thread, NULL, query_main, query) == 0)
         return NULL;
     query->backup = NULL;
@@ -451,8 +467,7 @@ static void sweep_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events 
 {
     struct backup *backup = watcher->data;
     uint64_t now_ns = clock_mono_ns();
-    if (backup->journal.node.writer)
-        journal_writer_check_disk(backup->journal.node.writer);
+    backup_journal_watch_disk(&backup->journal);
     backup->sweeps_without_primary = backup->partner ? 0 : backup->sweeps_without_primary + 1;
     for (struct backup_conn *conn = LIST_FIRST(&backup->callers), *next; conn; conn = next) {
         next = LIST_NEXT(conn, link);
@@ -555,7 +570,7 @@ void backup_open(struct backup *backup)
     ev_async_init(&backup->journal_changed, journal_changed_cb);
     backup->sweep.data = backup->spin_watcher.data = backup->answered.data = backup->journal_changed.data = backup;
     backup->journal = (struct backup_journal){.config = backup->config, .state = &backup->lost->state, .ring = backup->ring,
-                                              .changed = wake_for_journal_cb, .arg = backup};
+                                              .metrics = backup->metrics, .changed = wake_for_journal_cb, .arg = backup};
     ev_async_start(backup->loop, &backup->journal_changed);
     ev_timer_start(backup->loop, &backup->sweep);
     ev_async_start(backup->loop, &backup->answered);

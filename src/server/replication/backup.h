@@ -15,6 +15,7 @@
 #include "net/daemon/listener.h"
 #include "net/link/stream.h"
 #include "server/replication/backup_journal.h"
+#include "server/replication/standby_copy.h"
 
 #define BACKUP_QUERIES_MAX 8u
 
@@ -24,6 +25,7 @@ struct backup_query {
     struct backup *backup; /* borrowed; NULL if this slot is free */
     uint64_t caller, id;
     Mcomp__V1__Recover params;
+    struct standby_copy copy;
     struct outgoing *out;  /* owned; the reply, or NULL if out of memory */
     _Atomic bool is_answered;
     pthread_t thread;
@@ -38,6 +40,7 @@ struct backup {
     struct council_member *council;           /* borrowed */
     struct lost_memory *lost;    /* borrowed */
     struct changes_ring *ring;   /* borrowed; for the journal */
+    struct metrics *metrics;     /* borrowed; may be NULL */
     uint64_t started_ns;         /* Monotonic start time of the process. */
 
     struct segment *segment;          /* owned; NULL while not following a primary */
@@ -47,6 +50,7 @@ struct backup {
     uint32_t count;              /* Number of connections. */
     struct backup_conn *partner; /* The primary's connection, or NULL. */
     uint64_t accepted;
+    const struct journal_replay_progress *replay; /* borrowed; NULL unless the journal is being read */
     ev_timer sweep;              /* Frees closed and idle connections. */
     uint32_t sweeps_without_primary;           /* Sweeps without a connection from the primary. */
     ev_idle spin_watcher;                /* Busy-polls while the primary's next message is expected soon. */

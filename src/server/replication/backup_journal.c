@@ -1,15 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/replication/backup_journal.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "server/journal/follower.h"
+#include "server/monitor/metrics.h"
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/changes/relay.h"
+
+#define HUNG_NS UINT64_C(1900000000) /* a sync that takes this long gets a backup removed */
 
 /* ---- opening and closing ---- */
 
@@ -35,11 +40,15 @@ enum mcomp_status backup_journal_start(struct backup_journal *self, struct segme
     enum mcomp_status code = feed_open(&self->feed, &feed, err);
     if (code == MCOMP_OK)
         code = node_journal_open(&self->node, self->config, segment, self->feed, self->state, err);
-    return code == MCOMP_OK ? journal_writer_start(self->node.writer, false, err) : code;
+    if (code != MCOMP_OK)
+        return code;
+    metrics_set_standby_journal(self->metrics, self->node.writer, false);
+    return journal_writer_start(self->node.writer, false, err);
 }
 
 void backup_journal_close(struct backup_journal *self)
 {
+    metrics_set_standby_journal(self->metrics, NULL, false);
     if (!journal_writer_stop(self->node.writer)) {
         log_line(LOG_ERROR, "journal", "stop", "", "the disk does not answer: the process ends without it");
         _exit(EXIT_FAILURE);
@@ -74,14 +83,27 @@ static void attach(struct backup_journal *self, enum journal_follower_start how,
     journal_follower_attach(self->node.writer, stamp.history ? how : JOURNAL_FOLLOWER_END, &stamp);
 }
 
-enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake, struct err *err)
+void backup_journal_watch_disk(struct backup_journal *self)
+{
+    if (!self->node.writer)
+        return;
+    journal_writer_check_disk(self->node.writer);
+    if (is_broken(self) || journal_writer_busy_ns(self->node.writer) >= HUNG_NS)
+        disk_probation_report_failure(&self->probation, clock_mono_ns());
+}
+
+enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake, bool is_backup, struct err *err)
 {
     const Mcomp__Copies__V1__JournalStart *start = handshake->journal;
     uint64_t epoch;
     if (!self->node.writer)
         return MCOMP_OK;
+    backup_journal_watch_disk(self);
     if (is_broken(self))
         return fail_disk(self, err);
+    if (!is_backup && disk_probation_remaining_ns(&self->probation, clock_mono_ns()) > 0)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "its disk has failed recently, and must first work for %" PRIu64 " s",
+                       self->probation.length_ns / 1000000000u);
     if (journal_follower_is_attaching(self->node.writer))
         return err_set(err, MCOMP_UNAVAILABLE, "it is still preparing its journal");
     self->start = start ? (struct journal_stamp){.history = start->history, .lsn = start->start_lsn} : (struct journal_stamp){0};
@@ -111,6 +133,7 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
 enum mcomp_status backup_journal_check(struct backup_journal *self, struct err *err)
 {
     struct journal_writer *writer = self->node.writer;
+    backup_journal_watch_disk(self);
     bool fails = journal_writer_refuses_changes(writer) && (is_broken(self) || !journal_follower_is_attaching(writer));
     return fails ? fail_disk(self, err) : MCOMP_OK;
 }

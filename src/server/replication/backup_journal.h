@@ -6,14 +6,17 @@
 
 #include "copies.pb-c.h"
 #include "server/journal/startup.h"
+#include "server/replication/disk_watch.h"
 
 struct changes_ring;
+struct metrics;
 
 /** Set the fields up to `arg`, and zero the others. */
 struct backup_journal {
-    const struct config *config;    /* borrowed, as are the next two */
+    const struct config *config;    /* borrowed, as are the next three */
     struct persistent_state *state;
     struct changes_ring *ring;
+    struct metrics *metrics;        /* may be NULL */
     void (*changed)(void *arg);     /* Called on any thread after a sync or a failure. */
     void *arg;
 
@@ -23,6 +26,7 @@ struct backup_journal {
     struct journal_stamp start;     /* History and start LSN of the primary's epoch. The history is 0 if the primary has no journal. */
     uint64_t epoch;                 /* The epoch whose records the journal continues with, or 0. */
     bool starts_in_sync;            /* The memory is identical to that of the new primary, which has not connected yet. */
+    struct disk_probation probation;
 };
 
 /** Opens the file. Call it before segment_open(), with the same options. Errors: those of node_journal_prepare(). */
@@ -34,8 +38,12 @@ MUST_CHECK enum mcomp_status backup_journal_start(struct backup_journal *self, s
 /** Writes the records that are still queued, and closes the journal. Exits the process if the disk hangs. Safe at any time. */
 void backup_journal_close(struct backup_journal *self);
 
-/** Handles the primary's handshake. Errors: UNAVAILABLE if the journal is busy; FAILED_PRECONDITION if its disk fails. */
-MUST_CHECK enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake, struct err *err);
+/** Notices a disk that fails or hangs. Call it once a second. */
+void backup_journal_watch_disk(struct backup_journal *self);
+
+/** Handles the primary's handshake. Errors: UNAVAILABLE if the journal is busy; FAILED_PRECONDITION if its disk fails, or has failed recently and this process
+ *  is not the backup. */
+MUST_CHECK enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcomp__Copies__V1__Records *handshake, bool is_backup, struct err *err);
 
 /** Handles a later message. Call it after segment_follow(), and before the records are applied. Errors: FAILED_PRECONDITION if they must be refused. */
 MUST_CHECK enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcomp__Copies__V1__Records *records, struct err *err);

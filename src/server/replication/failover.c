@@ -57,6 +57,8 @@ struct failover {
     bool exiting;               /* The main loop is exiting. */
     ev_async row_changed;           /* Signalled when the council has a newer row for this node. */
     ev_async failback_now;       /* Requests an immediate failback, because copies are being switched off. */
+    ev_async resign;         /* The server's disk fails, or has recovered. */
+    ev_async hand_over;      /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer;
     ev_timer retry;          /* Runs while the copy cannot be allocated. */
     bool logged_error;     /* The allocation failure has been logged. */
@@ -73,6 +75,8 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_async_stop(failover->loop, &failover->row_changed); /* stop these first: libev still runs pending watchers after ev_break() */
     ev_async_stop(failover->loop, &failover->failback_now);
     ev_async_stop(failover->loop, &failover->loader_changed);
+    ev_async_stop(failover->loop, &failover->resign);
+    ev_async_stop(failover->loop, &failover->hand_over);
     ev_timer_stop(failover->loop, &failover->failback_timer);
     ev_timer_stop(failover->loop, &failover->switch_timer);
     ev_timer_stop(failover->loop, &failover->retry);
@@ -101,7 +105,8 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     if (options->config->security.on && row->primary_epoch != 0) /* only the previous primary may have been told to reload rights */
         (void)rights_reload();
     *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = failover->council, .ring = &failover->ring,
-                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended};
+                              .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended,
+                              .resign = wake_cb, .resign_arg = &failover->resign};
     server->node = (struct node){.number = options->node, .unix_socket = failover->listeners.unix_socket, .unix_key = failover->listeners.unix_key,
                                  .lost = &failover->lost,
                                  .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &failover->failback_now};
@@ -209,6 +214,10 @@ static void continue_without_copy(struct failover *failover)
         log_err(LOG_ERROR, "copies", "follow", "", failover->err);
     failover->logged_error = true;
     backup_set_reason(&failover->backup, failover->err->text);
+    if (failover->options.config->journal.mode != CONFIG_JOURNAL_OFF && failover->err->sys_errno != 0) {
+        disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
+        metrics_set_standby_journal(failover->listeners.metrics, NULL, true);
+    }
     ev_timer_again(failover->loop, &failover->retry);
 }
 
@@ -344,6 +353,33 @@ static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int 
     switch_over(failover);
 }
 
+/** Gives up the role of a primary that has stopped acknowledging. START comes first, because stopping the server may block on the disk. It claims a copy,
+ *  so that the node stays here if the partner turns out to be dead. */
+static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    if (!failover->server || !feed_is_deposed(failover->server->node.feed)) /* that server has stopped already */
+        return;
+    council_member_restart(failover->council, (struct council_copy){.exists = true});
+    atomic_store(&failover->server->is_deposed, true);
+    stop_serving(failover);
+    backup_set_reason(&failover->backup, SWITCHING_TEXT);
+    disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());
+}
+
+/** Makes the partner the backup of a node whose data is lost here. The new row makes this process rejoin, which gives the node to the partner. */
+static void hand_over_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    if (!failover->server || failover->row.has_backup || !segment_lost_s(failover->server->node.segment))
+        return;
+    stop_serving(failover);
+    backup_set_reason(&failover->backup, SWITCHING_TEXT);
+    failover->switching = true;
+    council_member_propose(failover->council, COUNCIL_BACKUP, failover->row.entry);
+    start_timer(failover, &failover->switch_timer, SWITCH_TIMEOUT_S);
+}
+
 /** Handles a timeout of the council: exits if stopping, otherwise rejoins as if after a restart. */
 static void switch_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
@@ -409,7 +445,10 @@ static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int event
     sigset_t before;
     if (!failover->loader.started)
         return;
-    if (!journal_loader_is_done(&failover->loader, reason)) {
+    bool has_failed, is_done = journal_loader_is_done(&failover->loader, &has_failed, reason);
+    failover->backup.replay = is_done || has_failed ? NULL : &failover->loader.progress;
+    metrics_set_standby_journal(failover->listeners.metrics, NULL, has_failed);
+    if (!is_done) {
         backup_set_reason(&failover->backup, reason);
         return;
     }
@@ -440,6 +479,7 @@ static enum mcomp_status start_journal(struct failover *failover, struct segment
     enum mcomp_status code = node_journal_check(options->config, &loader->options, loader->state, &must_load, err);
     if (code != MCOMP_OK || !must_load)
         return code == MCOMP_OK ? find_memory(failover, found, err) : code;
+    metrics_set_replayed_bytes(failover->listeners.metrics, &loader->progress.bytes);
     ev_async_send(failover->loop, &failover->loader_changed);
     return journal_loader_start(loader, err);
 }
@@ -480,6 +520,28 @@ static void run_loop(struct failover *failover)
     process_stop(&failover->process);
 }
 
+static void start_async(struct failover *failover, ev_async *watcher, void (*callback)(struct ev_loop *loop, ev_async *watcher, int events))
+{
+    ev_async_init(watcher, callback);
+    watcher->data = failover;
+    ev_async_start(failover->loop, watcher);
+}
+
+static void init_watchers(struct failover *failover)
+{
+    ev_timer_init(&failover->failback_timer, failback_cb, 0., 0.);
+    ev_timer_init(&failover->switch_timer, switch_timeout_cb, 0., 0.);
+    ev_timer_init(&failover->retry, retry_cb, 0., ALLOCATE_RETRY_S);
+    failover->failback_timer.data = failover->switch_timer.data = failover->retry.data = failover;
+    start_async(failover, &failover->row_changed, row_changed_cb);
+    start_async(failover, &failover->failback_now, failback_now_cb);
+    start_async(failover, &failover->loader_changed, loader_changed_cb);
+    start_async(failover, &failover->resign, resign_cb);
+    start_async(failover, &failover->hand_over, hand_over_cb);
+    failover->lost.hand_over = wake_cb;
+    failover->lost.hand_over_arg = &failover->hand_over;
+}
+
 enum mcomp_status failover_run(const struct failover_options *options, struct err *err)
 {
     struct failover failover = {.options = *options, .stub_node = {.config = options->config, .number = options->node}, .loop = ev_default_loop(0), .err = err};
@@ -499,18 +561,9 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
     failover.exposed = listeners_are_exposed(&failover.listeners, options->config);
     failover.process = (struct process){.metrics = failover.listeners.metrics, .loop = failover.loop, .stop = stop_cb, .arg = &failover};
     failover.backup = (struct backup){.config = options->config, .node = options->node, .side = options->side, .loop = failover.loop,
-                                      .started_ns = clock_mono_ns(), .lost = &failover.lost, .ring = &failover.ring};
-    ev_async_init(&failover.row_changed, row_changed_cb);
-    ev_timer_init(&failover.failback_timer, failback_cb, 0., 0.);
-    ev_timer_init(&failover.switch_timer, switch_timeout_cb, 0., 0.);
-    ev_timer_init(&failover.retry, retry_cb, 0., ALLOCATE_RETRY_S);
-    ev_async_init(&failover.failback_now, failback_now_cb);
-    ev_async_init(&failover.loader_changed, loader_changed_cb);
-    failover.loader_changed.data = &failover;
-    failover.row_changed.data = failover.failback_now.data = failover.failback_timer.data = failover.switch_timer.data = failover.retry.data = &failover;
-    ev_async_start(failover.loop, &failover.row_changed);
-    ev_async_start(failover.loop, &failover.failback_now);
-    ev_async_start(failover.loop, &failover.loader_changed);
+                                      .started_ns = clock_mono_ns(), .lost = &failover.lost, .ring = &failover.ring,
+                                      .metrics = failover.listeners.metrics};
+    init_watchers(&failover);
     backup_open(&failover.backup);
     code = start_components(&failover, err);
     if (code == MCOMP_OK) {

@@ -13,6 +13,7 @@
 #include <ev.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -21,7 +22,9 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "base/test_defects.h"
+#include "server/journal/detached.h"
 #include "server/journal/replicated.h"
+#include "server/replication/disk_watch.h"
 #include "server/replication/record_sender.h"
 #include "server/replication/resync.h"
 #include "server/request/feed.h"
@@ -34,11 +37,12 @@
 #define PAUSE_HELD_NS UINT64_C(100000000)  /* Maximum reconnect delay while replies are waiting. */
 #define PAUSE_QUIET_NS UINT64_C(400000000) /* Failures are not logged below this delay: the partner may still be reading the table. */
 #define LOST_MEMORY_POLL_S 1.      /* Interval for checking whether lost memory has been recovered. */
-#define HEALTH_CHECK_S .1                          /* Interval between health checks of the partner. */
+#define HEALTH_CHECK_S (DISK_WATCH_CHECK_NS / 1e9) /* Interval between health checks of the partner. */
 #define CHECKS_LOST 20u                     /* Checks without a response before the backup's removal is proposed. */
 #define CHECKS_SLOW 10u                     /* Checks in which writers or replies were delayed before a resync is postponed. */
 #define CHECKS_UNRESPONSIVE 100u                  /* Checks without a response before a resync that delays no one is postponed. */
 #define SLOW_BYTES (UINT64_C(8) << 20)     /* A partner that consumes this much during those checks is not slow. */
+#define RECENT_NS UINT64_C(3600000000000)  /* Period for which resyncs are counted. */
 #define SLOW_PAUSE_NS UINT64_C(5000000000)
 
 struct primary {
@@ -65,11 +69,16 @@ struct primary {
     uint64_t acks;        /* Acknowledgements that made progress. Repeated handshakes alone do not count. */
     uint64_t checked_acks, checked_position, checked_taken_ns; /* Values at the last health check. */
     uint32_t unresponsive_checks, slow_checks; /* Consecutive health checks that found the partner unresponsive, or slow. */
+    struct disk_watch disks;
+    bool partner_disk_hangs;
     bool handshake_done;                       /* The handshake on this connection has succeeded. */
     bool partner_rejected;                     /* The partner rejected records after the handshake, and must be removed as backup. */
     bool must_wake;                            /* The retry timer was started while the thread was asleep, so it must be woken. */
 
-    pthread_mutex_t lock;    /* Guards `row`, `proposed` and changes of `mode`. */
+    pthread_mutex_t lock;    /* Guards the next five fields, and changes of `mode`. */
+    uint64_t resync_ns[PRIMARY_RESYNCS_COUNTED]; /* When the last resyncs started, newest first; monotonic. */
+    char refusal[ERR_TEXT_BYTES];
+    bool partner_has_journal;
     struct council_row row;  /* Newest row of the council's table. */
     bool proposed;             /* HOLDING: BACKUP has been proposed to the council. */
     _Atomic enum primary_mode mode;
@@ -149,6 +158,16 @@ bool primary_replication_is_disabled(const struct primary *primary)
 bool primary_is_behind_partner(const struct primary *primary)
 {
     return atomic_load(&primary->is_behind);
+}
+
+void primary_get_partner_status(struct primary *primary, struct primary_partner_status *status)
+{
+    LOCK_GUARD(&primary->lock);
+    uint64_t now_ns = clock_mono_ns();
+    *status = (struct primary_partner_status){.has_journal = primary->partner_has_journal};
+    memcpy(status->refusal, primary->refusal, sizeof status->refusal);
+    for (uint32_t i = 0; i < PRIMARY_RESYNCS_COUNTED; i++)
+        status->recent_resyncs += primary->resync_ns[i] && now_ns - primary->resync_ns[i] < RECENT_NS;
 }
 
 uint64_t primary_resynced_bytes(const struct primary *primary)
@@ -301,6 +320,8 @@ static void check_partner_journal(struct primary *primary)
 /** Advances the state machine after the resync or the partner has made progress. */
 static void check_progress(struct primary *primary)
 {
+    if (primary->options.journal && (atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->mode) == PARTNER_HOLDING))
+        journal_writer_detach_if_failing(primary->options.journal);
     if (primary->sender.partner.has_journal)
         check_partner_journal(primary);
     if (atomic_load(&primary->mode) == PARTNER_RESYNCING && resync_report_applied(primary->resync, primary->sender.partner.applied)) {
@@ -428,8 +449,11 @@ static enum mcomp_status start_resync(struct primary *primary, struct err *err)
     pthread_mutex_lock(&primary->lock);
     bool can = atomic_load(&primary->mode) == PARTNER_ALONE && primary->row.entry == primary->sender.row && !is_deposed(primary) &&
                !primary->recording && !resync_is_busy(primary->resync) && !atomic_load(&primary->disable_requested);
-    if (can)
+    if (can) {
         atomic_store(&primary->mode, PARTNER_RESYNCING);
+        memmove(&primary->resync_ns[1], &primary->resync_ns[0], sizeof primary->resync_ns - sizeof primary->resync_ns[0]);
+        primary->resync_ns[0] = clock_mono_ns();
+    }
     pthread_mutex_unlock(&primary->lock);
     if (!can)
         return err_set(err, MCOMP_UNAVAILABLE, "this process is not ready yet to fill its copy");
@@ -449,6 +473,9 @@ static enum mcomp_status handshake_cb(void *arg, struct err *err)
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, err);
     primary->handshake_done = code == MCOMP_OK;
+    LOCK_GUARD(&primary->lock);
+    primary->partner_has_journal = primary->sender.partner.has_journal;
+    primary->refusal[0] = 0;
     return code;
 }
 
@@ -489,6 +516,9 @@ static void connection_lost_cb(void *arg, const struct err *err)
     struct primary *primary = arg;
     primary->partner_rejected |= primary->handshake_done && err->code == MCOMP_FAILED_PRECONDITION;
     primary->handshake_done = false;
+    pthread_mutex_lock(&primary->lock);
+    snprintf(primary->refusal, sizeof primary->refusal, "%s", err->code == MCOMP_FAILED_PRECONDITION ? err->text : "");
+    pthread_mutex_unlock(&primary->lock);
     if (drop_partner(primary) || atomic_load(&primary->mode) == PARTNER_ALONE)
         stop_recording(primary);
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE, soon = alone && primary->pause_ns < PAUSE_QUIET_NS;
@@ -516,6 +546,8 @@ static void check_slow_partner(struct primary *primary, uint64_t moved)
 {
     bool writers = segment_changes_has_waiters(primary->options.segment) && moved < SLOW_BYTES / CHECKS_SLOW;
     primary->slow_checks = writers || (primary->unresponsive_checks > 0 && has_waiting_replies(primary)) ? primary->slow_checks + 1 : 0;
+    if (primary->partner_disk_hangs && atomic_load(&primary->mode) == PARTNER_HOLDING) /* it answers, but replies wait for its disk */
+        primary->slow_checks = CHECKS_SLOW;
     if ((primary->slow_checks < CHECKS_SLOW && primary->unresponsive_checks < CHECKS_UNRESPONSIVE) || !drop_partner(primary))
         return;
     const char *reason = primary->slow_checks < CHECKS_SLOW ? "it does not answer" : "it receives the records too slowly, and delays clients";
@@ -528,7 +560,8 @@ static void check_slow_partner(struct primary *primary, uint64_t moved)
  *  Withdraws the proposal if it recovers. */
 static void check_lost_backup(struct primary *primary)
 {
-    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected || atomic_load(&primary->disable_requested);
+    bool lost = primary->unresponsive_checks >= CHECKS_LOST || primary->partner_rejected || primary->partner_disk_hangs ||
+                atomic_load(&primary->disable_requested);
     if (lost == primary->removal_proposed || atomic_load(&primary->mode) != PARTNER_PAIRED)
         return;
     primary->removal_proposed = lost;
@@ -543,11 +576,38 @@ static void abandon_partner(struct primary *primary)
     feed_notify(primary->options.feed);
 }
 
+/** Notices a partner whose disk hangs although it still answers, and resigns if the partner has the better disk. A primary that is alone resigns only to
+ *  continue a detached journal, and keeps the node. */
+static void check_disks(struct primary *primary, uint64_t moved)
+{
+    struct journal_writer *journal = primary->options.journal;
+    const struct partner_report *partner = &primary->sender.partner;
+    enum primary_mode mode = atomic_load(&primary->mode);
+    const struct disk_sample sample = {.own_fails = journal_writer_refuses_changes(journal), .own_busy_ns = journal_writer_busy_ns(journal),
+                                       .partner_is_behind = primary->recording && partner->has_journal && partner->synced < primary->sender.next,
+                                       .partner_has_moved = moved > 0};
+    enum disk_verdict verdict = disk_watch_check(&primary->disks, &sample);
+    primary->partner_disk_hangs = verdict == DISK_OF_PARTNER_HANGS;
+    bool has_successor = mode == PARTNER_PAIRED && partner->has_journal && primary->handshake_done && !primary->removal_proposed;
+    bool steps_down = has_successor && verdict == DISK_OF_PRIMARY_FAILS;
+    if (is_deposed(primary) || atomic_load(&primary->stopping) || !(steps_down || (mode == PARTNER_ALONE && journal_writer_needs_restart(journal))))
+        return;
+    log_line(LOG_WARN, "copies", "resign", "", "%s", steps_down ? "the disk of this process fails or hangs: the node's other process takes over"
+                                                                : "the disk works again: this process restarts its role, to bring its journal up to date");
+    feed_set_deposed(primary->options.feed);
+    feed_notify(primary->options.feed);
+    primary->options.resign(primary->options.arg);
+}
+
 static void health_check_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct primary *primary = watcher->data;
     bool waited_for = record_sender_state(&primary->sender) != DIAL_OPEN || record_sender_is_waiting(&primary->sender);
     uint64_t moved = stored_position(primary) - primary->checked_position, taken_ns = record_sender_last_progress_ns(&primary->sender);
+    if (primary->options.journal)
+        check_disks(primary, moved);
+    if (primary->disks.own_is_late && record_sender_state(&primary->sender) == DIAL_OPEN && !atomic_load(&primary->stopping))
+        waited_for = false; /* both disks may stall. If the partner is dead, the council notices it */
     bool takes = taken_ns > primary->checked_taken_ns; /* a single large record may take long to send */
     primary->unresponsive_checks = waited_for && !takes && primary->acks == primary->checked_acks ? primary->unresponsive_checks + 1 : 0;
     primary->checked_taken_ns = taken_ns;

@@ -31,6 +31,9 @@ struct primary_options {
     /** Passes a proposal to council_member_propose(): BACKUP, OUT for the partner, or NOTHING. `entry` is the entry that it is based on. Called
      *  on the replication thread. */
     void (*propose)(void *arg, enum council_kind proposal, uint64_t entry);
+    /** Asks the process to give up its role, because its disk fails or has just recovered. No reply is sent any more. Called once, on the replication
+     *  thread, and only with a journal. */
+    void (*resign)(void *arg);
     void *arg;
 };
 
@@ -72,6 +75,17 @@ bool primary_is_behind_partner(const struct primary *primary);
 #define PRIMARY_BEHIND_TEXT                                                                                                                              \
     "the node's other process has acknowledged changes that this one lacks, perhaps because it runs on an old disk image: stop the process whose data " \
     "is to be given up, and run 'mcompd --reset' for it"
+
+/** What the primary knows about its partner, for status output. */
+struct primary_partner_status {
+    bool has_journal;              /* The partner has a journal that can be replayed. */
+    uint32_t recent_resyncs;       /* Resyncs started in the last hour, up to PRIMARY_RESYNCS_COUNTED. */
+    char refusal[ERR_TEXT_BYTES];  /* Why the partner has refused the last connection, or empty. */
+};
+#define PRIMARY_RESYNCS_COUNTED 16u
+
+/** Thread-safe. */
+void primary_get_partner_status(struct primary *primary, struct primary_partner_status *status);
 
 /** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
 uint64_t primary_resynced_bytes(const struct primary *primary);

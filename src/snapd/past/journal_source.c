@@ -12,12 +12,12 @@ static void copy_settings(struct journal_source *source, const struct config *co
     snprintf(source->directory, sizeof source->directory, "%s", config->journal.directory);
 }
 
-enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config, uint32_t node, struct err *err)
+enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config, uint32_t process, struct err *err)
 {
     struct config current;
     struct stat st;
     copy_settings(source, config);
-    journal_name(source->name, config->grid, node);
+    journal_name(source->name, config->grid, process);
     /* read only a regular file, since reading a pipe again would block */
     if (stat(config->path, &st) == 0 && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) {
         if (current.journal.mode != CONFIG_JOURNAL_OFF)

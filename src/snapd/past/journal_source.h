@@ -15,8 +15,9 @@ struct journal_source {
 };
 
 /** Reads the journal's settings from the configuration file again, since only the server has to be restarted when they change. If the file names no journal
- *  or cannot be read, the settings in `config` apply. Blocks on file I/O; any thread. Errors: FAILED_PRECONDITION, the grid has no journal. */
-MUST_CHECK enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config, uint32_t node, struct err *err);
+ *  or cannot be read, the settings in `config` apply. `process` is the node's number, with JOURNAL_SECOND for its second process.
+ *  Blocks on file I/O; any thread. Errors: FAILED_PRECONDITION, the grid has no journal. */
+MUST_CHECK enum mcomp_status journal_source_find(struct journal_source *source, const struct config *config, uint32_t process, struct err *err);
 
 /** The first mark that includes a new node normally follows its join within this time. */
 #define JOURNAL_JOIN_LAG_NS UINT64_C(10000000000)

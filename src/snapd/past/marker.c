@@ -24,8 +24,7 @@
 
 void marker_init(struct marker *marker, const struct snapd *snapd, struct peers *peers)
 {
-    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = snapd->config->copies == 1 ? snapd->config->nodes : 0,
-                              .budget_restored_ns = INT64_MIN};
+    *marker = (struct marker){.snapd = snapd, .peers = peers, .nodes = snapd->config->nodes, .budget_restored_ns = INT64_MIN};
 }
 
 /** Returns true if the node has a journal. Prefers the segment's state, since the setting may have changed after this process read it. */
@@ -149,7 +148,7 @@ void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns)
 {
     uint32_t late = 0;
     if (marker->phase == MARKER_IDLE) {
-        if (may_start && marker->nodes && now_ns >= marker->next_ns)
+        if (may_start && now_ns >= marker->next_ns)
             start_mark(marker, now_ns);
         return;
     }
@@ -162,8 +161,6 @@ void marker_on_timer(struct marker *marker, bool may_start, uint64_t now_ns)
 
 uint64_t marker_next_ns(const struct marker *marker, uint64_t now_ns)
 {
-    if (!marker->nodes)
-        return UINT64_MAX;
     if (marker->phase == MARKER_IDLE)
         return marker->next_ns > now_ns ? marker->next_ns : now_ns + INTERVAL_NS; /* the mark is overdue but may not start yet, so check again later */
     return phase_deadline(marker);

@@ -27,7 +27,7 @@ enum marker_phase { MARKER_IDLE, MARKER_PROBING, MARKER_HOLDING, MARKER_RECORDIN
 struct marker {
     const struct snapd *snapd; /* borrowed */
     struct peers *peers;        /* borrowed */
-    uint32_t nodes;             /* nodes in the latest mark, or 0 if this grid never needs marks */
+    uint32_t nodes;             /* nodes in the latest mark */
     enum marker_phase phase;
     uint64_t mark;              /* id of the latest mark */
     uint64_t phase_started_ns;  /* start of the current phase */

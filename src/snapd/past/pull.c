@@ -39,7 +39,7 @@ uint64_t past_earliest_time_ns(const struct snapd *snapd)
     struct journal_source source;
     struct journal_growth growth;
     struct err ignored;
-    if (journal_source_find(&source, snapd->config, snapd->node, &ignored) != MCOMP_OK || journal_growth_find(&growth, snapd, &ignored) != MCOMP_OK)
+    if (journal_source_find(&source, snapd->config, snapd_memory(snapd), &ignored) != MCOMP_OK || journal_growth_find(&growth, snapd, &ignored) != MCOMP_OK)
         return 0;
     uint64_t since_ns = find_history_start(snapd, &source, growth.nodes > 1);
     if (since_ns && growth.joined_ns && since_ns <= growth.joined_ns + JOURNAL_JOIN_LAG_NS)

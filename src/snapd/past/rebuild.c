@@ -210,7 +210,7 @@ static enum mcomp_status use_state_before_join(struct rebuild *rebuild, struct e
 static enum mcomp_status run_rebuild(struct rebuild *rebuild, struct err *err)
 {
     struct journal *journal;
-    enum mcomp_status code = journal_source_find(&rebuild->source, rebuild->config, rebuild->node, err);
+    enum mcomp_status code = journal_source_find(&rebuild->source, rebuild->config, snapd_memory(rebuild->snapd), err);
     if (code == MCOMP_OK)
         code = journal_growth_find(&rebuild->growth, rebuild->snapd, err);
     rebuild->by_marks = rebuild->growth.nodes > 1 && rebuild->query.utc_ns >= rebuild->growth.marks_from_ns;

@@ -48,6 +48,11 @@ uint64_t journal_mark_to_utc(const struct journal *journal, uint64_t steady_ns)
     return timeline_to_utc(&journal->clocks.marks, steady_ns);
 }
 
+uint64_t journal_last_change_utc(const struct journal *journal)
+{
+    return journal_to_utc(journal, journal->header.synced_ns);
+}
+
 void journal_set_paused(struct journal *journal, bool paused)
 {
     journal->paused = paused;

@@ -48,6 +48,7 @@ struct journal {
     bool paused;                     /* the node is not serving clients; copied into the next block's header */
     struct journal_clocks clocks;    /* current values, written with each header */
     bool clocks_changed;             /* `clocks` differs from the header on disk */
+    const _Atomic bool *cancel;      /* borrowed, or NULL; see journal_set_cancel_flag() */
     bool has_clock;                  /* journal_now() has been called */
     uint64_t now_ns;                 /* last result of journal_now() */
     /* Read buffer. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -432,6 +433,20 @@ static const struct journal_stamp *next_stamp(const struct journal *journal, uin
     return leaves_gap_open || flags & JOURNAL_WRAP ? &journal->cursor.stamp : &journal->stamp;
 }
 
+void journal_set_cancel_flag(struct journal *journal, const _Atomic bool *flag)
+{
+    journal->cancel = flag;
+}
+
+/** Returns true, and sets errno, if the records may have changed since journal_append() was called. */
+static bool is_cancelled(const struct journal *journal)
+{
+    if (!journal->cancel || !atomic_load(journal->cancel))
+        return false;
+    errno = ECANCELED;
+    return true;
+}
+
 /** Writes a block at the cursor, where there must be space for it. Fills in the fields of *block that link it into this journal. */
 static bool link_block(struct journal *journal, struct journal_block_header *block, const uint8_t *records, struct journal_stamp stamp)
 {
@@ -446,7 +461,8 @@ static bool link_block(struct journal *journal, struct journal_block_header *blo
     block->checksum = crc32c(crc32c(crc32c(block->checksum, records, block->bytes), &stamp, block->stamp_bytes), zeros, rest);
     struct iovec parts[4] = {{block, sizeof *block}, {(void *)(uintptr_t)records, block->bytes}, {&stamp, block->stamp_bytes},
                              {(void *)(uintptr_t)zeros, rest}};
-    if (!write_pages(journal, parts, 4, block->length, journal->cursor.next.offset))
+    /* The first check keeps garbage from getting a valid checksum. The second keeps a block that does not match its checksum from being synced. */
+    if (is_cancelled(journal) || !write_pages(journal, parts, 4, block->length, journal->cursor.next.offset) || is_cancelled(journal))
         return false;
     journal->cursor.stamp = stamp;
     journal->last_ns = block->bytes ? block->time_ns : journal->last_ns;

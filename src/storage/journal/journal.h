@@ -234,6 +234,12 @@ void journal_set_stamp(struct journal *journal, const struct journal_stamp *stam
 /** Returns the stamp of the last synced block. Call it only after journal_create() or journal_resume(). */
 struct journal_stamp journal_get_stamp(const struct journal *journal);
 
+/** Makes journal_append() fail once *flag is true, which another thread may set before it reuses the memory of the records. */
+void journal_set_cancel_flag(struct journal *journal, const _Atomic bool *flag);
+
+/** Returns the wall-clock time of the last change that the header knows to be durable, or 0. */
+uint64_t journal_last_change_utc(const struct journal *journal);
+
 /** Sets the `paused` flag for the blocks that follow. */
 void journal_set_paused(struct journal *journal, bool paused);
 

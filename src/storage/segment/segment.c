@@ -214,6 +214,13 @@ void segment_restore_begin(struct segment *segment, const struct segment_restore
     end_transactions(segment);
 }
 
+void segment_renew_identity(struct segment *segment, uint64_t id)
+{
+    end_transactions(segment);
+    atomic_fetch_add(&segment->header->transaction_generation, UINT64_C(1) << 32);
+    atomic_store(&segment->header->copy.bytes_id, id);
+}
+
 void segment_restore_complete(struct segment *segment)
 {
     atomic_store(&segment->header->restoring, SEGMENT_RESTORE_COMPLETE);

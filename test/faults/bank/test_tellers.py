@@ -5,6 +5,7 @@ import os
 import subprocess
 import unittest
 
+import power_cuts
 import tellers
 from lib import case, network
 from lib.grid import program
@@ -38,6 +39,10 @@ class Tellers(unittest.TestCase):
         if why_not:
             self.skipTest(why_not)
         tellers.run_on_machines(clients=8, faults=case.scale(17, 5), seed=SEED)
+
+    def test_sum_is_exact_whichever_disk_fails(self):
+        """With copies = 2 and journals."""
+        power_cuts.run(faults=case.scale(24, 4), seed=SEED)
 
 
 if __name__ == "__main__":

@@ -53,6 +53,10 @@ class History(unittest.TestCase):
         """With journals."""
         history.run(rounds=case.scale(history.ROUNDS, 6), seed=SEED, journal=True)
 
+    def test_one_memory_whichever_disk_fails(self):
+        """With copies = 2 and journals."""
+        history.run(rounds=case.scale(12, 3), seed=SEED + 1, copies=2, journal=True)
+
     def test_one_memory_whichever_machine_fails(self):
         """With copies = 2."""
         history.build_checker()  # before there is another network

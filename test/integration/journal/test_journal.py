@@ -403,7 +403,7 @@ class Startup(unittest.TestCase):
             self.assertGreater(status["journal_syncs"], 0)
             with urllib.request.urlopen(f"http://127.0.0.1:{port.number}/metrics") as response:
                 figures = dict(line.rsplit(" ", 1) for line in response.read().decode().splitlines() if line[0] != "#")
-            named = {name for name in CONDITIONAL_METRICS if "journal" in name}
+            named = {name for name in CONDITIONAL_METRICS if "journal" in name} - {"mcomp_journal_replayed_bytes"}
             self.assertEqual({name for name in figures if "journal" in name}, named)
             self.assertEqual((figures["mcomp_journal_whole"], figures["mcomp_journal_failed"]), ("1", "0"))
             with open(f"{grid.disk}/broken", "wb"):

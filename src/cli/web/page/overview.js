@@ -21,7 +21,7 @@ const CHARTS = [
   { name: "Out of it", of: (/** @type {any} */ second) => total(second, "bytes_out_per_s"), text: byteRate },
 ];
 /** Columns that are shown only if the grid uses the feature. */
-const OPTIONAL = [{ name: "Copies", field: "copies" }, { name: "Journal", field: "journal" }];
+const OPTIONAL = [{ name: "Copies", field: "copies" }, { name: "Journal", field: "journal" }, { name: "Disks", field: "disks" }];
 
 /** Returns true if the user lacks the right to see the nodes' counters, which are then zero. */
 const lacksMonitorRight = () => Boolean(grid.seconds.at(-1)?.nodes.some((/** @type {any} */ node) => node.partial));
@@ -51,7 +51,7 @@ function createChart({ name, of, text }) {
 
 /** Draws the table of nodes. @param {any} nodes_table @param {any} caption @param {any[]} statuses what `mcomp status` reports for each node */
 function drawNodes(nodes_table, caption, statuses) {
-  const optional = OPTIONAL.filter(({ field }) => statuses.some((status) => status[field])), all = grid.seconds.at(-1)?.nodes ?? [];
+  const optional = OPTIONAL.filter(({ field }) => statuses.some((status) => field in status)), all = grid.seconds.at(-1)?.nodes ?? [];
   const isUp = (/** @type {any} */ node) => node.state === "up", up = all.filter(isUp), down = all.filter((/** @type {any} */ node) => !isUp(node));
   const busiest = up.toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.operations - a.operations).slice(0, NODES);
   const nodes = up.length > NODES ? [...down, ...busiest] : all.toSorted((/** @type {any} */ a, /** @type {any} */ b) => Number(isUp(a)) - Number(isUp(b)));

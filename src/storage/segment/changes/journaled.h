@@ -38,6 +38,10 @@ uint32_t segment_journal_resume(struct segment *segment, uint64_t position);
 /** Marks every stripe as missing from the journal, if there is one. Call it before overwriting the segment without recording. */
 void segment_journal_invalidate(struct segment *segment);
 
+/** Declares that the data lacks acknowledged changes, because it is an older copy. Gives it the identity `id`, ends all sessions, and skips the session
+ *  generations that may have been issued. Call it before the segment is in use. */
+void segment_renew_identity(struct segment *segment, uint64_t id);
+
 /** Detaches the journal from the segment. */
 void segment_journal_detach(struct segment *segment);
 

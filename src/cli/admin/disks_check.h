@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The checks of `mcomp doctor` for a grid with two copies and a journal. */
+#ifndef CLI_ADMIN_DISKS_CHECK_H
+#define CLI_ADMIN_DISKS_CHECK_H
+
+#include "cli/inspect/findings.h"
+#include "mcomp_look.h"
+
+/** What the process that serves a node has reported. Zero if it has not responded. */
+struct disks_report {
+    struct mcomp_copy_state copy;
+    struct mcomp_disks disks;
+};
+
+/** Reports whether each node has its data on two disks, and problems with the disks of backups, which it queries. Does nothing unless the grid has two copies
+ *  and a journal. Nodes with only one copy are left to the check of copies. */
+void disks_check(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count);
+
+/** Reports slow syncs and a risky file system. `process` is the text that follows the node's number, and may be empty. */
+void disks_check_journal(struct findings *findings, uint32_t node, const char *process, const struct mcomp_journal *journal, const char *warning);
+
+#endif

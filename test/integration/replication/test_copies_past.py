@@ -1,0 +1,67 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""With two copies and a journal, @TIME shows moments from before and after a takeover, and never a write that was not acknowledged."""
+import re
+import signal
+import time
+import unittest
+
+from lib import case
+from lib.durable import DurableGrid
+from lib.replicated import HOME, SECOND
+from lib.waiting import idle, wait_until
+
+MIB = 1 << 20
+
+
+def read_at(grid: DurableGrid, time_ns: int, address: int, length: int = 5) -> tuple[bytes, bytes]:
+    """Returns the data, or b"" after an error, and the warnings."""
+    done = grid.mcomp("snapshot", "read", f"@{time_ns}", address, length, "--raw", check=False)
+    return done.stdout, done.stderr
+
+
+def write_and_wait_for_mark(grid: DurableGrid, text: str) -> int:
+    """Writes the text to the end of node 0 and the start of node 1. Returns a time at which the past shows both."""
+    wait_until(lambda: grid.mcomp("write", MIB - 5, "--text", 2 * text, check=False).returncode == 0)
+
+    def find_time() -> int:
+        idle(1.2)
+        now_ns = time.time_ns()
+        return now_ns if read_at(grid, now_ns, MIB - 5, 10)[0] == 2 * text.encode() else 0
+    return wait_until(find_time, what=f"a mark after '{text}'")
+
+
+class Past(unittest.TestCase):
+    def test_moments_before_and_after_takeovers(self) -> None:
+        with DurableGrid(snapd=True) as grid:
+            moments = {"first": write_and_wait_for_mark(grid, "first")}
+            grid.kill_process(0, HOME)
+            moments["other"] = write_and_wait_for_mark(grid, "other")
+            self.assertEqual(read_at(grid, moments["first"], MIB - 5, 10)[0], b"firstfirst", "the home process's journal was not asked")
+            grid.cut_power(0, 1, 2)
+            grid.start_machines(0, 1, 2)
+            wait_until(lambda: grid.primary(0) == HOME)
+            moments["third"] = write_and_wait_for_mark(grid, "third")
+            for text, time_ns in moments.items():
+                self.assertEqual(read_at(grid, time_ns, MIB - 5, 10)[0], 2 * text.encode())
+            self.assertRegex(grid.mcomp("snapshot", "list").stdout, b"each moment since")
+
+            grid.kill_snapshot_process(0, SECOND)
+            data, warnings = read_at(grid, moments["other"], MIB - 5, 10)
+            self.assertEqual(data, b"firstfirst", "not the last moment that all nodes have")
+            self.assertTrue(re.search(rb"closer moment cannot be read.*\n.*this is the data of", warnings), warnings)
+
+    def test_unconfirmed_write_gets_no_mark(self) -> None:
+        """The backup of node 0 is suspended, and the council cannot remove it, because two of its disks hang."""
+        with DurableGrid(snapd=True) as grid:
+            write_and_wait_for_mark(grid, "first")
+            wait_until(lambda: grid.primary(0) == HOME)
+            with grid.disk_fault(1, "stuck", "shared"), grid.disk_fault(2, "stuck", "shared"):
+                grid.kill_process(0, SECOND, signal.SIGSTOP)
+                self.assertNotEqual(grid.mcomp("write", MIB - 5, "--text", "wrong", "--timeout", "1s", check=False).returncode, 0)
+                idle(2)  # marks are attempted meanwhile
+                self.assertEqual(read_at(grid, time.time_ns(), MIB - 5)[0], b"first")
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,185 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""With two copies and a journal, a disk that fails or hangs costs one copy and no data. Only an operator gives up acknowledged writes."""
+import json
+import random
+import signal
+import unittest
+import urllib.request
+
+from lib import case
+from lib.durable import DurableGrid
+from lib.grid import Port
+from lib.lock_holder import LockHolder
+from lib.replicated import HOME, PRIMARY, SECOND
+from lib.waiting import idle, wait_until
+from lib.wire import Connection
+
+MIB = 1 << 20
+
+
+def write(grid: DurableGrid, text: str, address: int = 100) -> None:
+    """Writes to node 0, and repeats the write if its outcome is unknown."""
+    wait_until(lambda: grid.mcomp("write", address, "--text", text, "--timeout", "10s", check=False).returncode == 0, what="a write")
+
+
+def read(grid: DurableGrid) -> bytes:
+    return grid.mcomp("read", 100, 5, "--raw").stdout
+
+
+def findings(grid: DurableGrid) -> str:
+    return "\n".join(finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", "--timeout", "10s", check=False).stdout))
+
+
+def wait_until_alone(grid: DurableGrid, side: int) -> None:
+    wait_until(lambda: (status := grid.status(0, side)).get("copy_role") == PRIMARY and status.get("copies") == 1, what="node 0 to be served alone")
+
+
+def stop_second(grid: DurableGrid) -> None:
+    """Leaves the home process alone with node 0."""
+    wait_until(lambda: grid.primary(0) == HOME)
+    grid.kill_process(0, SECOND)
+    wait_until_alone(grid, HOME)
+
+
+def read_after_power_cut(grid: DurableGrid, *machines: int) -> bytes:
+    """Cuts all power, and starts only these machines again."""
+    grid.cut_power(0, 1, 2)
+    grid.start_machines(*machines)
+    return read(grid)
+
+
+class MonitoredGrid(DurableGrid):
+    """Each process has a port for metrics."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.metrics_ports = {process: Port() for process in self.all_processes()}
+
+    def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
+        super().write_config(name, segment_size, **options)
+        for machine in range(self.nodes):
+            home, second = (self.metrics_ports[process].number for process in self.processes_of(machine))
+            with open(self.disk(machine, "mcomp.cfg"), "a", encoding="utf-8") as file:
+                file.write(f"server {{ metrics_port = {home} second_metrics_port = {second} }}\n")
+
+    def metrics(self, side: int) -> dict[str, str]:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_ports[0, side].number}/metrics") as response:
+            return dict(line.rsplit(" ", 1) for line in response.read().decode().splitlines() if line[0] != "#")
+
+    def _clean(self, failed: bool) -> list[str]:
+        for port in self.metrics_ports.values():
+            port.close()
+        return super()._clean(failed)
+
+
+class FailingDisks(unittest.TestCase):
+    def test_broken_disk_is_replaced_by_the_other_and_reported(self) -> None:
+        """Machine 1 has node 0's backup and node 1's primary."""
+        with MonitoredGrid() as grid:
+            wait_until(lambda: "3 of 3 nodes have all their data on two disks" in findings(grid))
+            self.assertRegex(grid.mcomp("status").stdout.decode(), r"COPIES +JOURNAL\n.* 2/2 +always\n")
+            self.assertRegex(grid.mcomp("copies").stdout.decode(), r"JOURNAL +SYNC\n.* always +[\d.]+ .?s\n")
+            self.assertEqual(grid.metrics(HOME)["mcomp_disks"], "2")
+            self.assertLessEqual({"mcomp_journal_replayed_bytes", "mcomp_journal_syncs_total"}, set(grid.metrics(SECOND)))
+            with grid.disk_fault(1, "broken"):
+                write(grid, "first")
+                write(grid, "other", MIB)
+                self.assertEqual(grid.status(1, SECOND).get("copy_role"), PRIMARY)
+                wait_until(lambda: "node 0 has its data on one disk only: the node's other process refuses to follow: its journal fails" in findings(grid))
+                self.assertEqual(json.loads(grid.mcomp("--json", "status").stdout)[0]["disks"], 1)
+                self.assertEqual((grid.metrics(HOME)["mcomp_disks"], grid.metrics(SECOND)["mcomp_journal_failed"]), ("1", "1"))
+                self.assertEqual(grid.processes[1, HOME].log().count("op=resign"), 1)
+            wait_until(lambda: "must first work for 10 s" in grid.status(0, HOME).get("copy_text", ""))
+            grid.wait_for_two_copies()
+            grid.assert_journals_match_memory()
+
+    def test_hung_disk_does_not_block_its_nodes(self) -> None:
+        """A reader keeps the backup answering, so only its lack of syncs shows the hang."""
+        with DurableGrid() as grid, grid.disk_fault(1, "stuck"), Connection(grid.port(0)) as writer, Connection(grid.port(0)) as reader:
+            writer.send("write", address=100, data=b"first")
+            wait_until(lambda: reader.call("read", address=MIB - 8, length=8) and grid.status(0, HOME).get("copies") == 1, what="the backup's removal")
+            self.assertEqual(writer.receive()["status"], "OK")
+            write(grid, "other", MIB + 100)
+            self.assertEqual(read_after_power_cut(grid, 0, 2), b"first")
+            self.assertEqual(grid.mcomp("read", MIB + 100, 5, "--raw").stdout, b"other")
+
+    def test_stall_of_both_disks_removes_neither(self) -> None:
+        def keeps_both_copies() -> bool:  # a busy machine may remove a backup for other reasons, so this is repeated
+            wait_until(lambda: grid.primary(0) == HOME)
+            changes = grid.count_role_changes(0, 1)
+            with Connection(grid.port(0)) as writer:
+                with grid.disk_fault(0, "stuck"), grid.disk_fault(1, "stuck"), grid.disk_fault(2, "stuck"):
+                    writer.send("write", address=100, data=b"first")
+                    idle(4)
+                    has_two = grid.status(0, HOME).get("copies") == 2 and grid.count_role_changes(0, 1) == changes
+                return has_two and writer.receive()["status"] == "OK"
+
+        with DurableGrid() as grid:
+            wait_until(keeps_both_copies, what="a stall that removes no process")
+
+    def test_primary_that_is_alone_hands_over_despite_its_disk(self) -> None:
+        """The partner needs all data, which is more than the ring of records holds."""
+        data = random.Random(1).randbytes(72 * MIB)
+        with DurableGrid(segment_size="72MiB") as grid:
+            stop_second(grid)
+            grid.reset_process(0, SECOND)
+            grid.mcomp("write", 0, stdin=data)
+            with grid.disk_fault(0, "broken"):
+                wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 0, "--timeout", "1s", stdin=data[:8], check=False).stderr)
+                grid.start_processes((0, SECOND))
+                wait_until_alone(grid, SECOND)
+                grid.cut_power(0, 1, 2)
+            grid.start_machines(1, 2)
+            self.assertTrue(grid.mcomp("read", 0, len(data), "--raw").stdout == data, "the partner's journal has other data")
+
+    def test_detached_journal_is_continued_when_its_disk_recovers(self) -> None:
+        with DurableGrid() as grid:
+            stop_second(grid)
+            with grid.disk_fault(0, "broken"), grid.disk_fault(1, "slow"):
+                wait_until(lambda: b"cannot write its journal" in grid.mcomp("write", 100, "--text", "first", "--timeout", "1s", check=False).stderr)
+                grid.start_processes((0, SECOND))
+                wait_until(lambda: "op=detach" in grid.processes[0, HOME].log())
+                grid.kill_process(0, SECOND)
+            grid.start_processes((0, SECOND))
+            write(grid, "other", 200000)
+            grid.wait_for_two_copies()
+            grid.assert_journals_match_memory()
+
+
+class LostDisk(unittest.TestCase):
+    def test_only_an_operator_gives_up_writes(self) -> None:
+        """The home process serves alone, and loses its disk. The second process has an older copy."""
+        with DurableGrid(root='journal = "always" on_loss = "empty"') as grid:
+            write(grid, "older")
+            with LockHolder(grid) as holder, Connection(grid.port(0)) as node:
+                old_id = node.hello["segment_id"]
+                self.assertEqual(holder.call("take 64 1h")[:6], "taken ")
+                stop_second(grid)
+                write(grid, "newer")
+                grid.cut_power(0)
+                grid.lose_disk(0)
+                grid.start_processes((0, SECOND))
+                wait_until(lambda: "which served it alone. This one has the data up to" in grid.status(0, SECOND).get("copy_text", ""))
+                grid.kill_process(0, SECOND, signal.SIGSTOP)
+                grid.start_machines(0)
+                wait_until(lambda: "may have an older copy" in grid.processes[0, HOME].log())
+                grid.kill_process(0, SECOND, signal.SIGCONT)
+                wait_until(lambda: "has an older copy" in grid.processes[0, HOME].log())
+                self.assertIn(b"journal   node 0 continues with the copy of its other process, last changed at", grid.mcomp("recover", check=False).stdout)
+                with grid.disk_fault(1, "broken"):
+                    self.assertNotEqual(grid.mcomp("recover", "--yes", "journal", check=False).returncode, 0)
+                    self.assertTrue(grid.status(0, HOME).get("lost_ns"))
+                wait_until(lambda: grid.mcomp("recover", "--yes", "journal", check=False).returncode == 0)
+                self.assertEqual(read(grid), b"older")
+                wait_until(lambda: holder.call("held") == "0", what="the lock to be lost")
+            with Connection(grid.address(0, grid.primary(0))) as node:
+                new_id = node.hello["segment_id"]
+            self.assertNotEqual(new_id, old_id, "clients take it for the same data, although some is missing")
+            self.assertEqual(read_after_power_cut(grid, 0, 1, 2), b"older")
+            with Connection(grid.address(0, grid.primary(0))) as node:
+                self.assertEqual(node.hello["segment_id"], new_id, "the copy still counts as stale")
+
+
+if __name__ == "__main__":
+    case.main()
