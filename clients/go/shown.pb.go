@@ -128,6 +128,10 @@ type OperationCount = pbOperationCount
 //	JournalSlowSyncs           uint64 // times that the disk has confirmed changes since the server started; of these, above 0.1 s
 //	JournalUnmarkedMs          uint64 // time since all nodes last noted a moment in their journals; 0 = the grid has one node, or no journal
 //	JournalWarning             string // a risk of the file system that holds the journal, with the remedy; for people
+//	JournalSyncNs              uint64 // total time of journal_syncs
+//	Disks                      uint32
+//	DisksText                  string
+//	RecentResyncs              uint32
 //	SnapshotAddresses          []string // only on request: host:port of each node's snapshot process, in node order; empty if it has none
 //	SecondSnapshotAddresses    []string // only on request: host:port of the snapshot process next to each node's second process, or empty
 //	NodeCount                  uint32 // as in HelloResult

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "base/text.h"
 #include "base/varint.h"
 #include "core/structures/dict.h"
@@ -114,7 +115,8 @@ static enum mcomp_status accept_stale_copy(struct server *server, struct err *er
     uint64_t id;
     if (journal_generate_id(&id, err) != MCOMP_OK)
         return err->code;
-    segment_renew_identity(server->node.segment, id);
+    if (!DEFECT(STALE_COPY_KEEPS_SESSIONS))
+        segment_renew_identity(server->node.segment, id);
     server->journal.stamp = (struct journal_stamp){0}; /* a new history, so that no other journal counts as ahead of this one */
     server->has_stale_copy = true;
     log_line(LOG_WARN, "recover", "done", "", "as chosen, the node continues with the copy of this process: what it acknowledged without it is lost");

@@ -137,5 +137,5 @@ void writer_manage_bases(struct journal_writer *writer)
     bool is_usable = first_stripe == 0 && atomic_load(&writer->is_complete);
     atomic_store(&writer->checkpoint_from, is_usable ? segment_changes_end(writer->options.segment) : 0);
     writer->job = JOURNAL_JOB_BASE;
-    journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe);
+    journal_base_begin(writer->base, JOURNAL_JOB_BASE, first_stripe && DEFECT(RESUME_TOO_LATE) ? segment_stripe_count(writer->options.segment) : first_stripe);
 }

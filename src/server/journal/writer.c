@@ -105,7 +105,8 @@ static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns, s
 bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
 {
     struct feed *feed = writer->options.feed;
-    const struct feed_ticket ticket = writer->options.start.history ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
+    bool needs_backup = writer->options.start.history && !DEFECT(UNCONFIRMED_MARK);
+    const struct feed_ticket ticket = needs_backup ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
     LOCK_GUARD(&writer->lock);
     if (time_ns <= writer->newest_mark_ns)
         return false;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/replication/disk_watch.h"
 
+#include "base/test_defects.h"
+
 #define LATE_NS UINT64_C(1000000000) /* A sync of the primary that takes this long excuses the partner's. */
 #define STALLED_CHECKS 20u           /* A disk hangs if it alone is late for this many checks: 2 s for the partner's, and 3 s in all for the primary's. */
 #define PROBATION_FIRST_NS UINT64_C(10000000000)
@@ -10,14 +12,14 @@
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample)
 {
     bool partner_stalls = sample->partner_is_behind && !sample->partner_has_moved;
-    watch->own_is_late = sample->own_busy_ns >= LATE_NS;
+    watch->own_is_late = sample->own_busy_ns >= LATE_NS && !DEFECT(STALL_REMOVES_BACKUP);
     watch->partner_stalled = partner_stalls && !watch->own_is_late ? watch->partner_stalled + 1 : 0;
     /* A slow partner does not move at every check, so a check without progress is not counted, but does not start over either. */
     watch->own_stalled = watch->own_is_late ? watch->own_stalled + !partner_stalls : 0;
     bool has_error = sample->own_fails && !watch->own_is_late; /* a sync that hangs for long also counts as failed */
     if (watch->own_stalled >= STALLED_CHECKS || (has_error && !partner_stalls))
         return DISK_OF_PRIMARY_FAILS;
-    return watch->partner_stalled >= STALLED_CHECKS ? DISK_OF_PARTNER_HANGS : DISKS_USABLE;
+    return watch->partner_stalled >= STALLED_CHECKS && !DEFECT(HUNG_BACKUP_KEPT) ? DISK_OF_PARTNER_HANGS : DISKS_USABLE;
 }
 
 void disk_probation_report_failure(struct disk_probation *probation, uint64_t now_ns)

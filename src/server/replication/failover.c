@@ -360,7 +360,7 @@ static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events
     struct failover *failover = watcher->data;
     if (!failover->server || !feed_is_deposed(failover->server->node.feed)) /* that server has stopped already */
         return;
-    council_member_restart(failover->council, (struct council_copy){.exists = true});
+    council_member_restart(failover->council, (struct council_copy){.exists = !DEFECT(RESIGNS_WITHOUT_COPY)});
     atomic_store(&failover->server->is_deposed, true);
     stop_serving(failover);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/clock.h"
+#include "base/test_defects.h"
 #include "server/journal/follower.h"
 #include "server/replication/backup.h"
 
@@ -16,7 +17,7 @@ struct standby_copy standby_copy_describe(const struct backup *backup)
         return (struct standby_copy){.may_exist = backup->config->journal.mode != CONFIG_JOURNAL_OFF};
     journal_writer_get_status(writer, &status);
     bool has_checkpoint = journal_writer_get_stamp(writer).history != 0, has_memory = !journal_follower_is_attaching(writer) && backup_is_complete(backup);
-    return (struct standby_copy){.may_exist = has_checkpoint || has_memory,
+    return (struct standby_copy){.may_exist = (has_checkpoint || has_memory) && !DEFECT(OTHER_COPY_IGNORED),
                                  .is_usable = has_memory && status.state == JOURNAL_STATE_WHOLE,
                                  .last_change_ns = has_checkpoint ? status.last_change_ns : 0};
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """A checkpoint that a kill or a power cut interrupts is resumed, and the finished checkpoint has every stripe."""
+import os
 import random
 import re
 import struct
@@ -12,7 +13,7 @@ from lib.waiting import wait_until
 from lib.wire import Connection
 
 MIB = 1 << 20
-SEGMENT_MIB = 128
+SEGMENT_MIB = 64
 BASE_POSITION_AT, UNFINISHED_AT = 64, 488  # offsets in the header (src/storage/journal/format.h)
 
 
@@ -28,8 +29,11 @@ class Checkpoints(unittest.TestCase):
             while not header_field(grid, UNFINISHED_AT):
                 node.call("write", address=0, data=data[:MIB // 2])
             base = header_field(grid, BASE_POSITION_AT)
+            with open(f"{grid.disk}/slow", "wb"):
+                pass
             node.call("write", address=0, data=data[:8])  # waits for a sync, which includes part of the checkpoint
             interrupt()
+            os.unlink(f"{grid.disk}/slow")
         grid.start(0)
         wait_until(lambda: not header_field(grid, UNFINISHED_AT), what="the checkpoint to be complete")
         stripes = re.findall(r"checkpoint is resumed at stripe (\d+)", grid.servers[0].log())

@@ -13,7 +13,7 @@ from lib.grid import Port
 from lib.lock_holder import LockHolder
 from lib.replicated import HOME, PRIMARY, SECOND
 from lib.waiting import idle, wait_until
-from lib.wire import Connection
+from lib.wire import Closed, Connection
 
 MIB = 1 << 20
 
@@ -29,6 +29,17 @@ def read(grid: DurableGrid) -> bytes:
 
 def findings(grid: DurableGrid) -> str:
     return "\n".join(finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", "--timeout", "10s", check=False).stdout))
+
+
+def segment_id(grid: DurableGrid) -> int:
+    """Returns the id that clients get from the process that serves node 0."""
+    def ask(side: int) -> int:
+        try:
+            with Connection(grid.address(0, side), hello=False) as node:
+                return node.call("hello", protocol_version=1).get("hello", {}).get("segment_id", 0)
+        except (OSError, Closed):
+            return 0
+    return wait_until(lambda: ask(HOME) or ask(SECOND), what="node 0 to be served")
 
 
 def wait_until_alone(grid: DurableGrid, side: int) -> None:
@@ -118,6 +129,24 @@ class FailingDisks(unittest.TestCase):
         with DurableGrid() as grid:
             wait_until(keeps_both_copies, what="a stall that removes no process")
 
+    def test_primary_that_resigns_keeps_the_node_if_its_partner_dies(self) -> None:
+        """The council has no majority meanwhile, so the primary must also not resign again and again."""
+        with DurableGrid() as grid:
+            write(grid, "first")
+            wait_until(lambda: grid.primary(0) == HOME)
+            for node in (1, 2):
+                grid.kill_process(node, HOME, signal.SIGSTOP)
+            with grid.disk_fault(0, "broken"):
+                self.assertNotEqual(grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0)
+                wait_until(lambda: "op=resign" in grid.processes[0, HOME].log())
+                grid.kill_process(0, SECOND)
+            self.assertEqual(grid.processes[0, HOME].log().count("op=resign"), 1)
+            for node in (1, 2):
+                grid.kill_process(node, HOME, signal.SIGCONT)
+            wait_until(lambda: grid.status(0, HOME).get("copy_role") == PRIMARY or "op=follow" in grid.processes[0, HOME].log().partition("op=resign")[2])
+            self.assertEqual(grid.status(0, HOME).get("copy_role"), PRIMARY, "the node went to a dead process")
+            self.assertEqual(read(grid), b"first")
+
     def test_primary_that_is_alone_hands_over_despite_its_disk(self) -> None:
         """The partner needs all data, which is more than the ring of records holds."""
         data = random.Random(1).randbytes(72 * MIB)
@@ -152,8 +181,8 @@ class LostDisk(unittest.TestCase):
         """The home process serves alone, and loses its disk. The second process has an older copy."""
         with DurableGrid(root='journal = "always" on_loss = "empty"') as grid:
             write(grid, "older")
-            with LockHolder(grid) as holder, Connection(grid.port(0)) as node:
-                old_id = node.hello["segment_id"]
+            with LockHolder(grid) as holder:
+                old_id = segment_id(grid)
                 self.assertEqual(holder.call("take 64 1h")[:6], "taken ")
                 stop_second(grid)
                 write(grid, "newer")
@@ -165,20 +194,20 @@ class LostDisk(unittest.TestCase):
                 grid.start_machines(0)
                 wait_until(lambda: "may have an older copy" in grid.processes[0, HOME].log())
                 grid.kill_process(0, SECOND, signal.SIGCONT)
-                wait_until(lambda: "has an older copy" in grid.processes[0, HOME].log())
+                wait_until(lambda: "has an older copy" in (log := grid.processes[0, HOME].log()) or "with zeros" in log)
+                self.assertNotIn("with zeros", grid.processes[0, HOME].log())
                 self.assertIn(b"journal   node 0 continues with the copy of its other process, last changed at", grid.mcomp("recover", check=False).stdout)
                 with grid.disk_fault(1, "broken"):
                     self.assertNotEqual(grid.mcomp("recover", "--yes", "journal", check=False).returncode, 0)
                     self.assertTrue(grid.status(0, HOME).get("lost_ns"))
                 wait_until(lambda: grid.mcomp("recover", "--yes", "journal", check=False).returncode == 0)
                 self.assertEqual(read(grid), b"older")
+                new_id = segment_id(grid)
+                self.assertNotEqual(new_id, old_id, "clients take it for the same data, although some is missing")
                 wait_until(lambda: holder.call("held") == "0", what="the lock to be lost")
-            with Connection(grid.address(0, grid.primary(0))) as node:
-                new_id = node.hello["segment_id"]
-            self.assertNotEqual(new_id, old_id, "clients take it for the same data, although some is missing")
+            grid.wait_for_two_copies()
             self.assertEqual(read_after_power_cut(grid, 0, 1, 2), b"older")
-            with Connection(grid.address(0, grid.primary(0))) as node:
-                self.assertEqual(node.hello["segment_id"], new_id, "the copy still counts as stale")
+            self.assertEqual(segment_id(grid), new_id, "the copy still counts as stale")
 
 
 if __name__ == "__main__":
