@@ -20,7 +20,7 @@ from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.snapshots import FROZEN, GROWN, Exchange
 from lib.txn import Session, add, said, word
 from lib.waiting import wait_until
-from lib.wire import Connection
+from lib.wire import Connection, frame, varint
 
 PROGRAMS["join_user"] = "test/integration/join_user"
 if os.environ.get("MCOMP_JOIN_BUG"):
@@ -40,6 +40,12 @@ def read(grid, node, length):
 def take_snapshot(grid):
     """Returns the header of a new snapshot."""
     return wait_until(lambda: snapshots.take(grid).get("take_snapshot", {}).get("header"), what="a snapshot")
+
+
+def commit_request(grid, node):
+    """Returns the frame with which this node makes a server count it: JoinNode of copies.proto."""
+    sender = b"\x0a" + frame(grid.name.encode()) + bytes([0x10, node, 0x18, grid.initial_nodes, 0x20]) + varint(K)
+    return frame(b"\x08\x01" + varint(43 << 3 | 2) + frame(b"\x0a" + frame(sender) + bytes([0x10, 3, 0x18, node + 1])))
 
 
 def reboot(grid, *nodes):
@@ -433,6 +439,15 @@ class Clients(unittest.TestCase):
             results = [call(grid, node, "diagnose")["diagnose"] for node in range(3)]
             self.assertEqual(len({result["config_hash"] for result in results}), 1)
             self.assertEqual([len(result["peers"]) for result in results], [2, 2, 2])
+
+    def test_only_the_certificate_of_the_added_node_raises_the_count(self):
+        with Grid(nodes=1, tls=True) as grid:
+            grid.list_node()
+            for name, count in ("admin-test", 1), ("node-0", 1), ("node-1", 2):
+                with Connection(grid.port(0), hello=False, tls=True, environment=grid.authorities[grid.name].certificate(name).environment()) as connection:
+                    connection.raw(commit_request(grid, 1))
+                    self.assertEqual(b"may speak for itself" in connection.socket.recv(4096), count == 1)
+                self.assertEqual(counts(grid, 1), [count])
 
     def test_rights_follow_the_count(self):
         users = {'user "all"': 'read = "all"  snapshots = true', 'user "old"': 'read = "0..2MiB"  snapshots = true'}
