@@ -96,20 +96,22 @@ class Splitting(SplitTestCase):
 
     def test_a_split_does_not_trigger_the_next(self):
         grid = self.open(16 * MIB)
-        grow(grid, "steady", keys=2500, long=20)
+        keys = [f"k{number}" for number in range(2000)]
+        halves = [[key for key in keys if zlib.crc32(key.encode()) >> 31 == half][:430] for half in (0, 1)]
+        # One part cannot hold these keys. They fill each of two to 59 %, at which some blocks are full and few are unused.
+        for start in range(0, 430, 10):
+            lines = [json.dumps({"key": key, "value": "x" * 3000}) + "\n" for half in halves for key in half[start:start + 10]]
+            grid.mcomp("dict", "load", "steady", "-", stdin="".join(lines).encode())
         wait_until_compacted(grid, "steady")
-        state = status(grid, "steady")
-        self.assertGreater(state["parts"], 3)
-        self.assertGreater(state["used_bytes"], state["room_bytes"] // 4)
-        self.assertLess(state["used_bytes"], 2500 * 4000, "the pieces of the other half's long values must be gone")
+        self.assertEqual([part.hashes for part in parts_of(grid, "steady")], [(0, 0x7fffffff), (0x80000000, 0xffffffff)])
 
-        # Keys come and go, and keep filling blocks, but each part stays below the size at which it is split.
-        before = parts_of(grid, "steady")
-        part = max(before, key=lambda entry: entry.slot)
-        for _ in range(5):
-            lines = "".join(json.dumps({"key": f"brief{number}", "value": "x" * 3000}) + "\n" for number in range(400))
-            grid.mcomp("dict", "load", "steady", "-", "--expire", "1ms", stdin=lines.encode())
-        self.assertEqual(find_entry(grid, part.name).hashes, part.hashes)
+    def test_compaction_frees_the_long_values_of_the_other_half(self):
+        grid = self.open(16 * MIB)
+        result = grow(grid, "long", keys=400, long=1)
+        wait_until_compacted(grid, "long")
+        state = status(grid, "long")
+        self.assertGreater(state["parts"], 3)
+        self.assertLess(state["used_bytes"], result["payload"] * 1.2)
 
     def test_a_dictionary_that_began_on_several_nodes(self):
         grid = self.open(16 * MIB)

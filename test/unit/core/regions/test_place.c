@@ -61,7 +61,7 @@ static void placement_is_first_fit(void **state)
 {
     (void)state;
     struct region_entry entries[SLOTS];
-    struct region_directory directory = {SEGMENT * NODES, SEGMENT, {.slots = SLOTS}, entries, 0};
+    struct region_directory directory = {.grid_bytes = SEGMENT * NODES, .segment_bytes = SEGMENT, .header.slots = SLOTS, .entries = entries};
     size_t placed = 0, refused = 0;
     for (unsigned round = 0; round < ROUNDS; round++) {
         struct region_spec spec = {(1 + random_below(round % 7 ? 40 : 200)) * UNIT, UNIT << random_below(5), MCOMP_NO_NODE};
@@ -119,12 +119,48 @@ static void damaged_entries_are_refused_or_harmless(void **state)
     assert_true(refused > ROUNDS);
 }
 
+static void the_last_slots_are_for_migrations(void **state)
+{
+    (void)state;
+    static struct region_entry entries[REGION_SLOTS_MAX];
+    struct region_directory directory = {.header.slots = REGION_SLOTS_MAX, .entries = entries, .count = 991};
+    for (uint32_t slot = 0; slot < REGION_SLOTS_MAX; slot++)
+        entries[slot].slot = slot;
+    assert_int_equal(region_find_free_slot(&directory), 991);
+    directory.count++;
+    assert_int_equal(region_find_free_slot(&directory), REGION_SLOTS_MAX);
+    assert_int_equal(region_find_migration_slot(&directory), 992);
+}
+
+static void parts_must_cover_each_hash_once(void **state)
+{
+    (void)state;
+    struct region_entry entries[] = {{.range = {100, UINT32_MAX}, .info.name = "dict-1/a"}, {.range = {0, 49}, .info.name = "dict/a"},
+                                     {.range = {50, 99}, .info.name = "dict-7/a"}, {.info.name = "dict-2/a"}, {.range = {0, 9}, .info.name = "dict-3/b"}};
+    const struct region_directory directory = {.entries = entries, .count = sizeof entries / sizeof *entries};
+    struct region_parts parts;
+    struct err err;
+    for (size_t i = 0; i < directory.count; i++) {
+        entries[i].state = REGION_IN_USE;
+        entries[i].info.one_node = 1;
+        entries[i].info.alignment = REGION_PART_ALIGNMENT;
+    }
+    assert_int_equal(region_list_parts(&directory, "dict/a", &parts, &err), MCOMP_OK);
+    assert_true(parts.is_ranged && parts.count == 3 && parts.entry[0] == &entries[1] && parts.entry[1] == &entries[2] && parts.entry[2] == &entries[0]);
+    for (uint32_t last = 98; last <= 100; last += 2) {
+        entries[2].range.last = last;
+        assert_int_equal(region_list_parts(&directory, "dict/a", &parts, &err), MCOMP_DATA_LOSS);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(placement_is_first_fit),
         cmocka_unit_test(directory_uses_at_most_a_sixteenth_of_a_node),
         cmocka_unit_test(damaged_entries_are_refused_or_harmless),
+        cmocka_unit_test(the_last_slots_are_for_migrations),
+        cmocka_unit_test(parts_must_cover_each_hash_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
