@@ -255,6 +255,8 @@ static bool write_pending(struct journal_writer *writer)
     enum mcomp_status code = append_records(writer, &end, &err);
     if (code == MCOMP_OK && marks && end == taken && attach_marks(writer, end))
         code = append_block(writer, 0, NULL, 0, end, &err);
+    if (job != JOURNAL_JOB_NONE) /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
+        feed_wake_others(writer->options.feed, &writer->receiver);
     bool any = end != taken || writer->job != job || marks;
     if (code == MCOMP_OK && any)
         code = writer_sync(writer, &err);
@@ -266,8 +268,6 @@ static bool write_pending(struct journal_writer *writer)
     }
     if (!any)
         return false;
-    if (job != JOURNAL_JOB_NONE) /* no reply requests a job's records, and the ring keeps them until the node's other process has them */
-        feed_wake_others(writer->options.feed, &writer->receiver);
     release_records(writer, end);
     if (job == JOURNAL_JOB_GAP && writer->job != job && !writer->options.async)
         writer_clear_old_flags(writer);

@@ -228,6 +228,8 @@ static void schedule_retry(struct primary *primary, double seconds)
  *  resync or shutdown, so poll then. */
 static void send_all(struct primary *primary)
 {
+    if (primary->options.journal && atomic_load(&primary->mode) == PARTNER_RESYNCING) /* the ring keeps a resync's records until our journal has them, too */
+        feed_wake_others(primary->options.feed, &primary->receiver);
     if (primary->recording && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
                                atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
         schedule_retry(primary, POLL_RECORDS_S);

@@ -9,11 +9,13 @@ import os
 import random
 import re
 import signal
+import subprocess
 import threading
 import unittest
 
 from lib import case, txn
 from lib.durable import DurableGrid
+from lib.grid import program
 from lib.outage import Clients
 from lib.replicated import HOME, PRIMARY, SECOND
 from lib.waiting import PATIENCE, wait_until
@@ -163,6 +165,29 @@ class RollingRestart(unittest.TestCase):
             grid.wait_for_two_copies()
             self.assertNotIn("op=resync", grid.processes[0, SECOND].log(), "the resync was not incremental")
             grid.assert_copies_are_equal()
+
+
+class Checkpoints(unittest.TestCase):
+    def test_resyncs_finish_between_checkpoints(self):
+        """A client writes as fast as it can, so that one checkpoint follows the other while processes are stopped, killed and lose power."""
+        with DurableGrid(segment_size=16 * MIB) as grid:
+            load = ["bench", "--op", "write", "--size", "60KiB", "--depth", "8", "--span", "15MiB", "--seconds", "3600", "--timeout", PATIENCE]
+            with subprocess.Popen([program("mcomp"), "--config", grid.config, *load], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as bench:
+                try:
+                    for _ in range(case.scale(20, least=5)):
+                        side, syncs = grid.rng.choice((HOME, SECOND)), grid.status(0, grid.primary(0)).get("journal_syncs", 0)
+                        wait_until(lambda syncs=syncs: abs(grid.status(0, grid.primary(0)).get("journal_syncs", syncs) - syncs) > 50, what="writes")
+                        grid.kill_process(0, side, grid.rng.choice((signal.SIGTERM, signal.SIGKILL)))
+                        grid.processes[0, side].wait()
+                        if grid.rng.random() < .5:
+                            grid.cut_power(side)
+                            grid.start_machines(side)
+                        else:
+                            grid.start_processes((0, side))
+                        grid.wait_for_two_copies()
+                finally:
+                    bench.kill()
+            grid.assert_journals_match_memory()
 
 
 class SwitchingGrid(DurableGrid):

@@ -220,6 +220,7 @@ class Roles(unittest.TestCase):
             if side == HOME:
                 self.skipTest("the node had failed back before the test could ask for it")
             grid.wait_for_role(SECOND, BACKUP)
+            grid.write(STRIPE, b"later")
             grid.cut(HOME, SECOND)
             grid.replay(SECOND)
             self.assertTrue(grid.has_in_memory(SECOND, b"unsynced"))
