@@ -9,10 +9,12 @@ import random
 import select
 import signal
 import struct
+import subprocess
 import unittest
 
 from lib import case, txn
 from lib.durable import DurableGrid
+from lib.grid import program
 from lib.journaled import lose_unsynced
 from lib.pairs import segment_data
 from lib.replicated import BACKUP, HOME, PRIMARY, SECOND
@@ -108,7 +110,7 @@ class Pair(DurableGrid):
 
         def put_back():
             for path, content in files.items():
-                with open(path, "r+b") as file:
+                with open(path, "wb" if path in states else "r+b") as file:
                     file.write(content)
         return put_back
 
@@ -286,8 +288,8 @@ class Roles(unittest.TestCase):
             self.assertIn("mcompd --reset", grid.wait_for_text(HOME, "this one lacks")["copy_text"])
             self.assertTrue(grid.has_in_memory(SECOND, b"acknowledged"))
             grid.stop_side(SECOND)
-            done = grid.run("--second", "--reset", node=1)  # the grid's own mcomp.cfg names the journal directory of this machine
-            self.assertEqual((done.returncode, os.path.exists(grid.journal(1, SECOND))), (0, False), done.stderr)
+            subprocess.run([program("mcompd"), "--config", grid.config_of(1, SECOND), "--node", "1", "--second", "--reset"], capture_output=True, check=True)
+            self.assertFalse(os.path.exists(grid.journal(1, SECOND)))
             grid.start_sides(SECOND)
             grid.wait_for_two_copies()
 
