@@ -162,7 +162,7 @@ static void shake_hands(struct env *env, uint64_t start_lsn)
     start.start_lsn = start_lsn;
     message.reign = EPOCH;
     message.journal = &start;
-    CHECK(backup_journal_connect(&env->journal, &message, &env->err));
+    CHECK(backup_journal_connect(&env->journal, &message, true, &env->err)); /* as the backup, so that earlier disk errors do not count */
 }
 
 static void connect_anew(struct env *env)
