@@ -134,8 +134,10 @@ class FailingDisks(unittest.TestCase):
         with DurableGrid() as grid:
             write(grid, "first")
             wait_until(lambda: grid.primary(0) == HOME)
+            logged = len(grid.processes[0, HOME].log())
             for node in (1, 2):
                 grid.kill_process(node, HOME, signal.SIGSTOP)
+            wait_until(lambda: "until the council has a leader" in grid.processes[0, HOME].log()[logged:])
             with grid.disk_fault(0, "broken"):
                 self.assertNotEqual(grid.mcomp("write", 200, "--text", "other", "--timeout", "2s", check=False).returncode, 0)
                 wait_until(lambda: "op=resign" in grid.processes[0, HOME].log())
