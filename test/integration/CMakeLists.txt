@@ -138,6 +138,12 @@ mcomp_integration_test(serve 1800 address)
 mcomp_integration_test(restore_running 1800)
 mcomp_integration_test(restore_part 1800 address)
 mcomp_integration_test(damaged_snapshots 1800)
+
+add_executable(migrating_user migration/migrating_user.c)
+target_link_libraries(migrating_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
+mcomp_integration_test(migration 1800 address)
+mcomp_integration_test(migration_load 1800 thread)
+
 mcomp_integration_test(partition 1800)
 mcomp_integration_test(clock 1800)
 mcomp_integration_test(structure_clock 1800)

@@ -33,6 +33,7 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "log_user": "test/integration/log_user",
             "scenario_runner": "test/clients/scenario_runner", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
             "together_user": "test/integration/together_user", "default_grid": "test/clients/default_grid",
+            "migrating_user": "test/integration/migrating_user",
             "council_steps": "test/integration/council_steps",
             "calls": "test/compat/vectors/calls", "parts": "test/compat/vectors/parts", "voter": "test/faults/consensus/voter"}
 

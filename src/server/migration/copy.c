@@ -5,9 +5,9 @@
 
 #include "base/clock.h"
 #include "base/le.h"
+#include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
-#include "server/migration/test_defects.h"
 #include "server/migration/update.h"
 #include "storage/segment/segment.h"
 
@@ -117,7 +117,7 @@ static enum mcomp_status copy_page(struct part_copy *copy, uint64_t offset, stru
     uint64_t writes = segment_page_writes(segment, copy->part->offset + offset) + 1; /* before the bytes, so that no change is missed */
     bool is_new = *copied_writes == 0;
     uint8_t page[PAGE_BYTES];
-    if (writes == *copied_writes || (!is_new && MIGRATION_BROKEN(NO_DIRTY_PAGES)))
+    if (writes == *copied_writes || (!is_new && DEFECT(NO_DIRTY_PAGES)))
         return MCOMP_OK;
     if (segment_read(segment, copy->part->offset + offset, sizeof page, page, true) != SEGMENT_DONE) {
         pass->is_complete = false;

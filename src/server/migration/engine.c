@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
@@ -17,7 +18,6 @@
 #include "server/migration/copy.h"
 #include "server/migration/peers.h"
 #include "server/migration/shared.h"
-#include "server/migration/test_defects.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/waiting.h"
@@ -185,7 +185,7 @@ static bool drain_writers(struct migration *migration, uint64_t until_ns)
 {
     struct segment *segment = migration->context->node->segment;
     uint64_t end = migration->part->offset + migration->part->entry.info.bytes;
-    for (uint64_t at = migration->part->offset, next; at < end && !MIGRATION_BROKEN(NO_DRAIN); at = next) {
+    for (uint64_t at = migration->part->offset, next; at < end && !DEFECT(NO_DRAIN); at = next) {
         next = (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES < end ? (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES : end;
         while (!is_quiet(segment, at, next - at)) {
             if (clock_mono_ns() > until_ns)
@@ -262,7 +262,7 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
         return migration_fail(context, MCOMP_ABORTED, "the node was restored during its migration");
     dict_init_target_header(target_header, migration->copy.token, migration->copy.chunks);
     update_begin(&update, context);
-    uint32_t seal_compare = update_compare(&update, source, migration->sealed_page, MIGRATION_BROKEN(IGNORES_LOST_SEAL) ? MAGIC_BYTES : DICT_HEADER_BYTES);
+    uint32_t seal_compare = update_compare(&update, source, migration->sealed_page, DEFECT(IGNORES_LOST_SEAL) ? MAGIC_BYTES : DICT_HEADER_BYTES);
     uint32_t target_compare = update_compare(&update, target, target_header, sizeof target_header);
     uint32_t directory_compare = update_directory(&update, cutover->entry, cutover->entry_count);
     update_write(&update, source, cutover->source_header, DICT_HEADER_BYTES);
@@ -291,7 +291,7 @@ static enum mcomp_status finish_sealed(struct migration *migration)
     if (status != MCOMP_OK || !pass.is_complete ||
         segment_read(migration->context->node->segment, migration->part->offset, sizeof migration->sealed_page, migration->sealed_page, true) != SEGMENT_DONE)
         return status;
-    if (le64_get(migration->sealed_page + DICT_SEAL_AT) != migration->seal && !MIGRATION_BROKEN(IGNORES_LOST_SEAL)) {
+    if (le64_get(migration->sealed_page + DICT_SEAL_AT) != migration->seal && !DEFECT(IGNORES_LOST_SEAL)) {
         lengthen_seal(migration);
         return MCOMP_OK;
     }
@@ -311,7 +311,7 @@ static enum mcomp_status seal_and_cut_over(struct migration *migration)
     for (uint64_t long_open_ns = clock_mono_ns() + SEALING_NS; !migration_is_stopping(shared);) {
         migration->seal = random_token();
         migration->sealed_at_ns = clock_mono_ns();
-        migration_begin_seal(shared, migration->seal, MIGRATION_BROKEN(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
+        migration_begin_seal(shared, migration->seal, DEFECT(IGNORES_LOST_SEAL) ? 1 : migration->sealed_at_ns + migration->seal_ns);
         enum mcomp_status status = store_seal(migration);
         if (status == MCOMP_OK)
             status = finish_sealed(migration);

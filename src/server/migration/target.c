@@ -3,11 +3,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "core/regions/entry_copy.h"
 #include "net/daemon/rights.h"
-#include "server/migration/test_defects.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
 
@@ -113,7 +113,7 @@ static enum mcomp_status check_no_raw_data(struct migration_context *context, ui
     const struct region_directory *directory = &context->directory;
     const struct region_span area = region_node_area(directory, node);
     uint64_t from = area.from;
-    for (size_t i = 0; i <= directory->count && from < area.to && !MIGRATION_BROKEN(IGNORES_RAW_DATA); i++) {
+    for (size_t i = 0; i <= directory->count && from < area.to && !DEFECT(IGNORES_RAW_DATA); i++) {
         const struct mcomp_region_info *next = i < directory->count ? &directory->entries[i].info : NULL;
         uint64_t to = next && next->address < area.to ? next->address : area.to, used = to;
         enum mcomp_status status = from < to ? migration_find_used(context, from, to, &used) : MCOMP_OK;
@@ -143,7 +143,7 @@ static uint64_t align_up(uint64_t address)
 static bool find_other_rights(const struct migration_part *part, uint64_t from, uint64_t to, struct config_range *difference)
 {
     const struct config_range source = {part->entry.info.address, part->entry.info.address + part->entry.info.bytes};
-    return !MIGRATION_BROKEN(IGNORES_RIGHTS) && rights_find_difference(source, (struct config_range){from, to}, difference);
+    return !DEFECT(IGNORES_RIGHTS) && rights_find_difference(source, (struct config_range){from, to}, difference);
 }
 
 bool migration_keeps_rights(const struct migration_part *part, uint64_t address, uint64_t bytes)

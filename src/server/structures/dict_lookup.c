@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
-#include "server/migration/test_defects.h"
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_table.h"
@@ -134,7 +134,7 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
     const uint8_t *region = bytes + lookup->structure->offset, *from = dict_lookup_locked_block(lookup, bytes);
     if (!from || dict->used != state->dict.used)
         return STEP_NOTHING; /* The lookup is out of date, so the caller retries. */
-    if (!MIGRATION_BROKEN(COMPACTION_PASSES_SEAL) && structure_is_sealed(lookup->structure, bytes))
+    if (!DEFECT(COMPACTION_PASSES_SEAL) && structure_is_sealed(lookup->structure, bytes))
         return STEP_SEALED;
     const struct dict_full_block full = {lookup->block, from, state->to, state->to == DICT_NO_BLOCK ? NULL : region + dict_block_offset(dict, state->to),
                                    region + DICT_TABLE_AT, lookup->entry_bytes, state->others, state->other_count, state->garbage.id, state->garbage.count,
@@ -191,8 +191,8 @@ static enum segment_outcome report_shortage(struct dict_lookup *lookup, bool is_
 {
     if (lookup->is_out_of_space)
         return dict_lookup_report_full(lookup->executor, lookup->structure, &lookup->dict);
-    if ((is_full_of_live_entries && dict_is_short_of_space(&lookup->dict)) || MIGRATION_BROKEN(EXPIRED_ENTRIES_COUNT))
-        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict, MIGRATION_BROKEN(EXPIRED_ENTRIES_COUNT) ? SPACE_FULL : SPACE_SHORT);
+    if ((is_full_of_live_entries && dict_is_short_of_space(&lookup->dict)) || DEFECT(EXPIRED_ENTRIES_COUNT))
+        (void)demand_space(lookup->executor, lookup->structure, &lookup->dict, DEFECT(EXPIRED_ENTRIES_COUNT) ? SPACE_FULL : SPACE_SHORT);
     return SEGMENT_DONE;
 }
 

@@ -33,7 +33,7 @@ USERS = {
     "nobody": "",
 }
 EVERYBODY = {"root", "node", *USERS}
-READERS, WRITERS, MONITORS = {"root", "ana", "keeper"}, {"root", "keeper"}, {"root", "node", "ana", "keeper", "watcher"}
+READERS, WRITERS, MONITORS = {"root", "node", "ana", "keeper"}, {"root", "node", "keeper"}, {"root", "node", "ana", "keeper", "watcher"}
 RESTORERS, TAKERS, NODES = {"root", "node", "keeper"}, {"root", "node", "keeper", "taker"}, {"node"}
 
 FAR = 512 * 1024  # an address outside all narrow grants
@@ -242,7 +242,7 @@ class Rights(unittest.TestCase):
         self.assertIn("user ana", [one["user"] for one in seen["users"]])
         self.assertFalse(seen["partial"])
         self.assertTrue(hidden["partial"])
-        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s"}
+        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s", "migration"}
         self.assertEqual({name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set())
         self.assertEqual(hidden["read"], {"count": 0, "errors": 0, "bytes": 0})
 

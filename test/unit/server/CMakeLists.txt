@@ -7,6 +7,7 @@ mcomp_unit_test(server_scheduling_delay monitor/test_scheduling_delay.c LINK mco
 mcomp_unit_test(server_fair_queue conn/test_fair_queue.c LINK mcomp_server)
 mcomp_unit_test(server_waiting request/test_waiting.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_operations request/test_operations.c LINK mcomp_server)
+mcomp_unit_test(server_seal structures/test_seal.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_dictionary structures/test_dictionary.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_dict_fast_path structures/test_dict_fast_path.c LINK segment_fixture mcomp_server)
 target_link_options(test_server_dict_fast_path PRIVATE -Wl,--wrap=structure_time_of)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/structures/long_value/long_value_block.h"
 
-#include "server/migration/test_defects.h"
+#include "base/test_defects.h"
 
 void long_block_init(struct long_block_op *block, const struct executor *executor, const struct structure_ref *structure, const struct dict_piece *piece,
                      struct err *err)
@@ -19,7 +19,7 @@ static enum step_result run_operation(struct segment_step *step, const uint8_t *
     const uint8_t *at = dict_lookup_locked_block(&block->lookup, bytes);
     if (!at)
         return STEP_NOTHING;
-    if (block->writes && !MIGRATION_BROKEN(PIECE_PASSES_SEAL) && structure_is_sealed(block->lookup.structure, bytes))
+    if (block->writes && !DEFECT(PIECE_PASSES_SEAL) && structure_is_sealed(block->lookup.structure, bytes))
         return STEP_SEALED;
     block->status = block->operate(block, at);
     block->lookup.is_full = block->status == DICT_NO_SPACE;

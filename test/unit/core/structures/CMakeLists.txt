@@ -2,6 +2,7 @@
 mcomp_unit_test(dict test_dict.c LINK mcomp_structures)
 mcomp_unit_test(dict_random test_dict_random.c LINK mcomp_structures)
 mcomp_unit_test(cache test_cache.c LINK mcomp_structures m)
+mcomp_unit_test(dict_layout test_dict_layout.c LINK mcomp_structures)
 mcomp_unit_test(dict_long test_dict_long.c LINK mcomp_structures)
 mcomp_unit_test(dict_range test_dict_range.c LINK mcomp_structures)
 mcomp_unit_test(events test_event_log.c LINK mcomp_structures)

@@ -1,0 +1,375 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The rules of migration, one at a time, at the level of the protocol."""
+import json
+import os
+import signal
+import unittest
+
+from lib import case, txn, wire
+from lib.grid import Grid
+from lib.snapshots import directory, files, take
+from lib.waiting import idle, wait_until
+
+KIB, MIB = 1 << 10, 1 << 20
+SIZE = 16 * MIB
+COMMITTED, PREPARED, ABORTED, BUSY, FULL = 1, 2, 3, 1, 4
+SEAL_AT, ENTRY_COPY_AT = 56, 1024
+VALUE = {"data": bytes(range(250)) * 12}
+LONG_VALUE = {"data": bytes(range(250)) * 80}
+
+
+class MigrationTestCase(unittest.TestCase):
+    """Structures start on node 0. The directory is on the last node."""
+
+    def start(self, nodes=3, size=SIZE, **options):
+        self.size = size
+        self.grid = self.enterContext(Grid(nodes=nodes, segment_size=size, **options))
+        self.connections = {}
+
+    def connect(self, node):
+        return self.enterContext(wire.Connection(self.grid.port(node), tls=self.grid.tls))
+
+    def call(self, node, operation, **fields):
+        if node not in self.connections:
+            self.connections[node] = self.connect(node)
+        return self.connections[node].call(operation, **fields)
+
+    def status(self, node=0):
+        return self.call(node, "status")["node_status"]
+
+    def regions(self):
+        return {region["name"]: region for region in json.loads(self.grid.mcomp("region", "list", "--json").stdout)["regions"]}
+
+    def open(self, name, **options):
+        """Returns the Part of a structure."""
+        region = self.regions()[name]
+        part = {"address": region["address"], "length": region["length"]}
+        return {**part, "id": self.call(part["address"] // self.size, "open_part", part=part, **options)["open_part"]["id"]}
+
+    def create(self, name, length=MIB, blocked=True):
+        """Creates a structure on node 0. If it is blocked, it cannot grow in place."""
+        self.grid.mcomp("region", "create", name, str(length), "--node", "0", "--align", "64KiB")
+        part = self.open(name, **{name.split("/")[0]: {}})
+        if blocked:
+            self.grid.mcomp("region", "create", f"behind-{name}", "64", "--at", str(part["address"] + length))
+        return part
+
+    def fill_node(self, node, start):
+        """Occupies a node from this offset on."""
+        end = self.size - (256 * KIB if node == self.grid.nodes - 1 else 0)
+        self.grid.mcomp("region", "create", f"filler-{node}", str(end - start), "--at", str(node * self.size + start))
+
+    def step(self, part, kind, **fields):
+        return self.call(part["address"] // self.size, "execute_steps", items={"steps": [{"part": part, kind: fields}]})
+
+    def put(self, name, part, key, value=VALUE, **fields):
+        """Puts a key as a client would, and returns the current Part, or None if the dictionary is full."""
+        while True:
+            response = self.step(part, "dict_put", key=key, value=value, **fields)
+            if txn.said(response) == "COMMITTED":
+                return part
+            self.assertTrue(response["status"] == "NOT_FOUND" or response["transaction"]["refusal"] == FULL, response)
+            before, part = part, self.open(name)
+            if part == before:
+                return None
+
+    def put_keys(self, name, part, numbers, **options):
+        for number in numbers:
+            part = self.put(name, part, b"%d" % number, **options)
+            self.assertIsNotNone(part, number)
+        return part
+
+    def fill(self, name, part):
+        """Puts keys until the dictionary is full, and returns their number."""
+        count = 0
+        while part := self.put(name, part, b"%d" % count):
+            count += 1
+        return count
+
+    def scan(self, part, cursor=0, pages=None):
+        """Returns the keys and the next cursor."""
+        keys = []
+        while pages != 0:
+            page = self.call(part["address"] // self.size, "dict_scan", part=part, **{"from": cursor})["dict_scan"]
+            keys += [entry["key"] for entry in page["entries"]]
+            cursor = page["next"]
+            pages = 0 if not cursor else pages and pages - 1
+        return keys, cursor
+
+    def assert_keys(self, name, numbers):
+        self.assertEqual(sorted(self.scan(self.open(name))[0]), sorted(b"%d" % number for number in numbers))
+
+    def read(self, address, length):
+        return self.call(address // self.size, "read", address=address, length=length)["read"]["data"]
+
+    def prepare_in_doubt(self, operation, items):
+        """Prepares a transaction on node 0 that stays undecided, because node 1 is suspended. Returns the function that ends it."""
+        session = txn.Session(self.connect(0))
+        self.grid.servers[1].kill(signal.SIGSTOP)
+        self.addCleanup(self.grid.servers[1].kill, signal.SIGCONT)
+        fields = session.prepare_fields(1, [(0, session.id(1)), (1, session.id(1))], **items)
+        self.assertEqual(txn.said(session.connection.call(operation, **fields)), "PREPARED")
+        return lambda: self.assertEqual(txn.said(session.decide(1, True)), "COMMITTED")
+
+    def start_stalled_migration(self, part):
+        """Starts a migration that cannot end while a transaction has read one block. Returns the connection that waits for it, and the function that ends
+        the transaction."""
+        decide = self.prepare_in_doubt("prepare_steps", {"steps": [{"part": part, "dict_check": {"key": b"absent"}}]})
+        waiting = self.connect(0)
+        waiting.send("open_part", part={**part, "id": 0}, min_bytes=2 * part["length"])
+        wait_until(lambda: self.status()["migration"]["sealed_ns_max"], what="the end of the first seal")
+        return waiting, decide
+
+    def put_where_possible(self, part, numbers):
+        """Puts keys, and returns the numbers of those that were not in the block that a transaction has locked."""
+        session, stored = txn.Session(self.connect(0)), []
+        for sequence, number in enumerate(numbers, 1):
+            items = {"steps": [{"part": part, "dict_put": {"key": b"%d" % number, "value": VALUE}}]}
+            response = session.connection.call("execute_steps", 300, id=session.id(sequence), items=items)
+            stored += [number] if txn.said(response) == "COMMITTED" else []
+        return stored
+
+    def wait_for_clean_up(self):
+        wait_until(lambda: "migration/0" not in self.regions(), what="the drop of the migration's region")
+
+
+class Seal(MigrationTestCase):
+    def test_nothing_is_stored_into_a_sealed_part(self):
+        self.start(nodes=2, migration="off")
+        parts = {kind: {"address": i * MIB, "length": MIB} for i, kind in enumerate(("dict", "jobs", "log"))}
+        for kind, part in parts.items():
+            part["id"] = self.call(0, "open_part", part=part, **{kind: {}})["open_part"]["id"]
+        steps = [("dict", "dict_put", {"key": b"a", "value": LONG_VALUE}), ("dict", "dict_put", {"key": b"b", "value": VALUE}),
+                 ("dict", "dict_add", {"key": b"c", "integer": 1}), ("dict", "dict_put", {"key": b"d", "value": VALUE, "expire_ms": 10 ** 7}),
+                 ("dict", "dict_allow_strict", {"key": b"e", "count": 1, "limit": 5, "period_ms": 1000}), ("dict", "dict_remove", {"key": b"z"}),
+                 ("jobs", "job_put", {"value": VALUE}), ("jobs", "job_put", {"value": LONG_VALUE}), ("jobs", "job_take", {}),
+                 ("log", "log_append", {"value": VALUE})]
+        self.step(parts["dict"], "dict_put", key=b"z", value=LONG_VALUE)
+        self.step(parts["jobs"], "job_put", value=LONG_VALUE)
+        # No thread owns these seals, so the first writer removes them. A transaction that has read them delays that.
+        for part in parts.values():
+            self.call(0, "write", address=part["address"] + SEAL_AT, data=b"foreign!")
+        before = self.read(0, 3 * MIB)
+        decide = self.prepare_in_doubt("prepare", {"reads": [txn.read(part["address"] + SEAL_AT) for part in parts.values()]})
+        writers, session = self.connect(0), txn.Session(self.connect(0))
+        for kind, step, fields in steps:
+            writers.send("execute_steps", items={"steps": [{"part": parts[kind], step: fields}]})
+        add = {"part": parts["dict"], "dict_add": {"key": b"f", "integer": 1}}
+        writers.send("execute_steps", items={"steps": [add, add]})
+        prepared = session.connection.call("prepare_steps", **session.prepare_fields(1, [(0, session.id(1)), (1, session.id(1))], steps=[add]))
+        self.assertEqual(txn.said(prepared), "ABORTED BUSY")
+        session.connection.send("execute_steps", id=session.id(2), items={"steps": [add]})  # the fast path
+        wait_until(lambda: self.status()["jobs_waiting"] == len(steps) + 2, what="all writers to wait")
+        idle(0.1)
+        self.assertTrue(self.read(0, 3 * MIB) == before, "a step has passed the seal")
+        self.assertEqual(self.call(0, "dict_get", part=parts["dict"], key=b"z")["dict_get"]["entry"]["value"], LONG_VALUE)
+        decide()
+        self.assertEqual({txn.said(writers.receive()) for _ in range(len(steps) + 1)} | {txn.said(session.connection.receive())}, {"COMMITTED"})
+
+    def test_the_cutover_waits_for_a_prepared_transaction_and_has_later_writes(self):
+        self.start()
+        part = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        waiting, decide = self.start_stalled_migration(part)
+        stored = self.put_where_possible(part, range(50, 60))
+        migration = self.status()["migration"]
+        self.assertEqual((migration["region"], migration["target_node"], migration["completed"]), ("dict/d", 0, 0))
+        self.assertGreaterEqual(migration["total_bytes"], migration["copied_bytes"])
+        self.assertGreater(migration["copied_bytes"], 0)
+        decide()
+        self.assertEqual(waiting.receive()["status"], "NOT_FOUND")
+        self.assert_keys("dict/d", [*range(50), *stored])
+        self.assertIn("op=cutover region=dict/d", self.grid.servers[0].log())
+
+    def test_a_stalled_cutover_blocks_no_writer_and_loses_no_write(self):
+        self.start(environment={"MCOMP_LOCAL": "no"})  # Otherwise the thread reads the directory from the memory of the suspended node.
+        part = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        waiting, decide = self.start_stalled_migration(part)
+        self.grid.servers[2].kill(signal.SIGSTOP)
+        self.addCleanup(self.grid.servers[2].kill, signal.SIGCONT)
+        decide()
+        idle(0.5)  # The thread has copied everything, and waits for the directory.
+        self.put_keys("dict/d", part, range(50, 60))
+        self.grid.servers[2].kill(signal.SIGCONT)
+        self.assertIn(waiting.receive()["status"], ("NOT_FOUND", "ABORTED"))
+        self.assert_keys("dict/d", range(60))
+
+
+class Interruptions(MigrationTestCase):
+    def test_a_killed_source_drops_its_target(self):
+        self.start()
+        self.start_stalled_migration(self.put_keys("dict/d", self.create("dict/d"), range(50)))
+        target = self.regions()["migration/0"]
+        self.grid.kill(0)
+        self.grid.servers[1].kill(signal.SIGCONT)
+        self.grid.start(0)
+        self.connections = {}
+        self.wait_for_clean_up()
+        wait_until(lambda: not any(self.read(target["address"], target["length"])), what="zeros in the target")
+        self.put_keys("dict/d", self.open("dict/d"), range(50, 60))
+        self.assert_keys("dict/d", range(60))
+
+    def test_a_dropped_target_is_not_cut_over_to(self):
+        self.start()
+        waiting, decide = self.start_stalled_migration(self.put_keys("dict/d", self.create("dict/d"), range(50)))
+        self.grid.mcomp("region", "drop", "migration/0")
+        decide()
+        self.assertEqual(waiting.receive()["status"], "NOT_FOUND")
+        self.assertEqual([self.status()["migration"][count] for count in ("failed", "completed")], [1, 1])
+        self.assert_keys("dict/d", range(50))
+
+    def test_a_restore_takes_a_migration_back(self):
+        self.start(snapd=True)
+        old = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        take(self.grid)
+        file = os.path.join(directory(self.grid), files(directory(self.grid))[0][0])
+        new = self.put_keys("dict/d", old, range(50, 500))
+        self.assertNotEqual(new["address"], old["address"])
+        self.wait_for_clean_up()
+        self.grid.mcomp("snapshot", "restore", "--yes", file)
+        self.assertEqual(self.step(new, "dict_remove", key=b"0")["status"], "NOT_FOUND")
+        self.assert_keys("dict/d", range(50))
+        self.put_keys("dict/d", old, range(50, 500))
+        self.assert_keys("dict/d", range(500))
+
+
+class Following(MigrationTestCase):
+    def test_the_old_address_never_leads_to_other_data(self):
+        self.start()
+        old, session = self.create("dict/d"), txn.Session(self.connect(0))
+        add = {"id": session.id(1), "items": {"steps": [{"part": old, "dict_add": {"key": b"n", "integer": 1}}]}}
+        first = session.connection.call("execute_steps", **add)["transaction"]
+        self.fill_node(0, 2 * MIB)
+        self.grid.mcomp("region", "grow", "dict/d", "2MiB")
+        self.wait_for_clean_up()
+        new = self.open("dict/d")
+        self.assertEqual((new["id"], new["length"]), (old["id"], 2 * MIB))
+        self.assertGreaterEqual(new["address"], SIZE)
+        self.assertIn(b"dict/d\0", self.read(new["address"] + ENTRY_COPY_AT, 256))
+        wait_until(lambda: not any(self.read(old["address"], MIB)), what="zeros in the old region")
+        for header in (bytes(64), b"other data" * 6, b"mcompold" + bytes(56)):
+            self.call(0, "write", address=old["address"], data=header)
+            self.assertEqual(self.call(0, "dict_get", part=old, key=b"n")["status"], "NOT_FOUND")
+            self.assertEqual(self.step(old, "dict_add", key=b"n", integer=1)["status"], "NOT_FOUND")
+            self.assertEqual(session.connection.call("execute_steps", **add)["transaction"], first)
+        self.assertEqual(self.call(0, "open_part", part={**old, "id": 0}, dict={})["status"], "ABORTED")  # on the tombstone
+        self.assertEqual(self.step(new, "dict_add", key=b"n", integer=0)["transaction"]["steps"][0]["sum"], {"integer": 1})
+
+    def test_waiting_readers_and_workers_are_woken(self):
+        self.start()
+        log, jobs, waiting = self.create("log/l"), self.create("jobs/q"), self.connect(0)
+        waiting.send("log_read", part=log, wait_ms=60000)
+        for _ in range(3):
+            waiting.send("execute_steps", items={"steps": [{"part": jobs, "job_take": {}}]}, wait_ms=60000)
+        self.assertEqual(waiting.call("status")["status"], "OK")
+        self.grid.mcomp("region", "grow", "log/l", "2MiB")
+        self.grid.mcomp("region", "grow", "jobs/q", "2MiB")
+        # A request whose wait had run out would get NOT_FOUND too, but it would be late.
+        waiting.socket.settimeout(45)
+        self.assertEqual([waiting.receive()["status"] for _ in range(4)], ["NOT_FOUND"] * 4)
+
+    def test_a_scan_continues_after_the_slot_table_has_grown(self):
+        self.start(nodes=1, size=96 * MIB)
+        parts = {name: self.create(name, 2 * MIB) for name in ("dict/short", "dict/long")}
+        for name, value in (("dict/short", VALUE), ("dict/long", {"data": bytes(4500)})):
+            old = self.put_keys(name, parts[name], range(200), value=value)
+            keys, cursor = self.scan(old, pages=3)
+            self.grid.mcomp("region", "grow", name, "40MiB")
+            new = self.open(name)
+            self.assertGreater(int.from_bytes(self.read(new["address"] + 36, 4), "little"), 8192)
+            self.assertEqual(sorted(keys + self.scan(new, cursor)[0]), sorted(b"%d" % number for number in range(200)))
+            self.put_keys(name, new, range(200, 600), value=value)
+            self.assert_keys(name, range(600))
+            self.assertEqual(self.call(0, "dict_get", part=new, key=b"7")["dict_get"]["entry"]["value"], value)
+
+    def test_a_queue_keeps_its_order_after_the_slot_table_has_grown(self):
+        self.start(nodes=1, size=48 * MIB)
+        old = self.create("jobs/q", 2 * MIB)
+        for _ in range(200):
+            self.step(old, "job_put", value=VALUE)
+        self.grid.mcomp("region", "grow", "jobs/q", "40MiB")
+        new = self.open("jobs/q")
+        taken = [self.step(new, "job_take", lease_ms=10 ** 7)["transaction"]["steps"][0]["jobs"][0] for _ in range(200)]
+        self.assertEqual([job["number"] for job in taken], list(range(1, 201)))
+        self.assertEqual({txn.said(self.step(new, "job_done", number=job["number"], token=job["token"])) for job in taken}, {"COMMITTED"})
+
+
+class Policy(MigrationTestCase):
+    def test_a_full_grid_says_so_and_loses_nothing(self):
+        self.start(nodes=2, size=8 * MIB)
+        count = self.fill("dict/d", self.create("dict/d"))
+        self.assertGreater(count * len(VALUE["data"]), 5 * MIB)
+        self.assert_keys("dict/d", range(count))
+        puts = (self.grid.mcomp("dict", "put", "d", f"long-{i}", "x" * 120000, check=False) for i in range(100))
+        refused = next(put for put in puts if put.returncode != 0)
+        self.assertIn(b"add a node", refused.stderr)
+        self.assertIn("add a node", self.status(self.open("dict/d")["address"] // self.size)["migration"]["problem"])
+        part = self.open("dict/d")
+        self.assertEqual({txn.said(self.step(part, "dict_remove", key=b"%d" % number)) for number in range(count // 2)}, {"COMMITTED"})
+        self.put_keys("dict/d", part, range(count // 4))
+
+    def test_nothing_migrates_if_it_is_off(self):
+        self.start(migration="off")
+        part = self.create("dict/d")
+        self.fill("dict/d", part)
+        self.assertNotEqual(self.grid.mcomp("region", "grow", "dict/d", "2MiB", check=False).returncode, 0)
+        self.assertEqual(self.open("dict/d"), part)
+
+    def test_a_value_that_is_longer_than_a_small_queue_fits(self):
+        self.start()
+        part = self.create("jobs/q")
+        while txn.said(self.step(part, "job_put", value={"data": bytes(MIB)})) != "COMMITTED":
+            before, part = part, self.open("jobs/q")
+            self.assertNotEqual(part, before)
+        self.assertEqual(self.step(self.open("jobs/q"), "job_take")["transaction"]["steps"][0]["jobs"][0]["value"], {"data": bytes(MIB)})
+
+    def test_expiring_keys_do_not_make_a_dictionary_grow(self):
+        self.start()
+        part = self.create("dict/d", blocked=False)
+        for batch in range(30):  # four times its size, but never more than an eighth at once
+            self.assertEqual(self.put_keys("dict/d", part, range(45 * batch, 45 * batch + 45), expire_ms=1), part)
+            wait_until(lambda: not self.scan(part)[0])
+        self.assertEqual(self.open("dict/d"), part)
+
+    def test_a_node_with_raw_data_is_no_target(self):
+        self.start(size=8 * MIB)
+        part = self.create("dict/d")
+        for node in (0, 1):
+            self.call(node, "write", address=(node + 1) * self.size - 1, data=b"!")
+        self.grid.mcomp("region", "grow", "dict/d", "2MiB")
+        self.assertEqual(self.open("dict/d")["address"] // self.size, 2)
+        self.fill_node(2, 2 * MIB)
+        refused = self.grid.mcomp("region", "grow", "dict/d", "3MiB", check=False)
+        self.assertIn(b"has data outside regions", refused.stderr)
+        self.assertEqual(self.open("dict/d")["id"], part["id"])
+
+    def test_a_target_has_the_same_rights(self):
+        self.start(nodes=2, tls=True, start=False)
+        users = {'user "ana"': 'read = "0..1536KiB, 8MiB..12MiB, 20MiB..24MiB"  write = "0..1536KiB, 10MiB..12MiB, 20MiB..24MiB"',
+                 'user "bo"': 'read = "11MiB..12MiB"'}
+        self.grid.write_config(**users)
+        self.grid.start()
+        self.fill("dict/d", self.create("dict/d", blocked=False))
+        part = self.open("dict/d")
+        self.assertEqual((part["address"], part["length"]), (20 * MIB, 4 * MIB))
+        self.assertIn("same rights", self.status(1)["migration"]["problem"])
+
+    def test_the_parts_of_a_dictionary_stay_on_their_nodes(self):
+        self.start(nodes=3, size=8 * MIB)
+        self.grid.mcomp("dict", "create", "d", "--nodes", "2")
+        before = self.regions()["dict/d"]
+        node = before["address"] // self.size
+        self.fill_node(node, before["address"] % self.size + before["length"])
+        self.assertNotEqual(self.grid.mcomp("region", "grow", "dict/d", "3MiB", check=False).returncode, 0)
+        self.assertEqual(self.regions()["dict/d"], before)
+
+    def test_80_tenants_fit_on_three_small_nodes(self):
+        self.start(size=64 * MIB)
+        for i in range(80):
+            self.grid.mcomp("dict", "put", f"tenant{i}", "a", "1")
+            self.grid.mcomp("jobs", "put", f"tenant{i}", "1")
+        self.assertEqual(len(self.regions()), 160)
+
+
+if __name__ == "__main__":
+    case.main()
