@@ -99,7 +99,8 @@ MCOMP_API void mcomp_value_free(struct mcomp_value *value);
 struct mcomp_dict_options {
     int cache;      /* 1: when full, evict entries that are rarely read */
     int must_exist; /* 1: fail with NOT_FOUND instead of creating the dictionary */
-    uint64_t bytes; /* total size of a new dictionary. Default: per node, 1/16 of its free memory, between 1 and 256 MiB */
+    uint64_t bytes; /* total size of a new dictionary. Default: small, and it grows. For a cache, or if migration is off: per node, 1/16 of
+                       its free memory, between 1 and 256 MiB */
     uint32_t nodes; /* number of nodes to spread a new dictionary over, for capacity and speed, or MCOMP_ALL_NODES. Default: 1 */
 };
 
@@ -208,7 +209,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_scan(struct mcomp_dict *
 /* ---- asynchronous operations ----
  *
  * Keys and values are copied. Outputs must stay valid until the callback, which receives the statuses above, or ABORTED. ABORTED means that
- * nothing was done because the dictionary is full, has grown, or was dropped: call mcomp_dict_refresh() from any thread, and resubmit. */
+ * nothing was done because the dictionary is full, has grown, has migrated or was dropped: call mcomp_dict_refresh() from any thread, and resubmit. */
 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_refresh(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error);
 

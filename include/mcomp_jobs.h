@@ -133,7 +133,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
  *
  * Values and jobs are copied. Outputs must stay valid until the callback, which receives the statuses above, or ABORTED. ABORTED means that
- * nothing was done because the job queue is full, has grown, or was dropped: call mcomp_jobs_refresh() from any thread, and resubmit. */
+ * nothing was done because the job queue is full, has grown, has migrated or was dropped: call mcomp_jobs_refresh() from any thread, and resubmit. */
 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_refresh(struct mcomp_jobs *jobs, uint32_t timeout_ms, struct mcomp_error *error);
 

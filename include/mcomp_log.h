@@ -30,7 +30,7 @@ extern "C" {
 /** Options for mcomp_log_open(). Initialize with = {0}; zero selects the default. */
 struct mcomp_log_options {
     int must_exist; /* 1: fail with NOT_FOUND instead of creating the log */
-    uint64_t bytes; /* size of a new log, as in mcomp_dict_options */
+    uint64_t bytes; /* size of a new log, as for a cache in mcomp_dict_options */
 };
 
 struct mcomp_log; /* thread-safe */

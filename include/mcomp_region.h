@@ -88,6 +88,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_list(struct mcomp *gri
 
 /** Grows a region in place to `bytes` bytes. The memory after it must be zero and belong to no region. The data does not move, and stays
  *  accessible throughout. An array grows in its first dimension. Open handles see the new length after mcomp_region_refresh().
+ *  A dictionary, job queue or event log that has no space there migrates, unless migration is off; its region then has another address.
  *  Errors: NOT_FOUND; INVALID_ARGUMENT if the length is smaller, or not a whole number of array rows; RESOURCE_EXHAUSTED if there is no
  *  space (the message says how much there is). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64_t bytes, uint32_t timeout_ms,

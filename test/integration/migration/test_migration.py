@@ -15,6 +15,7 @@ KIB, MIB = 1 << 10, 1 << 20
 SIZE = 16 * MIB
 COMMITTED, PREPARED, ABORTED, BUSY, FULL = 1, 2, 3, 1, 4
 SEAL_AT, ENTRY_COPY_AT = 56, 1024
+LOOK_AGAIN = ("NOT_FOUND", "ABORTED")
 VALUE = {"data": bytes(range(250)) * 12}
 LONG_VALUE = {"data": bytes(range(250)) * 80}
 
@@ -177,7 +178,7 @@ class Seal(MigrationTestCase):
         self.assertGreaterEqual(migration["total_bytes"], migration["copied_bytes"])
         self.assertGreater(migration["copied_bytes"], 0)
         decide()
-        self.assertEqual(waiting.receive()["status"], "NOT_FOUND")
+        self.assertIn(waiting.receive()["status"], LOOK_AGAIN)
         self.assert_keys("dict/d", [*range(50), *stored])
         self.assertIn("op=cutover region=dict/d", self.grid.servers[0].log())
 
@@ -191,7 +192,7 @@ class Seal(MigrationTestCase):
         idle(0.5)  # The thread has copied everything, and waits for the directory.
         self.put_keys("dict/d", part, range(50, 60))
         self.grid.servers[2].kill(signal.SIGCONT)
-        self.assertIn(waiting.receive()["status"], ("NOT_FOUND", "ABORTED"))
+        self.assertIn(waiting.receive()["status"], LOOK_AGAIN)
         self.assert_keys("dict/d", range(60))
 
 
@@ -214,7 +215,7 @@ class Interruptions(MigrationTestCase):
         waiting, decide = self.start_stalled_migration(self.put_keys("dict/d", self.create("dict/d"), range(50)))
         self.grid.mcomp("region", "drop", "migration/0")
         decide()
-        self.assertEqual(waiting.receive()["status"], "NOT_FOUND")
+        self.assertIn(waiting.receive()["status"], LOOK_AGAIN)
         self.assertEqual([self.status()["migration"][count] for count in ("failed", "completed")], [1, 1])
         self.assert_keys("dict/d", range(50))
 
