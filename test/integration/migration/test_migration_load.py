@@ -15,6 +15,7 @@ from lib.waiting import PATIENCE_S, idle, wait_until
 
 SEED = 41
 SIZE = "24MiB"
+PRIMARY = 2
 
 
 class MigrationsUnderLoad(unittest.TestCase):
@@ -66,7 +67,7 @@ class MigrationsUnderLoad(unittest.TestCase):
             node = rng.randrange(3)
             side = grid.primary(node)
             grid.kill_process(node, side)
-            wait_until(lambda: grid.primary(node) != side, what="the takeover")
+            wait_until(lambda: grid.status(node, 1 - side).get("copy_role") == PRIMARY, what="the takeover")
             grid.start_processes((node, side))
         self.run_load(grid, case.scale(10, least=2), take_over)
 
