@@ -35,6 +35,7 @@ mcomp_client_test(default_grid node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/
 mcomp_client_test(scenarios node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/scenarios.py)
 mcomp_client_test(under_faults node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/under_faults.py)
 mcomp_client_test(across_nodes node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/across_nodes.py)
+mcomp_client_test(growth node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/growth.py)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
 mcomp_client_test(python python ${MCOMP_PYTHON} tests --except ${python_waits})
