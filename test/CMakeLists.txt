@@ -66,7 +66,7 @@ if(MCOMP_SANITIZE MATCHES address)
   list(APPEND parts fuzz) # its corpus
 endif()
 if(NOT MCOMP_SANITIZE) # the same in every build
-  list(APPEND parts faults/litmus faults/defects compat/proto docs bench platform/web)
+  list(APPEND parts faults/litmus faults/defects compat/proto compat/releases docs bench platform/web)
 endif()
 foreach(part ${parts})
   add_subdirectory(${part})

@@ -14,3 +14,9 @@ endif()
 add_executable(teller teller.c audit.c)
 target_link_libraries(teller PRIVATE mcomp_client mcomp_snapshot mcomp_flags Threads::Threads)
 mcomp_integration_test(tellers 3600 thread)
+
+# The same with accounts in dictionaries, on a grid that grows.
+add_executable(dict_teller dict_teller.c)
+target_include_directories(dict_teller PRIVATE ${PROJECT_SOURCE_DIR}/test)
+target_link_libraries(dict_teller PRIVATE mcomp_client mcomp_snapshot mcomp_flags Threads::Threads)
+mcomp_integration_test(growing_bank 3600)

@@ -237,6 +237,7 @@ def main():
     parser.add_argument("--transactions", action="store_true", help="transfer by transactions, and kill clients and servers")
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: transactions on machines that are killed, frozen and cut off")
     parser.add_argument("--journal", action="store_true", help="with --copies 2: power cuts, and disks that are lost, full, slow or hung")
+    parser.add_argument("--grow", action="store_true", help="from 3 to 6 nodes, with accounts in dictionaries; also with --copies and --journal")
     parser.add_argument("--pages", action="store_true", help="stamp whole pages, in place of transfers between accounts")
     parser.add_argument("--kill", type=int, default=0, metavar="N", help="kill a process in every N-th round; default 0: never")
     parser.add_argument("--stop", type=int, default=0, metavar="N", help="stop a process for a while in every N-th round; default 0: never")
@@ -246,6 +247,10 @@ def main():
     parser.add_argument("--segment-size", type=int, default=MIB + 3 * 4096, help="bytes")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1, 1 << 40))
     given = parser.parse_args()
+    if given.grow:
+        from faults.bank import growing_bank  # pylint: disable=import-outside-toplevel  # only it needs the library of protobuf
+        growing_bank.run(given.copies, given.journal, given.clients or 3, given.rounds, given.seed)
+        return
     if given.journal:
         if given.copies != 2:
             parser.error("--journal needs --copies 2")

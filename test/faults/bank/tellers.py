@@ -125,15 +125,7 @@ class Campaign:
 
     def faults_of(self, found, least, most):
         """What is wrong with what an auditor found, in words; empty: nothing."""
-        wrong = []
-        wanted = BALANCE * self.accounts * self.grid.nodes
-        if found["balance"] != wanted:
-            wrong.append(f"the balances add up to {found['balance']}, they did to {wanted}")
-        if found["strangers"]:
-            wrong.append(f"{found['strangers']} accounts have lost their number")
-        if found["moves"] % 2 or not 2 * least <= found["moves"] <= 2 * most:
-            wrong.append(f"{found['moves']} moves; {least} transfers were acknowledged, {most} begun, of two moves each")
-        return wrong
+        return faults_of(found, BALANCE * self.accounts * self.grid.nodes, least, most)
 
     def round(self, keep=False):
         """A snapshot, and a fault at a random instant of it. Its file, if it comes to one, must have the exact sum."""
@@ -206,9 +198,21 @@ class CopyCampaign(Campaign):
         return transfers
 
 
-def audit(*arguments):
+def faults_of(found, wanted, least, most):
+    """Compares an audit with the sum of the balances, and with the least and most transfers that there can have been."""
+    wrong = []
+    if found["balance"] != wanted:
+        wrong.append(f"the balances add up to {found['balance']}, they did to {wanted}")
+    if found["strangers"]:
+        wrong.append(f"{found['strangers']} accounts have lost their number")
+    if found["moves"] % 2 or not 2 * least <= found["moves"] <= 2 * most:
+        wrong.append(f"{found['moves']} moves; {least} transfers were acknowledged, {most} begun, of two moves each")
+    return wrong
+
+
+def audit(*arguments, name="teller"):
     """What an auditor finds, as numbers."""
-    done = subprocess.run([program("teller"), *[str(argument) for argument in arguments]], capture_output=True, text=True, check=False)
+    done = subprocess.run([program(name), *[str(argument) for argument in arguments]], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise AssertionError(f"the auditor ended with {done.returncode}: {done.stderr}")
     return {key: int(value) for key, value in re.findall(r"(\w+)=(\d+)", done.stdout)}

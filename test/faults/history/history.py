@@ -235,6 +235,17 @@ def check(checker, logs, pictures):
     return done.returncode, done.stdout + done.stderr
 
 
+def judge(checker, campaign, seed, summary):
+    """Prints the summary and the verdict on a finished campaign. Fails, and keeps the history, if it is wrong."""
+    kept = os.path.join(os.path.dirname(checker), f"wrong-{seed}")
+    shutil.rmtree(kept, ignore_errors=True)
+    code, said = check(checker, campaign.logs, kept)
+    print(f"history: {summary} {said.strip()}", flush=True)
+    if code != 0:
+        shutil.copytree(campaign.logs, os.path.join(kept, "logs"))
+        raise AssertionError(f"the grid is not one memory; the history is kept in {kept}")
+
+
 def make_grid(nodes, copies, journal, seed):
     if copies == 2 and journal:
         return DurableGrid(segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10)
@@ -257,15 +268,8 @@ def run(rounds=ROUNDS, nodes=3, seed=1, after=None, copies=1, journal=False):
                 campaign.round()
                 rounds -= 1
             campaign.finish()
-        load_s = time.monotonic() - begin
-        kept = os.path.join(os.path.dirname(checker), f"wrong-{seed}")
-        shutil.rmtree(kept, ignore_errors=True)
-        code, said = check(checker, campaign.logs, kept)
-        print(f"history: nodes={nodes} clients={PROCESSES * CLIENTS} seed={seed} client_kills={campaign.client_kills} server_kills={campaign.server_kills} "
-              f"snapshots={campaign.snapshots} load_s={load_s:.1f} {said.strip()}", flush=True)
-        if code != 0:
-            shutil.copytree(campaign.logs, os.path.join(kept, "logs"))
-            raise AssertionError(f"the grid is not one memory; the history is kept in {kept}")
+        judge(checker, campaign, seed, f"nodes={nodes} clients={PROCESSES * CLIENTS} seed={seed} client_kills={campaign.client_kills} "
+              f"server_kills={campaign.server_kills} snapshots={campaign.snapshots} load_s={time.monotonic() - begin:.1f}")
         if after:
             after(checker, campaign.logs)
         return campaign
@@ -277,8 +281,13 @@ def main():
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--copies", type=int, default=1, choices=(1, 2), help="2: on machines that are killed, frozen and cut off")
     parser.add_argument("--journal", action="store_true", help="on machines that lose power; with --copies 2, their disks fail too")
+    parser.add_argument("--grow", action="store_true", help="from 3 to 6 nodes, with a dictionary that migrates and splits; also with --copies and --journal")
     parser.add_argument("--seed", type=int, default=int(os.environ.get("MCOMP_TEST_SEED") or time.time_ns() % 1000000))
     options = parser.parse_args()
+    if options.grow:
+        from faults.history import growing_history  # pylint: disable=import-outside-toplevel,cyclic-import
+        growing_history.run(options.copies, options.journal, options.rounds, options.seed)
+        return
     build_checker()  # before there is another network
     why_not = network.enter() if options.copies == 2 and not options.journal else None
     if why_not:

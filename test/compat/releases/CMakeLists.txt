@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+# Programs of earlier releases on a grid that grows. Their Python clients run from the sources, but their command lines have to be built.
+foreach(kind Python CommandLine)
+  string(TOLOWER releases-${kind} name)
+  add_test(NAME ${name} COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_legacy_clients.py -k ${kind})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+endforeach()
+set_tests_properties(releases-commandline PROPERTIES LABELS "compat/releases;long")

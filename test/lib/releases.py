@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Earlier releases of mcomp, taken from the repository's history. They are kept in the build directory, under test/releases."""
+from __future__ import annotations
+
+import fcntl
+import os
+import subprocess
+import unittest
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from lib.grid import program
+
+TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+
+
+@contextmanager
+def _locked_cache() -> Iterator[str]:
+    cache = os.path.abspath(os.path.join(os.path.dirname(program("mcomp")), "..", "..", "test", "releases"))
+    os.makedirs(cache, exist_ok=True)
+    with open(os.path.join(cache, "lock"), "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield cache
+
+
+def sources(commit: str) -> str:
+    """Returns the directory with the sources of a commit. Skips the test if the checkout does not have it."""
+    with _locked_cache() as cache:
+        path = os.path.join(cache, commit)
+        if os.path.isdir(path):
+            return path
+        try:
+            archive = subprocess.run(["git", "-C", TOP, "archive", commit], capture_output=True, check=True).stdout
+        except (OSError, subprocess.CalledProcessError):
+            raise unittest.SkipTest(f"the commit {commit} is not available: clone the repository with its history, or run 'git fetch --unshallow'") from None
+        os.makedirs(f"{path}.tmp", exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", f"{path}.tmp"], input=archive, check=True)
+        os.rename(f"{path}.tmp", path)
+        return path
+
+
+def command_line(commit: str) -> str:
+    """Returns the path of the program `mcomp` of a commit. The first call builds it, which takes minutes."""
+    top = sources(commit)
+    build = os.path.join(top, "build", "release")
+    path = os.path.join(build, "src", "cli", "mcomp")
+    with _locked_cache():
+        if not os.path.exists(path):
+            subprocess.run(["cmake", "-S", top, "-B", build, "-G", "Ninja", "-DMCOMP_TESTS=OFF", "-DCMAKE_BUILD_TYPE=Release", "-DCMAKE_C_FLAGS_RELEASE=-O1"],
+                           stdout=subprocess.DEVNULL, check=True)
+            subprocess.run(["cmake", "--build", build, "--target", "src/cli/mcomp"], stdout=subprocess.DEVNULL, check=True)
+    return path
