@@ -56,8 +56,10 @@ static void query_node(struct asked *asked)
 {
     struct mcomp_error ignored;
     asked->outcome = mcomp_node_status(asked->grid, asked->node, &asked->status, asked->timeout_ms, &asked->error);
-    asked->has_recovery =
-        asked->outcome == MCOMP_OK && mcomp_node_recovery(asked->grid, asked->node, 0, &asked->recovery, asked->timeout_ms, &ignored) == MCOMP_OK;
+    if (asked->outcome == MCOMP_OK)
+        growth_query(asked->grid, asked->node, &asked->growth, asked->timeout_ms);
+    bool is_member = asked->outcome == MCOMP_OK && !asked->growth.is_joining; /* a joining server answers only status queries */
+    asked->has_recovery = is_member && mcomp_node_recovery(asked->grid, asked->node, 0, &asked->recovery, asked->timeout_ms, &ignored) == MCOMP_OK;
     asked->security = asked->outcome == MCOMP_OK ? malloc(sizeof *asked->security) : NULL;
     if (asked->security && mcomp_node_security(asked->grid, asked->node, asked->security, asked->timeout_ms, &ignored) != MCOMP_OK) {
         free(asked->security);
@@ -70,8 +72,6 @@ static void query_node(struct asked *asked)
         asked->journal = (struct mcomp_journal){0};
     if (!asked->copy.role || !asked->journal.state || mcomp_node_disks(asked->grid, asked->node, &asked->disks, asked->timeout_ms, &ignored) != MCOMP_OK)
         asked->disks = (struct mcomp_disks){0};
-    if (asked->outcome == MCOMP_OK)
-        growth_query(asked->grid, asked->node, &asked->growth, asked->timeout_ms);
     if (asked->ask_snapshot)
         asked->snapshot = snapshot_ask_node(asked->config, asked->node, asked->snapshot_timeout_ns);
 }

@@ -85,6 +85,17 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('jello')", "the change")
         self.assertEqual(page.errors, [])
 
+    def test_an_added_node_appears(self):
+        page = self.open()
+        node = self.grid.list_node()
+        page.wait(f"{BODY}.includes('node 2 has not joined')", "the reason")
+        self.grid.start_added(node)
+        page.wait(f"{BODY}.includes('3 of 3 up') && {TEXT.format('crumbs')}.includes('12 MiB')", "the node")
+        self.grid.mcomp("write", "0x801230", "--text", "hello")
+        self.search(page, "0x801230")
+        page.wait(f"{BODY}.includes('hello')", "its bytes")
+        self.assertEqual(page.errors, [])
+
     def test_keys_and_values_are_text(self):
         self.grid.mcomp("dict", "put", "--", "sessions", MARKUP, MARKUP + "\u202e")
         page = self.open()
