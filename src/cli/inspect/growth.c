@@ -13,6 +13,7 @@
 #include "core/regions/format.h"
 
 #define PENDING_WAIT_MS 1000u
+#define JOINING_NOW "it is joining now"
 #define JOIN_PREAMBLE " has not joined yet: " /* in a server's join_text, between the node and the reason */
 
 static const char *const mode_names[] = {[CONFIG_MIGRATION_OFF] = "off", [CONFIG_MIGRATION_COMPATIBLE] = "compatible", [CONFIG_MIGRATION_FULL] = "full"};
@@ -40,6 +41,8 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
     struct node_growth *growth = query->arg;
     const Mcomp__V1__StatusResult *status = response->node_status;
     const char *preamble = strstr(status->join_text, JOIN_PREAMBLE), *reason = preamble ? preamble + strlen(JOIN_PREAMBLE) : status->join_text;
+    if (status->joining && !reason[0])
+        reason = JOINING_NOW;
     *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
     text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
     if (status->migration)
@@ -78,10 +81,10 @@ static json_t *running_migration_json(const struct node_growth *growth)
 
 void growth_add_json(json_t *object, const struct node_growth *growth)
 {
-    if (growth->node_count) {
+    if (growth->node_count)
         json_object_set_new(object, "node_count", json_integer(growth->node_count));
+    if (growth->node_count || growth->is_joining)
         json_object_set_new(object, "join_text", output_json_text(growth->join_text));
-    }
     if (growth->has_migration)
         json_object_set_new(object, "migration", json_pack("{s:s, s:o, s:o, s:o, s:o}", "mode", mode_names[growth->mode], "running",
                                                            running_migration_json(growth), "completed", output_json_number(growth->completed), "failed",
@@ -104,8 +107,8 @@ static void *query_pending(void *arg)
     struct node_growth growth;
     struct mcomp_error error;
     enum mcomp_status status = node_status_query(query->grid, pending->node, handle_status, &growth, query->timeout_ms, &error);
-    if (status == MCOMP_OK && (growth.join_text[0] || !pending->reason[0]))
-        snprintf(pending->reason, sizeof pending->reason, "%s", growth.join_text[0] ? growth.join_text : "it is joining now");
+    if (status == MCOMP_OK)
+        snprintf(pending->reason, sizeof pending->reason, "%s", growth.is_joining ? growth.join_text : JOINING_NOW);
     else if (pending->reason[0])
         return NULL;
     else if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
