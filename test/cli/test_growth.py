@@ -112,6 +112,7 @@ class AddedNodes(unittest.TestCase):
             after = take(grid)["take_snapshot"]["file"]
             address = grid.json("region", "show", "later")["address"]
             wait_until(lambda: web.json("grid")["nodes"] == 3, what="the node count")
+            self.assertLessEqual({"join_text", "migration"}, set(web.json("status")[0]))
             for moment in ({}, {"at": after}):
                 self.assertEqual(web.get("bytes", pages=f"{address // 4096}-{address // 4096}", **moment)[:6], b"\1hello")
                 self.assertIn("later", [region["name"] for region in web.json("regions", **moment)["regions"]])

@@ -19,7 +19,7 @@ static const struct list_endpoint lists[] = {
     {.path = "/api/regions", .word = {"region", "list"}, .kept_members = " name address_str length_str type shape structure part_of ", .cache_ms = 3000},
     {.path = "/api/doctor", .word = {"doctor"}, .cache_ms = 10000},
     {.path = "/api/clients", .word = {"clients"}, .cache_ms = 2000},
-    {.path = "/api/status", .word = {"status"}, .kept_members = " node state copies journal disks uptime_ms ", .cache_ms = 2000},
+    {.path = "/api/status", .word = {"status"}, .kept_members = " node state copies journal disks uptime_ms join_text migration ", .cache_ms = 2000},
     {.path = "/api/snapshots", .word = {"snapshot", "list"}, .cache_ms = 5000},
     {.path = "/api/dict", .word = {"dict", "list"}, .operand = {"name"}, .has_lines = true, .cache_ms = 2000},
     {.path = "/api/entry", .word = {"dict", "get"}, .operand = {"name", "key"}, .cache_ms = 1000},
