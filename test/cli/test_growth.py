@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """What commands, metrics and the web page show of added nodes, migrations and a grid that fills up."""
 import json
+import os
 import re
 import shutil
 import unittest
@@ -75,6 +76,21 @@ class AddedNodes(unittest.TestCase):
             wait_until(lambda: "3 of 3 nodes up, 3 MiB" in run("status", config=new_config).stdout, what="the join")
             wait_until(lambda: (grid.metrics()["mcomp_nodes"], grid.metrics()["mcomp_join_blocked"]) == (3, 0), what="the metrics")
             self.assertEqual(grid.findings("added nodes"), [])
+
+    def test_servers_see_a_replaced_file_in_a_mounted_directory(self):
+        """The arrangement of docker/compose.yaml."""
+        with GrowingGrid("compatible", start=False) as grid:
+            mounted = grid.path("mounted/mcomp.cfg")
+            os.makedirs(mounted)
+            shutil.copy(grid.config, mounted)
+            grid.config, own_config = mounted, grid.config
+            grid.start()
+            grid.config = own_config
+            node = grid.list_node()
+            os.replace(shutil.copy(grid.config, grid.path("edited")), os.path.join(mounted, "mcomp.cfg"))
+            grid.start_added(node)
+            grid.wait_until_joined(node)
+            self.assertEqual([node["state"] for node in grid.json("status", config=mounted)], ["up", "up"])
 
     def test_commands_with_the_old_file_cover_the_added_node(self):
         with GrowingGrid("compatible", nodes=2, segment_size="4MiB", snapd=True) as grid:

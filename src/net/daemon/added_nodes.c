@@ -10,7 +10,7 @@ static enum mcomp_status reread(struct config *fresh, const struct config *confi
 {
     struct stat info;
     *fresh = (struct config){0};
-    if (stat(config->path, &info) == 0 && !S_ISREG(info.st_mode)) /* a pipe would block */
+    if (stat(config->path, &info) == 0 && !S_ISREG(info.st_mode) && !S_ISDIR(info.st_mode)) /* a pipe would block; containers mount a directory */
         return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " cannot reread %s, which is not a regular file: restart it with one", self,
                        config->path);
     if (config_load(fresh, config->path, NULL, err) != MCOMP_OK)
