@@ -41,12 +41,21 @@ def sources(commit: str) -> str:
 
 def command_line(commit: str) -> str:
     """Returns the path of the program `mcomp` of a commit. The first call builds it, which takes minutes."""
+    return _build(commit, "src/cli/mcomp")
+
+
+def server(commit: str) -> str:
+    """Like command_line(), for `mcompd`."""
+    return _build(commit, "src/server/mcompd")
+
+
+def _build(commit: str, target: str) -> str:
     top = sources(commit)
     build = os.path.join(top, "build", "release")
-    path = os.path.join(build, "src", "cli", "mcomp")
+    path = os.path.join(build, target)
     with _locked_cache():
         if not os.path.exists(path):
             subprocess.run(["cmake", "-S", top, "-B", build, "-G", "Ninja", "-DMCOMP_TESTS=OFF", "-DCMAKE_BUILD_TYPE=Release", "-DCMAKE_C_FLAGS_RELEASE=-O1"],
                            stdout=subprocess.DEVNULL, check=True)
-            subprocess.run(["cmake", "--build", build, "--target", "src/cli/mcomp"], stdout=subprocess.DEVNULL, check=True)
+            subprocess.run(["cmake", "--build", build, "--target", target], stdout=subprocess.DEVNULL, check=True)
     return path

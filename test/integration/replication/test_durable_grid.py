@@ -13,7 +13,7 @@ import subprocess
 import threading
 import unittest
 
-from lib import case, txn
+from lib import case, releases, txn
 from lib.durable import DurableGrid
 from lib.grid import program
 from lib.outage import Clients
@@ -192,6 +192,10 @@ class Checkpoints(unittest.TestCase):
 
 class SwitchingGrid(DurableGrid):
     copies = 2
+    server = None  # path of another mcompd than the one under test
+
+    def launcher_of(self, node, side):
+        return ["/bin/sh", "-c", 'shift; exec "$0" "$@"', self.server] if self.server else super().launcher_of(node, side)
 
     def write_config(self, name=None, segment_size=None, **options):
         super().write_config(name, segment_size, **options)
@@ -273,7 +277,7 @@ class Switching(unittest.TestCase):
         grid.write_config()
         self.cut_all()
 
-    def test_copies_off_and_on(self):
+    def end_copies(self):
         grid = self.grid
         grid.root = 'journal = "always"'
         self.roll("stop", "stop", "stop")
@@ -286,6 +290,20 @@ class Switching(unittest.TestCase):
         self.roll("power cut", "kill", "stop")
         self.cut_all()
 
+    def test_journals_pass_to_the_previous_release_and_back(self):
+        grid, previous = self.grid, releases.server("5ace7b0")
+        self.end_copies()
+        grid.server = previous
+        self.cut_all()
+        grid.cut_power(*MACHINES)
+        grid.server, grid.copies = None, 2
+        grid.write_config()
+        grid.start_machines(*MACHINES)
+        self.cut_all()
+
+    def test_copies_off_and_on(self):
+        grid = self.grid
+        self.end_copies()
         grid.copies = 2  # the second processes still have their old memory and journals
         grid.write_config()
         for node in MACHINES:
