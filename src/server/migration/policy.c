@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
+#include "mcomp_dict.h"
 #include "server/migration/split.h"
 #include "server/migration/update.h"
 
@@ -203,6 +204,12 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     return is_full && status == MCOMP_RESOURCE_EXHAUSTED ? move(growth, longer_by(bytes, 8)) : status;
 }
 
+static bool may_split(const struct growth *growth)
+{
+    const struct dict *dict = &growth->part->dict;
+    return growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !dict->attempts && !dict->is_log && !dict->cache;
+}
+
 /** Replaces the last error with one that says why the part cannot grow, and what to do. */
 static enum mcomp_status report_no_space(struct growth *growth)
 {
@@ -212,11 +219,15 @@ static enum mcomp_status report_no_space(struct growth *growth)
     if (growth->obstacle.status != MCOMP_OK)
         return migration_fail(context, growth->obstacle.status, "%s", growth->obstacle.text);
     (void)units_format_bytes(info->bytes, size);
+    if (may_split(growth) && split_has_long_name(&context->directory, growth->part))
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no node has space for more than its %s, and its name is too long for more parts: copy it to "
+                              "a name of up to %u characters. Nothing stored is lost", size, MCOMP_DICT_SPREAD_NAME_MAX);
     if (context->has_other_rights)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no free memory with the same rights of all users is larger than its %s: give its users more "
                               "addresses in mcomp.cfg, or remove entries", size);
-    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s: %sadd a node, remove entries, or drop a region. "
-                          "Nothing stored is lost", size, context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s: %sadd a node, drop a region, or remove its own "
+                          "entries. Nothing stored is lost", size,
+                          context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
 }
 
 static enum mcomp_status meet_demand(struct growth *growth, const struct space_demand *demand)
@@ -228,9 +239,8 @@ static enum mcomp_status meet_demand(struct growth *growth, const struct space_d
     if (bytes != demand->length)
         return MCOMP_OK;
     bool is_full = demand->need == SPACE_FULL;
-    bool may_split = growth->context->node->config->migration == CONFIG_MIGRATION_FULL && !dict->attempts && !dict->is_log && !dict->cache;
     if (dict_is_short_of_space(dict) || (is_full && unused_bytes < STEP_BYTES_MAX))
-        return may_split ? grow_or_split(growth, is_full) : grow(growth, is_full);
+        return may_split(growth) ? grow_or_split(growth, is_full) : grow(growth, is_full);
     if (is_full && dict_table_is_too_small(dict, bytes)) /* A client has extended it, and now a single slot overflows its block. */
         return move(growth, bytes);
     return migration_fail(growth->context, MCOMP_NOT_FOUND, "a longer region would not help");

@@ -212,6 +212,14 @@ static bool find_part_name(const struct region_directory *directory, const char 
     return false;
 }
 
+bool split_has_long_name(const struct region_directory *directory, const struct migration_part *part)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES], name[MCOMP_REGION_NAME_BYTES];
+    struct err err;
+    find_base_name(part, base_name);
+    return !find_part_name(directory, base_name, name) && region_format_part_name(base_name, REGION_DICT_PARTS_MAX - 1, name, &err) != MCOMP_OK;
+}
+
 /* Parts fill at the same rate per hash, and the dictionary is full as soon as one of them is. Halving every range would leave up to half of the grid unused,
  * because the number of parts would have to be a power of two. So the range is cut as if the dictionary already had all the parts that it can get. */
 bool split_plan(const struct migration_context *context, const struct migration_part *part, uint64_t bytes, struct split *split)

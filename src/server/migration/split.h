@@ -19,6 +19,9 @@ bool split_needs_ranges(const struct migration_part *part);
  *  Errors: RESOURCE_EXHAUSTED if a part is missing or does not belong to the dictionary; ABORTED if one has changed; those of peers_check_support(). */
 MUST_CHECK enum mcomp_status split_assign_ranges(struct migration_context *context, const struct migration_part *part);
 
+/** Returns true if the dictionary can get no more parts only because their names would be too long. */
+bool split_has_long_name(const struct region_directory *directory, const struct migration_part *part);
+
 /** A planned split. */
 struct split {
     struct hash_range kept, moved;

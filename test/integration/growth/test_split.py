@@ -124,8 +124,10 @@ class Splitting(SplitTestCase):
 
     def test_a_name_too_long_for_parts_grows_on_one_node(self):
         grid = self.open(16 * MIB)
-        result = grow(grid, "n" * 59, keys=1500)
-        self.assertEqual((result["entries"], result["parts"]), (1500, 1))
+        result = grow(grid, "n" * 59)
+        self.assertEqual(result["parts"], 1)
+        self.assertGreater(result["payload"], 8 * MIB)
+        self.assertIn("name is too long for more parts", result["refusal"])
 
     def test_added_nodes_take_their_share_under_load(self):
         grid = self.open(32 * MIB)
