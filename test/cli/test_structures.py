@@ -131,6 +131,8 @@ class Structures(unittest.TestCase):
                 self.assertNotEqual(run("dict", "create", "one", "--nodes", nodes, config=grid.config).returncode, 0)
 
     def test_a_full_dictionary_that_cannot_grow(self) -> None:
+        self.grid = self.enterContext(Grid(nodes=2, segment_size="4MiB", migration="off"))
+        self.connection = self.enterContext(wire.Connection(self.grid.port(0)))
         part = self.open("dict/full", 0, dict={})
         self.fill(part)
         self.assertEqual(self.findings(), {"dictionaries": [("ok", "1, undamaged and with free space")]})

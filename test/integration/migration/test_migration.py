@@ -364,12 +364,13 @@ class Policy(MigrationTestCase):
         self.assertNotEqual(self.grid.mcomp("region", "grow", "dict/d", "3MiB", check=False).returncode, 0)
         self.assertEqual(self.regions()["dict/d"], before)
 
-    def test_80_tenants_fit_on_three_small_nodes(self):
-        self.start(size=64 * MIB)
-        for i in range(80):
+    def test_many_tenants_fit(self):
+        size, tenants = (1024 * MIB, 450) if os.environ.get("MCOMP_TEST_LARGE") else (64 * MIB, 80)
+        self.start(size=size)
+        for i in range(tenants):
             self.grid.mcomp("dict", "put", f"tenant{i}", "a", "1")
             self.grid.mcomp("jobs", "put", f"tenant{i}", "1")
-        self.assertEqual(len(self.regions()), 160)
+        self.assertEqual(len(self.regions()), 2 * tenants)
 
 
 if __name__ == "__main__":

@@ -242,7 +242,7 @@ class Rights(unittest.TestCase):
         self.assertIn("user ana", [one["user"] for one in seen["users"]])
         self.assertFalse(seen["partial"])
         self.assertTrue(hidden["partial"])
-        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s", "migration"}
+        kept = {"grid", "node", "nodes", "segment_size", "segment_id", "server", "uptime_ms", "partial", "secure", "certificate_end_s", "node_count"}
         self.assertEqual({name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set())
         self.assertEqual(hidden["read"], {"count": 0, "errors": 0, "bytes": 0})
 
