@@ -106,7 +106,7 @@ class FailingDisks(unittest.TestCase):
             grid.assert_journals_match_memory()
 
     def test_hung_disk_does_not_block_its_nodes(self) -> None:
-        """A reader keeps the backup answering, so only its lack of syncs shows the hang."""
+        """A reader keeps the backup answering, so it does not count as unresponsive."""
         with DurableGrid() as grid, grid.disk_fault(1, "stuck"), Connection(grid.port(0)) as writer, Connection(grid.port(0)) as reader:
             writer.send("write", address=100, data=b"first")
             wait_until(lambda: reader.call("read", address=MIB - 8, length=8) and grid.status(0, HOME).get("copies") == 1, what="the backup's removal")
