@@ -21,6 +21,7 @@
 #include "mcomp_region.h"
 
 #define KEYS 100000u
+#define BATCH_KEYS 500u /* divides KEYS */
 #define VALUE_BYTES 100u
 #define CONNECTIONS_MAX 64u
 #define SAMPLE_INTERVAL 1000u
@@ -179,6 +180,27 @@ static void fill(uint64_t entries)
     printf("{\"average\": %.1f, \"least\": %.1f}\n", sum / (double)samples, least);
 }
 
+static void on_populated(void *arg, const struct mcomp_completion *completion)
+{
+    if (completion->status == MCOMP_ABORTED)
+        *(bool *)arg = false;
+    else
+        check(completion->status, completion->error);
+}
+
+/** Puts BATCH_KEYS keys at once, since each round trip may wait for a disk. Returns false if the dictionary must be refreshed first. */
+static bool put_batch(struct mcomp_queue *queue, uint64_t first)
+{
+    const struct mcomp_value value = kind == ADD ? mcomp_integer(0) : mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text);
+    char key[KEY_BYTES];
+    bool is_stored = true;
+    for (uint64_t i = first; i < first + BATCH_KEYS; i++)
+        check(mcomp_queue_dict_put(queue, dict, key, make_key(key, i), value, 0, MCOMP_PUT_ALWAYS, NULL, T, on_populated, &is_stored, &error), &error);
+    while (mcomp_queue_pending(queue) > 0)
+        mcomp_queue_run(queue, 100);
+    return is_stored;
+}
+
 static void open_and_populate(void)
 {
     char key[KEY_BYTES];
@@ -187,14 +209,14 @@ static void open_and_populate(void)
         return;
     }
     check(mcomp_dict_open(grid, kind == ADD ? "numbers" : "texts", NULL, &dict, T, &error), &error);
-    for (uint64_t i = 0; i < KEYS; i++) {
-        size_t bytes = make_key(key, i);
-        enum mcomp_status status = mcomp_dict_get(dict, key, bytes, NULL, T, &error);
-        if (status == MCOMP_OK)
-            break; /* an earlier run has created all keys */
-        struct mcomp_value value = kind == ADD ? mcomp_integer(0) : mcomp_bytes(MCOMP_VALUE_DATA, text, sizeof text);
-        check(mcomp_dict_put(dict, key, bytes, value, 0, MCOMP_PUT_ALWAYS, NULL, T, &error), &error);
-    }
+    if (mcomp_dict_get(dict, key, make_key(key, KEYS - 1), NULL, T, &error) == MCOMP_OK)
+        return; /* an earlier run has created all keys */
+    struct mcomp_queue *queue;
+    check(mcomp_queue_open(grid, &queue, &error), &error);
+    for (uint64_t first = 0; first < KEYS; first += BATCH_KEYS)
+        while (!put_batch(queue, first))
+            check(mcomp_dict_refresh(dict, T, &error), &error);
+    mcomp_queue_close(queue);
 }
 
 int main(int argc, char **argv)

@@ -123,7 +123,7 @@ class DurableGrid(ReplicatedGrid):
         try:
             yield
         finally:
-            for kind in kinds:
+            for kind in reversed(kinds):
                 self.set_disk_fault(machine, kind, False)
 
     def _clean(self, failed: bool) -> list[str]:

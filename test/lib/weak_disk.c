@@ -8,7 +8,8 @@
  *   full     writes fail with ENOSPC, as on a copy-on-write file system
  *   stuck    syncs block
  *   slow     syncs take SLOW_MS longer
- *   shared   these faults also hit the syncs of all other files, such as the council's log and the state file */
+ *   shared   these faults also hit the syncs of all other files, such as the council's log and the state file
+ *   spared   they do not hit the syncs of journals */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -91,7 +92,7 @@ EXPORTED ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t off
 
 static int sync_file(long call, int fd)
 {
-    int journal = is_journal(fd), affected = journal || has_fault("shared");
+    int journal = is_journal(fd), affected = journal ? !has_fault("spared") : has_fault("shared");
     if (affected && (has_fault("broken") || (!journal && has_fault("full")))) {
         errno = has_fault("broken") ? EIO : ENOSPC;
         return -1;

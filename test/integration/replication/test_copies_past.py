@@ -8,8 +8,10 @@ import unittest
 
 from lib import case
 from lib.durable import DurableGrid
+from lib.pairs import segment_data
 from lib.replicated import HOME, SECOND
 from lib.waiting import idle, wait_until
+from lib.wire import Connection
 
 MIB = 1 << 20
 
@@ -56,10 +58,12 @@ class Past(unittest.TestCase):
         with DurableGrid(snapd=True) as grid:
             write_and_wait_for_mark(grid, "first")
             wait_until(lambda: grid.primary(0) == HOME)
-            with grid.disk_fault(1, "stuck", "shared"), grid.disk_fault(2, "stuck", "shared"):
+            with grid.disk_fault(1, "spared", "shared", "stuck"), grid.disk_fault(2, "spared", "shared", "stuck"), Connection(grid.port(0)) as writer:
                 grid.kill_process(0, SECOND, signal.SIGSTOP)
-                self.assertNotEqual(grid.mcomp("write", MIB - 5, "--text", "wrong", "--timeout", "1s", check=False).returncode, 0)
-                idle(2)  # marks are attempted meanwhile
+                writer.send("write", address=MIB - 5, data=b"wrong")
+                wait_until(lambda: b"wrong" in segment_data(grid.memory(0, HOME)), what="the write to reach the primary's memory")
+                grid.mcomp("write", MIB, "--text", "later")
+                wait_until(lambda: read_at(grid, time.time_ns(), MIB)[0] == b"later", what="a mark after that write")
                 self.assertEqual(read_at(grid, time.time_ns(), MIB - 5)[0], b"first")
 
 
