@@ -64,14 +64,14 @@ integration_test_finds(REPLAY_UNMARKED ${pair} test_replayed_memory_waits_for_th
 integration_test_finds(BACKUP_GENERATION ${pair} test_new_council_finds_the_newer_journal)
 integration_test_finds(JOURNAL_NOT_ENDED ${pair} test_journal_ends_if_the_primary_has_none)
 
-# An integration test cannot tell this one without measuring time, because the backup reports its own hung disk after ten seconds.
+# An integration test could find these only by measuring time, or by running out of it.
 add_executable(disk_watch_with_defects ../../unit/server/replication/test_disk_watch.c)
 target_link_libraries(disk_watch_with_defects PRIVATE with_defects mcomp_flags PkgConfig::CMOCKA)
 finds(HUNG_BACKUP_KEPT "FAILED  . test_one_bad_disk_is_given_up" disk_watch_with_defects)
+finds(STALL_REMOVES_BACKUP "FAILED  . test_stall_of_both_disks_removes_neither" disk_watch_with_defects)
 
 set(disks replication/test_failing_disks.py)
 integration_test_finds(RESUME_TOO_LATE journal/test_checkpoints.py test_resumed_checkpoint_has_every_stripe)
-integration_test_finds(STALL_REMOVES_BACKUP ${disks} test_stall_of_both_disks_removes_neither)
 integration_test_finds(RESIGNS_WITHOUT_COPY ${disks} test_primary_that_resigns_keeps_the_node_if_its_partner_dies)
 integration_test_finds(STALE_COPY_KEEPS_SESSIONS ${disks} test_only_an_operator_gives_up_writes)
 integration_test_finds(OTHER_COPY_IGNORED ${disks} test_only_an_operator_gives_up_writes)
