@@ -152,8 +152,8 @@ static enum mcomp_status run(const struct config *config, uint32_t node, bool se
     struct listener listener;
     ev_io input;
     const struct listener_calls calls = {.serve = serve, .refuse = refuse, .urgent = true, .arg = loop}; /* the same callbacks as in a server */
-    const struct council_member_options options = {.config = config, .node = node, .side = second ? COUNCIL_SECOND : COUNCIL_HOME, .has_copy = whole,
-                                         .changed = wake, .arg = loop};
+    const struct council_member_options options = {.config = config, .node = node, .side = second ? COUNCIL_SECOND : COUNCIL_HOME,
+                                                   .copy = {.exists = whole}, .changed = wake, .arg = loop};
     struct config_endpoint at;
     ev_async_init(&changed, changed_cb);
     ev_async_start(loop, &changed);
