@@ -113,7 +113,8 @@ static enum mcomp_status find_used_reshaped(void *self, uint64_t from, uint64_t 
     struct image *image = self;
     struct reader_context source = {.reader = image->reader};
     uint64_t moved_end, moved = region_move_next_range(&image->move, from, &moved_end);
-    enum mcomp_status status = find_used_address(&source, from, moved < to ? moved : to, at, err);
+    *at = to;
+    enum mcomp_status status = image->reader ? find_used_address(&source, from, moved < to ? moved : to, at, err) : MCOMP_OK;
     image->file_is_damaged |= status == MCOMP_DATA_LOSS;
     return status;
 }

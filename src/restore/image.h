@@ -28,7 +28,7 @@ void image_close(struct image *image);
 /** Returns the number of nodes that a grid needs for the snapshot, which must fit into GRID_NODES_MAX of them. Further nodes get zeros. */
 uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes);
 
-/** Returns a source for the image without its overlay. The image must have a reader, and must not move. */
+/** Returns a source for the image without its overlay. The image must not move. */
 struct region_source image_source(struct image *image);
 
 /** Reads the grid range [address, address + length) into `buf`. Errors: see snapshot_reader_read(). */

@@ -13,13 +13,14 @@
 
 void placement_report(const struct placement *placement, const char *format, ...)
 {
+    char sentence[ERR_TEXT_BYTES];
     size_t length = strlen(placement->problem);
     va_list args;
-    if (length > 0 && length + sizeof "; " < ERR_TEXT_BYTES)
-        length += (size_t)snprintf(placement->problem + length, ERR_TEXT_BYTES - length, "; ");
     va_start(args, format);
-    (void)vsnprintf(placement->problem + length, ERR_TEXT_BYTES - length, format, args);
+    (void)vsnprintf(sentence, sizeof sentence, format, args);
     va_end(args);
+    if (!strstr(placement->problem, sentence))
+        (void)!snprintf(placement->problem + length, ERR_TEXT_BYTES - length, "%s%s", length ? "; " : "", sentence);
 }
 
 bool part_get_base_name(const struct region_entry *entry, uint64_t segment_bytes, char base_name[MCOMP_REGION_NAME_BYTES])

@@ -3,19 +3,26 @@
  *   1. the parts on surviving nodes;
  *   2. the snapshot's parts on lost nodes, at their old address, for keys that no survivor has;
  *   3. the snapshot's other regions;
- *   4. regions in gaps of lost nodes, for the keys that are still missing. */
+ *   4. regions in gaps of lost nodes, for the keys that are still missing.
+ * Clients refuse a dictionary whose ranges have a hole. So if a surviving part's dictionary is left with one, the steps are repeated, and structures without a
+ * surviving part, which may have been dropped, get only the space that is left. */
 #include "restore/rebuild.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/regions/move.h"
 #include "restore/survivors.h"
 
 #define NO_SLOT UINT32_MAX
 #define ID_MAX (UINT64_C(1) << 62)             /* higher ids in an entry copy are replaced, so that next_id cannot overflow */
-#define EMPTY_PART_BYTES (UINT64_C(1) << 20)   /* minimum length of a part that starts empty */
+#define EMPTY_PART_BYTES (UINT64_C(1) << 20)   /* length of a part that starts empty */
+#define EMPTY_PART_BYTES_MIN (UINT64_C(256) << 10)
 #define ALL_KEYS ((struct hash_range){0, UINT32_MAX})
+
+/** Selects structures by whether they have a part on a surviving node. */
+enum selection { WITH_SURVIVOR = 1, WITHOUT_SURVIVOR = 2, ALL_STRUCTURES = 3 };
 
 struct rebuild {
     const struct placement *placement;
@@ -191,6 +198,7 @@ static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *er
     const struct region_directory *directory = rebuild->directory;
     const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES, (uint32_t)(directory->grid_bytes / directory->segment_bytes) - 1};
     struct region_entry entry = region_placeholder_entry(0);
+    entry.info.created_ns = region_newest_creation_ns(directory);
     if (region_find_placeholder(directory) || !region_find_overlap(directory, directory->grid_bytes, UINT64_MAX, NULL))
         return MCOMP_OK;
     enum mcomp_status status = find_gap_on_node(rebuild, &spec, NULL, &entry.info.address, err);
@@ -198,6 +206,11 @@ static enum mcomp_status add_placeholder(struct rebuild *rebuild, struct err *er
         return status;
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the snapshot leaves no space for the region %s, which the regions on added nodes need: rewind all nodes",
                    REGION_PLACEHOLDER_NAME);
+}
+
+static void report_no_space(const struct rebuild *rebuild, const char *base_name)
+{
+    placement_report(rebuild->placement, "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot", base_name);
 }
 
 /** Adds a part in a gap: with the length of `entry` if possible, or else with `least_bytes`. */
@@ -212,7 +225,7 @@ static enum mcomp_status add_part_in_gap(struct rebuild *rebuild, const char *ba
     entry.info.alignment = REGION_PART_ALIGNMENT;
     entry.info.in_place = false;
     if (status == MCOMP_OK && (entry.info.address == UINT64_MAX || !add_part(rebuild, base_name, entry)))
-        placement_report(rebuild->placement, "the recovered nodes have no space for %s, so it lacks data: restore it by name from the snapshot", base_name);
+        report_no_space(rebuild, base_name);
     return status == MCOMP_OK ? add_placeholder(rebuild, err) : status;
 }
 
@@ -259,23 +272,31 @@ static bool next_missing_entry(const struct rebuild *rebuild, const struct part 
     return true;
 }
 
-static void add_parts_in_place(struct rebuild *rebuild)
+static bool is_selected(const struct rebuild *rebuild, const char *base_name, enum selection selection)
+{
+    return selection & (part_list_find_structure(&rebuild->survivors, base_name) ? WITH_SURVIVOR : WITHOUT_SURVIVOR);
+}
+
+static void add_parts_in_place(struct rebuild *rebuild, enum selection selection)
 {
     const struct part_list *parts = &rebuild->placement->old_parts;
     for (size_t i = 0; i < parts->count; i++) {
         struct region_entry entry;
         uint64_t next = 0;
-        if (placement_is_lost(rebuild->placement, parts->items[i].entry.info.address) && next_missing_entry(rebuild, &parts->items[i], &next, &entry))
+        if (is_selected(rebuild, parts->items[i].base_name, selection) && placement_is_lost(rebuild->placement, parts->items[i].entry.info.address) &&
+            next_missing_entry(rebuild, &parts->items[i], &next, &entry))
             (void)add_part(rebuild, parts->items[i].base_name, entry);
     }
 }
 
-static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, struct err *err)
+static enum mcomp_status add_parts_in_gaps(struct rebuild *rebuild, enum selection selection, struct err *err)
 {
     const struct part_list *parts = &rebuild->placement->old_parts;
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < parts->count; i++) {
         struct region_entry entry;
+        if (!is_selected(rebuild, parts->items[i].base_name, selection) || has_defect(DEFECT_NO_GAP))
+            continue;
         for (uint64_t next = 0; status == MCOMP_OK && next_missing_entry(rebuild, &parts->items[i], &next, &entry);)
             status = add_part_in_gap(rebuild, parts->items[i].base_name, entry, part_used_bytes(&parts->items[i]), err);
     }
@@ -292,9 +313,65 @@ static enum mcomp_status add_empty_parts(struct rebuild *rebuild, struct err *er
         if (!hash_range_is_set(entry.range) || !part_get_base_name(&entry, rebuild->directory->segment_bytes, base_name))
             continue;
         entry.info.id = 0;
+        entry.info.bytes = EMPTY_PART_BYTES;
         for (uint64_t next = 0; status == MCOMP_OK && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &entry.range);)
-            status = add_part_in_gap(rebuild, base_name, entry, EMPTY_PART_BYTES, err);
+            status = add_part_in_gap(rebuild, base_name, entry, EMPTY_PART_BYTES_MIN, err);
     }
+    return status;
+}
+
+/** Finds a selected dictionary whose ranges have a hole. Returns false if there is none. */
+static bool find_incomplete(const struct rebuild *rebuild, enum selection selection, char base_name[MCOMP_REGION_NAME_BYTES])
+{
+    for (size_t i = 0; i < rebuild->directory->count; i++) {
+        const struct region_entry *entry = &rebuild->directory->entries[i];
+        struct hash_range missing;
+        uint64_t next = 0;
+        if (hash_range_is_set(entry->range) && part_get_base_name(entry, rebuild->directory->segment_bytes, base_name) &&
+            is_selected(rebuild, base_name, selection) && next_missing_range(rebuild, base_name, ALL_KEYS, &next, &missing))
+            return true;
+    }
+    return false;
+}
+
+/** Removes the dictionaries that have a hole and no surviving part. The snapshot still has all that they held. */
+static void remove_incomplete(struct rebuild *rebuild)
+{
+    struct region_directory *directory = rebuild->directory;
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    while (find_incomplete(rebuild, WITHOUT_SURVIVOR, base_name)) {
+        report_no_space(rebuild, base_name);
+        for (size_t i = directory->count; i-- > 0;)
+            if (belongs_to(rebuild, &directory->entries[i], base_name))
+                directory->entries[i] = directory->entries[--directory->count];
+    }
+}
+
+static enum mcomp_status fill_gaps(struct rebuild *rebuild, enum selection selection, struct err *err)
+{
+    enum mcomp_status status = add_parts_in_gaps(rebuild, selection, err);
+    return status == MCOMP_OK ? add_empty_parts(rebuild, err) : status;
+}
+
+/** Adds all entries to an empty directory. The snapshot's parts of the `preferred` structures get their space first. */
+static enum mcomp_status add_all_entries(struct rebuild *rebuild, enum selection preferred, struct err *err)
+{
+    rebuild->directory->count = 0;
+    add_survivors(rebuild);
+    add_parts_in_place(rebuild, preferred);
+    add_other_regions(rebuild);
+    enum mcomp_status status = add_spare_blocks(rebuild, err);
+    if (status == MCOMP_OK)
+        status = add_placeholder(rebuild, err);
+    if (status == MCOMP_OK)
+        status = fill_gaps(rebuild, preferred, err);
+    if (status == MCOMP_OK && preferred != ALL_STRUCTURES) {
+        add_parts_in_place(rebuild, WITHOUT_SURVIVOR);
+        status = add_placeholder(rebuild, err);
+        if (status == MCOMP_OK)
+            status = fill_gaps(rebuild, WITHOUT_SURVIVOR, err);
+    }
+    remove_incomplete(rebuild);
     return status;
 }
 
@@ -359,24 +436,23 @@ static enum mcomp_status add_to_overlay(const struct region_directory *old, stru
 enum mcomp_status rebuild_directory(const struct placement *placement, struct region_directory *directory, struct overlay *overlay, struct err *err)
 {
     struct rebuild rebuild = {.placement = placement, .directory = directory};
+    char base_name[MCOMP_REGION_NAME_BYTES];
     *directory = placement->old;
     directory->count = 0;
     directory->entries = calloc(directory->header.slots + 1, sizeof *directory->entries);
     if (!directory->entries)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     enum mcomp_status status = survivors_find(placement, &rebuild.survivors, err);
-    if (status == MCOMP_OK) {
-        add_survivors(&rebuild);
-        add_parts_in_place(&rebuild);
-        add_other_regions(&rebuild);
-        status = add_spare_blocks(&rebuild, err);
+    size_t reported = strlen(placement->problem);
+    if (status == MCOMP_OK)
+        status = add_all_entries(&rebuild, ALL_STRUCTURES, err);
+    if (status == MCOMP_OK && find_incomplete(&rebuild, WITH_SURVIVOR, base_name)) {
+        placement->problem[reported] = 0;
+        status = add_all_entries(&rebuild, WITH_SURVIVOR, err);
     }
-    if (status == MCOMP_OK)
-        status = add_placeholder(&rebuild, err);
-    if (status == MCOMP_OK && !has_defect(DEFECT_NO_GAP))
-        status = add_parts_in_gaps(&rebuild, err);
-    if (status == MCOMP_OK)
-        status = add_empty_parts(&rebuild, err);
+    if (status == MCOMP_OK && find_incomplete(&rebuild, WITH_SURVIVOR, base_name))
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the snapshot leaves no space on the lost nodes for the missing parts of %s: rewind all nodes",
+                         base_name);
     free(rebuild.survivors.items);
     if (status != MCOMP_OK)
         return status;

@@ -23,7 +23,7 @@ struct restore_plan {
     struct snapshot_reader *reader; /* borrowed; must fit into the grid. NULL restores zeros */
     const bool *only;               /* borrowed; per node, true to restore it. NULL restores all nodes */
     bool lost;                      /* abort if a selected node still serves its data */
-    bool follows_migrations;        /* needs `reader` and `only`; put the structures' data where they are now (placement.h) */
+    bool follows_migrations;        /* needs `only`; put the structures' data where they are now (placement.h) */
     bool skips_silent_nodes;        /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     const struct placement_rights *rights; /* borrowed; for follows_migrations on a secured grid, else NULL */
     bool (*may_change)(void *arg, struct err *err); /* optional; called after all nodes join, before any change; false aborts with err */

@@ -237,7 +237,8 @@ static void explain_choices(const struct grid_state *state)
     printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
     if (state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
-               "nodes, the data that they stood for stays as it is.\n", mcomp_nodes(state->grid) - 1,
+               "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n",
+               mcomp_nodes(state->grid) - 1,
                state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
 

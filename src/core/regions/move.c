@@ -130,6 +130,14 @@ static enum mcomp_status relocate_structures(struct region_move *move, const str
 
 /* ---- regions on added nodes ---- */
 
+uint64_t region_newest_creation_ns(const struct region_directory *directory)
+{
+    uint64_t newest_ns = 0;
+    for (size_t i = 0; i < directory->count; i++)
+        newest_ns = directory->entries[i].info.created_ns > newest_ns ? directory->entries[i].info.created_ns : newest_ns;
+    return newest_ns;
+}
+
 /** Finds zeroed memory for the placeholder on the directory's node. Errors: ALREADY_EXISTS if there is none; those of `old`. */
 static enum mcomp_status place_placeholder(const struct region_move *move, const struct region_source *old, const struct region_directory *moved,
                                            uint64_t *address, struct err *err)
@@ -157,6 +165,7 @@ static enum mcomp_status update_extended_entries(const struct region_move *move,
         moved->entries[previous - moved->entries] = moved->entries[--moved->count];
     if (region_find_overlap(moved, moved->grid_bytes, UINT64_MAX, NULL)) {
         struct region_entry placeholder = region_placeholder_entry(moved->header.next_id++);
+        placeholder.info.created_ns = region_newest_creation_ns(moved);
         placeholder.slot = region_find_migration_slot(moved);
         if (placeholder.slot == moved->header.slots || region_find(moved, REGION_PLACEHOLDER_NAME))
             return err_set(err, MCOMP_ALREADY_EXISTS, "the region directory cannot take the region %s, which regions on added nodes need",

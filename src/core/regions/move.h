@@ -8,6 +8,9 @@
 
 #include "core/regions/directory.h"
 
+/** Returns the latest creation time of any region. A new placeholder gets it, so that all nodes derive the same image from a snapshot. */
+uint64_t region_newest_creation_ns(const struct region_directory *directory);
+
 /** Relocation of one region. The target may overlap the source of this or an earlier relocation, so in-place moves must be applied in order. */
 struct region_relocation {
     uint64_t from, to, bytes;

@@ -529,8 +529,8 @@ static void restore_for_order(struct recovery *recovery, struct mcomp *grid, con
     if (!only)
         set_failure(recovery, "the node is out of memory");
     plan.only = all ? NULL : only;
-    plan.follows_migrations = !all && source; /* even unchanged nodes may differ from the snapshot, if an earlier recovery has adjusted them */
-    plan.skips_silent_nodes = !recovery->any_serves || recovery->options.config->migration == CONFIG_MIGRATION_OFF;
+    plan.follows_migrations = !all && (source || (only && only[mcomp_nodes(grid) - 1])); /* an earlier recovery may have adjusted even unchanged nodes */
+    plan.skips_silent_nodes = !source || !recovery->any_serves || recovery->options.config->migration == CONFIG_MIGRATION_OFF;
     plan.may_change = unchanged ? others_are_unchanged : NULL;
     recovery->total = (all ? survey_count_nodes(grid) : lost) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, describe_choice(order->choice), source ? &source->snapshot : NULL);

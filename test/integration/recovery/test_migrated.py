@@ -275,6 +275,15 @@ class SplitDictionary(RecoveryTestCase):
                 self.fill(values, range(all_keys - 100, all_keys + 100))
             self.client.drop_region("dict/values")
 
+    def test_directory_that_starts_empty_names_the_surviving_parts(self):
+        values = self.start_dictionary(1200)
+        node_of = self.lose_at_a_known_placement([DIRECTORY_NODE])
+        self.grid.mcomp("recover", "--yes", "empty")
+        kept = [key for key in self.COUNTERS if values.get(key) == "new"]
+        self.assertTrue(kept)
+        if node_of:
+            self.assertEqual(kept, [key for key in self.COUNTERS if node_of(key) != DIRECTORY_NODE])
+
     def test_nodes_are_lost_in_the_middle_of_migrations(self):
         self.grid.add_node()
         for lost in self.subsets(case.scale(14, 2)):

@@ -79,7 +79,7 @@ static void run_step(struct fixture *fixture)
         (void)model_grow(grid, part);
     else if (action < 12)
         model_drop(grid, "migration/0");
-    else if (action < 24 && model_begin_migration(grid, part, node) && draw(fixture, 8) == 0)
+    if (part && action >= 12 && action < 24 && model_begin_migration(grid, part, node) && draw(fixture, 8) == 0)
         model_copy(&fixture->snapshot, grid);
     if (part && action >= 12 && action < 22)
         (void)model_cut_over(grid, name, key, action < 16);
@@ -286,6 +286,24 @@ static void lack_of_space_is_reported(void **state)
     assert_memory_equal(fixture->grid.bytes + area.from, fixture->snapshot.bytes + area.from, area.to - area.from);
 }
 
+static void dropped_dictionary_leaves_space_for_the_parts_of_a_survivor(void **state)
+{
+    struct fixture *fixture = *state;
+    struct model_grid *grid = &fixture->grid;
+    create(grid, "dict/dropped", MODEL_DIRECTORY_NODE, 7);
+    while (model_grow(grid, model_find_part(grid, "dict/dropped", 0)))
+        continue;
+    model_copy(&fixture->snapshot, grid);
+    model_drop(grid, "dict/dropped");
+    create(grid, "dict/a", 0, 8);
+    assert_true(model_begin_migration(grid, model_find_part(grid, "dict/a", 0), MODEL_DIRECTORY_NODE) && model_cut_over(grid, "dict/a", 0, true));
+    recover(fixture, DIRECTORY, NULL);
+    assert_int_equal(get(grid, "dict/a"), 8);
+    assert_non_null(model_find_part(grid, "dict/a", MODEL_KEYS - 1));
+    assert_null(check_layout(grid, DIRECTORY));
+    assert_true(strstr(fixture->problem, "no space for dict/dropped") && !strstr(fixture->problem, "dict/a"));
+}
+
 /* A tenant may write node 1, and the upper half of the directory's node without the directory. */
 static const struct region_span tenant[] = {{MODEL_SEGMENT_BYTES, 2 * MODEL_SEGMENT_BYTES}, {5 * MODEL_SEGMENT_BYTES / 2, 11 * MODEL_SEGMENT_BYTES / 4}};
 
@@ -360,6 +378,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(younger_dictionary_that_has_migrated_keeps_its_name, setup, teardown),
         cmocka_unit_test_setup_teardown(part_that_has_grown_gets_spare_blocks_up_to_other_data, setup, teardown),
         cmocka_unit_test_setup_teardown(lack_of_space_is_reported, setup, teardown),
+        cmocka_unit_test_setup_teardown(dropped_dictionary_leaves_space_for_the_parts_of_a_survivor, setup, teardown),
         cmocka_unit_test_setup_teardown(forged_copies_are_ignored, setup, teardown),
         cmocka_unit_test_setup_teardown(tenants_dictionary_stays_in_its_memory, setup, teardown),
     };
