@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "config/file_status.h"
 #include "config/internal.h"
 
 #define DEFAULT_PATH "mcomp.cfg"
@@ -157,6 +158,21 @@ static int open_in_mounted_directory(int directory_fd, const char *path)
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path, *suffix = strrchr(name, '.');
     errno = ENOENT;
     return suffix && strcmp(suffix, ".cfg") == 0 ? openat(directory_fd, name, O_RDONLY | O_CLOEXEC | O_NOCTTY) : -1;
+}
+
+bool config_stat(const char *path, struct stat *info)
+{
+    if (stat(path, info) != 0)
+        return false;
+    if (!S_ISDIR(info->st_mode))
+        return true;
+    int directory_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory_fd < 0)
+        return false;
+    const char *slash = strrchr(path, '/');
+    bool is_found = fstatat(directory_fd, slash ? slash + 1 : path, info, 0) == 0;
+    close(directory_fd);
+    return is_found;
 }
 
 static enum mcomp_status open_file(const char *path, bool usual, int *fd, struct err *err)

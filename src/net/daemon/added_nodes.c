@@ -5,12 +5,14 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "config/file_status.h"
+
 /** Loads the file into *fresh, and checks that it lists at least `count` nodes of the running grid. The caller frees *fresh in any case. */
 static enum mcomp_status reread(struct config *fresh, const struct config *config, uint32_t self, uint32_t count, struct err *err)
 {
     struct stat info;
     *fresh = (struct config){0};
-    if (stat(config->path, &info) == 0 && !S_ISREG(info.st_mode) && !S_ISDIR(info.st_mode)) /* a pipe would block; containers mount a directory */
+    if (config_stat(config->path, &info) && !S_ISREG(info.st_mode)) /* a pipe would block */
         return err_set(err, MCOMP_FAILED_PRECONDITION, "node %" PRIu32 " cannot reread %s, which is not a regular file: restart it with one", self,
                        config->path);
     if (config_load(fresh, config->path, NULL, err) != MCOMP_OK)

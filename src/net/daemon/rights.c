@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/log.h"
+#include "config/file_status.h"
 #include "net/tls/tag.h"
 
 #define RANGES_BYTES 200u /* maximum length of a range list in an error message; longer lists are elided */
@@ -28,7 +29,7 @@ void rights_init(const struct config *config)
 {
     rules.config = rules.started = config;
     rules.hash = config->hash;
-    (void)stat(config->path, &rules.file);
+    (void)config_stat(config->path, &rules.file);
 }
 
 /* ---- computing rights ---- */
@@ -182,7 +183,7 @@ static enum mcomp_status check_fixed_settings(const struct config *config, struc
 static bool update_file_status(void)
 {
     struct stat now = {0};
-    (void)stat(rules.started->path, &now);
+    (void)config_stat(rules.started->path, &now);
     pthread_mutex_lock(&rules.lock);
     const struct stat *seen = &rules.file;
     bool same = now.st_ino == seen->st_ino && now.st_dev == seen->st_dev && now.st_size == seen->st_size &&

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "config/file_status.h"
 #include "snapd/snapd.h"
 
 static void copy_settings(struct journal_source *source, const struct config *config)
@@ -19,7 +20,7 @@ enum mcomp_status journal_source_find(struct journal_source *source, const struc
     copy_settings(source, config);
     journal_name(source->name, config->grid, process);
     /* read only a regular file, since reading a pipe again would block */
-    if (stat(config->path, &st) == 0 && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) {
+    if (config_stat(config->path, &st) && S_ISREG(st.st_mode) && config_load(&current, config->path, NULL, err) == MCOMP_OK) {
         if (current.journal.mode != CONFIG_JOURNAL_OFF)
             copy_settings(source, &current);
         config_free(&current);
