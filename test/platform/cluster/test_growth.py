@@ -7,8 +7,8 @@ from cluster import K, NODES, SERVERS, SNAPDS, Cluster
 from lib.waiting import wait_until
 
 ADDED = 3
-DICTIONARIES = 6
-KEYS = 400
+DICTIONARIES = 12
+KEYS = 100
 
 
 def entries(number):
