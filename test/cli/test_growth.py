@@ -188,6 +188,13 @@ class Migrations(unittest.TestCase):
             self.assertEqual(metrics["mcomp_capacity_bytes"], 16 * MIB)
             self.assertTrue(2 * MIB < metrics["mcomp_capacity_free_bytes"] < 3 * MIB, metrics["mcomp_capacity_free_bytes"])
 
+    def test_doctor_reports_a_full_dictionary_once(self):
+        with GrowingGrid("full", segment_size="12MiB") as grid:
+            self.assertNotEqual(grid.load("big", range(5000)).returncode, 0)
+            ((state, text),) = grid.findings("dictionaries")
+            self.assertEqual(state, "bad")
+            self.assertRegex(text, r"^dict/big has a part that is \d+ % full, .* so new keys are refused: add a node")
+
     def test_doctor_says_how_to_name_raw_data(self):
         with GrowingGrid("compatible", segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")

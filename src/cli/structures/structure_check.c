@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "cli/structures/capacity.h"
 #include "cli/structures/structure.h"
@@ -16,12 +17,20 @@
 
 static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
 
+/** The fullest part of a structure among those that cannot grow. */
+struct shortage {
+    uint8_t percent; /* 0 if all parts have space, or can grow. */
+    bool is_queue, is_part, has_refused;
+};
+
 struct checker {
     struct mcomp *grid;
     uint32_t timeout_ms;
     structure_report_fn *report;
     void *arg;
     struct capacity capacity;
+    const bool *has_refused;     /* By node; see structure_check(). */
+    struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
     bool has_growing_structures; /* There is a queue, or a dictionary that is not a cache. */
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
@@ -38,7 +47,7 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     checker->report(checker->arg, grade, checks[category], text);
 }
 
-/** Warns if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
+/** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
                                         const struct structure *structure, struct mcomp_error *error)
 {
@@ -52,13 +61,41 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
     if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes))
         return status;
-    report(checker, percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT, structure->kind,
-           "%s is %u %% full, and cannot grow where it is%s, so new %s are refused soon: %s", entry->info.name, percent,
-           mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", structure->kind == STRUCTURE_QUEUE ? "jobs" : "keys",
-           mode == CONFIG_MIGRATION_OFF    ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
-           : mode == CONFIG_MIGRATION_FULL ? "add a node, or drop regions"
-                                           : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions");
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const struct region_entry *first = region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
+    struct shortage *shortage = &checker->shortage[(first ? first : entry) - directory->entries];
+    shortage->percent = percent > shortage->percent ? (uint8_t)percent : shortage->percent;
+    shortage->is_queue = structure->kind == STRUCTURE_QUEUE;
+    shortage->is_part |= first || structure->is_part;
+    shortage->has_refused |= checker->has_refused[entry->info.address / directory->segment_bytes];
     return MCOMP_OK;
+}
+
+/** Reports each structure with a shortage once, however many parts it has. */
+static void report_shortages(struct checker *checker, const struct region_directory *directory)
+{
+    const enum config_migration mode = checker->capacity.mode;
+    const char *remedy = mode == CONFIG_MIGRATION_OFF    ? "set migration = \"compatible\" or \"full\" in mcomp.cfg, with servers of version 0.4 or later"
+                         : mode == CONFIG_MIGRATION_FULL ? "add a node, or drop regions"
+                                                         : "set migration = \"full\" in mcomp.cfg and add a node if necessary, or drop regions";
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct shortage *shortage = &checker->shortage[i];
+        if (shortage->percent == 0)
+            continue;
+        report(checker, shortage->has_refused || shortage->percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT,
+               shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY, "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
+               directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
+               mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon", remedy);
+    }
+}
+
+/** Reports a dictionary whose parts do not cover each key once. */
+static void check_parts(struct checker *checker, const struct region_directory *directory, const char *name)
+{
+    struct region_parts parts;
+    struct err err;
+    if (region_list_parts(directory, name, &parts, &err) == MCOMP_DATA_LOSS)
+        report(checker, STRUCTURE_GRADE_BAD, STRUCTURE_DICTIONARY, "all calls on %s fail: %s", name, err.text);
 }
 
 /** Has the node scan all jobs, and reports corruption and failed jobs. */
@@ -87,6 +124,8 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     uint64_t segment = directory->segment_bytes;
     char base_name[MCOMP_REGION_NAME_BYTES];
     struct structure structure;
+    if (strncmp(region->name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0)
+        check_parts(checker, directory, region->name);
     enum mcomp_status status = structure_inspect(checker->grid, region, &structure, checker->timeout_ms, error);
     enum structure_kind category = structure.kind == STRUCTURE_CACHE ? STRUCTURE_DICTIONARY : structure.kind;
     if (status == MCOMP_OK && structure.holds_other_data)
@@ -118,9 +157,10 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
+void structure_check(struct mcomp *grid, enum config_migration mode, const bool *has_refused, uint32_t timeout_ms, structure_report_fn *report_finding,
+                     void *arg)
 {
-    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg};
+    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .has_refused = has_refused};
     struct region_directory directory;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
@@ -131,6 +171,12 @@ void structure_check(struct mcomp *grid, enum config_migration mode, uint32_t ti
     if (status != MCOMP_OK)
         return;
     directory.added_nodes = mcomp_total_nodes(grid) - mcomp_nodes(grid);
+    checker.shortage = calloc(directory.count + 1, sizeof *checker.shortage);
+    if (!checker.shortage) {
+        report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: out of memory");
+        region_directory_free(&directory);
+        return;
+    }
     checker.capacity = (struct capacity){.call = &call, .directory = &directory, .mode = mode};
     for (size_t i = 0; i < directory.count && status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED; i++) {
         if (directory.entries[i].state != REGION_IN_USE)
@@ -142,6 +188,8 @@ void structure_check(struct mcomp *grid, enum config_migration mode, uint32_t ti
         if (denied[kind])
             report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
+    report_shortages(&checker, &directory);
+    free(checker.shortage);
     if (!is_unreachable && checker.has_growing_structures)
         capacity_check(&checker.capacity, report_finding, arg);
     region_directory_free(&directory);
