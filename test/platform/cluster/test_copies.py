@@ -88,7 +88,7 @@ class Copies(unittest.TestCase):
                 writer.wait_for_more()
                 doctor = self.cluster.mcomp("doctor", check=False)
                 self.assertEqual(doctor.returncode, 1, doctor.stdout)
-                self.assertIn(f"node {i} has only one copy of its data".encode(), doctor.stdout)
+                self.assertIn(f"node {i} has its data on one disk only".encode(), doctor.stdout)
                 self.cluster.up()
                 self.wait_for_two_copies()
                 writer.wait_for_more()
