@@ -238,8 +238,9 @@ func TestDictIsReopened(t *testing.T) {
 	}
 }
 
+// If the servers do not migrate, a new dictionary is placed with space to grow.
 func TestDictCapacity(t *testing.T) {
-	_, g := serve(t, 1, "64MiB")
+	_, g := serveWith(t, `{"nodes": 1, "segment_size": "64MiB", "migration": "off"}`)
 	ctx := patient(t)
 	for _, name := range []string{"one", "two"} {
 		check(t, g.Dict(name).Put(ctx, "x", 1))

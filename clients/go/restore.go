@@ -71,7 +71,10 @@ type restoreRun struct {
 }
 
 func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
-	fail := g.refreshNodes(ctx)
+	fail := r.checkFit(g)
+	if fail == nil || r.hasSameShape(g) { // only then can more nodes help
+		fail = g.refreshNodes(ctx)
+	}
 	if fail == nil {
 		fail = r.checkFit(g)
 	}

@@ -36,7 +36,7 @@ import {isConfigAbsent, openDefaultGrid} from "./base/default_grid.js";
 import {largeTempDirectory} from "./base/platform.js";
 import type {Region} from "./regions/region.js";
 import {type NewRegion, Regions} from "./regions/regions.js";
-import {Restore, type Restored} from "./snapshots/restore.js";
+import {checkFit, hasSameShape, Restore, type Restored} from "./snapshots/restore.js";
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
@@ -572,6 +572,8 @@ export class Grid extends EventEmitter {
     }
 
     private async restore(file: SnapshotFile, options: CallOptions): Promise<Restored> {
+        if (!hasSameShape(file, this.config)) // more nodes would not help, so this needs no server
+            checkFit(file, this.config, this.totalNodes);
         const own = new Grid(this.config, this.#options, this.#files); // whose connections end with it: that opens nodes which were only closed
         const messageBytes = (node: number) => Math.min(this.config.maxMessage, Number(own.context.conn(node).hello!.maxMessage));
         try {

@@ -162,7 +162,7 @@ describe("dictionaries", () => {
         assert.deepEqual([full.status, /one is full/.test(full.message)], ["RESOURCE_EXHAUSTED", true]);
     }));
 
-    test("are placed with space to grow", () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB}, async (grid) => {
+    test("are placed with space to grow without migration", () => TestGrid.withClient({nodes: 1, segment_size: 64 * MIB, migration: "off"}, async (grid) => {
         for (const name of ["one", "two"])
             await grid.dict(name).set("x", 1, options);
         const dict = (await grid.region("dict/one")).info, two = (await grid.region("dict/two")).info;
@@ -233,7 +233,7 @@ describe("dictionaries", () => {
         };
         await createPart("dict/half", 1, {}, {parts: 2});
         await grid.dict("half").set("a", 1, options);
-        assert.equal((await grid.region("dict-1/half")).info.length, 1n << 20n);
+        assert.equal((await grid.region("dict-1/half")).info.length, (1n << 20n) + 65536n); // 1 MiB of blocks, after the header and the slot table
         await createPart("dict-1/left", 1, {id: 5n}, {});
         const left = grid.dict("left", {nodes: 2});
         assert.match((await failure(left.set("a", 1, options))).message, /dict-1\/left is left from an earlier dictionary.*mcomp region drop dict\/left/);

@@ -497,6 +497,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
                 return await self.restore_snapshot(opened, timeout=timeout)
+        restoring.check_shape(snapshot, self.config)
         count = await self.refresh_nodes(timeout=timeout)
         restoring.check_fits(snapshot, self.config)
         async with copy.copy(self) as own:

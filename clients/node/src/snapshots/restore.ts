@@ -42,8 +42,20 @@ type SendRequest = (node: number, op: Op, kind: Response["result"]["case"]) => P
 type RestoreStatus = Pick<StatusResult, "restoreState" | "restoreId" | "restoreFile">;
 
 /** Returns true if the file has the grid's segment size and initial nodes, so that the region directory stays in place. */
-function hasSameShape(file: SnapshotFile, {segmentSize, nodes}: GridConfig): boolean {
+export function hasSameShape(file: SnapshotFile, {segmentSize, nodes}: GridConfig): boolean {
     return file.segmentSize === segmentSize && file.initialSize === segmentSize * BigInt(nodes.length);
+}
+
+/** Checks the file against a grid of `count` nodes. Errors: McompError OUT_OF_RANGE if it is larger; FAILED_PRECONDITION if regions would have to move to or
+ *  from added nodes. */
+export function checkFit(file: SnapshotFile, config: GridConfig, count: number): void {
+    const size = config.segmentSize * BigInt(count);
+    if (file.size > size)
+        throw new McompError({status: "OUT_OF_RANGE", text: `the snapshot's array of ${file.size} bytes does not fit into this grid of ${size}: raise `
+            + "segment_size or nodes in mcomp.cfg, or add nodes"});
+    if (!hasSameShape(file, config) && (file.size > file.initialSize || count > config.nodes.length))
+        throw new McompError({status: "FAILED_PRECONDITION",
+            text: "the snapshot's segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp snapshot restore'"});
 }
 
 /** Returns the patches that preserve region names when the grid's shape differs from the file's. Errors: McompError DATA_LOSS. */
@@ -140,14 +152,8 @@ export class Restore {
     /** `count` is the number of nodes, including added ones. `messageBytes` returns the largest payload that a node accepts. */
     constructor(private readonly file: SnapshotFile, private readonly config: GridConfig, count: number,
         private readonly messageBytes: (node: number) => number, private readonly request: SendRequest) {
-        const size = config.segmentSize * BigInt(count);
+        checkFit(file, config, count);
         this.nodes = [...Array(count).keys()];
-        if (file.size > size)
-            throw new McompError({status: "OUT_OF_RANGE", text: `the snapshot's array of ${file.size} bytes does not fit into this grid of ${size}: raise `
-                + "segment_size or nodes in mcomp.cfg, or add nodes"});
-        if (!hasSameShape(file, config) && (file.size > file.initialSize || count > config.nodes.length))
-            throw new McompError({status: "FAILED_PRECONDITION",
-                text: "the snapshot's segment_size or nodes differ from this grid's, and there are added nodes: use 'mcomp snapshot restore'"});
     }
 
     private async begin(node: number): Promise<void> {

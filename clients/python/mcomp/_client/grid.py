@@ -350,6 +350,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         if not isinstance(snapshot, Snapshot):
             with Snapshot(snapshot) as opened:
                 return self.restore_snapshot(opened, timeout=timeout)
+        restoring.check_shape(snapshot, self.config)
         count = self.refresh_nodes(timeout=timeout)
         restoring.check_fits(snapshot, self.config)
         with copy.copy(self) as own:  # whose connections end with it: that opens nodes that were only closed

@@ -56,6 +56,12 @@ def check_fits(snapshot: Snapshot, config: Config) -> None:
                                  "snapshot restore'")
 
 
+def check_shape(snapshot: Snapshot, config: Config) -> None:
+    """Like check_fits(), but raises only errors that more nodes would not cure. So it needs no server."""
+    if not _has_same_shape(snapshot, config):
+        check_fits(snapshot, config)
+
+
 def _has_same_shape(snapshot: Snapshot, config: Config) -> bool:
     """Returns true if the snapshot has the grid's segment size and initial nodes, so that the region directory stays in place."""
     return (snapshot.header.segment_size, snapshot._initial_size) == (config.segment_size, config.size)
