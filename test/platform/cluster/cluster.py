@@ -41,9 +41,10 @@ def inspect(container):
 
 
 def config_text(grid, k=K, nodes=NODES, options="", twofold=False, added=0):
-    """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml."""
+    """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml. It has no journal, because the
+    volumes of the tests' own engine are on a tmpfs."""
     lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", 'migration = "full"',
-             *(["copies = 2", 'journal = "always"'] if twofold else [])]
+             *(["copies = 2"] if twofold else [])]
     for i in range(nodes + added):
         others = f'second_address = "second-{i}:7100" second_snapshot_address = "second-snapd-{i}:7200" ' if twofold else ""
         lines.append(f'{"node" if i < nodes else "added_node"} {i} {{ address = "mcompd-{i}:7100" snapshot_address = "snapd-{i}:7200" {others}}}')

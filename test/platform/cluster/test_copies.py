@@ -106,10 +106,11 @@ class Copies(unittest.TestCase):
         self.cluster.write(NODES * K, b"added")
         self.assertEqual(self.cluster.read(NODES * K, 5), b"added")
 
-    def test_shutdown_loses_nothing(self):
+    def test_snapshot_restores_the_grid_after_shutdown(self):
         data = os.urandom(MIB)
         self.wait_for_two_copies()
         self.cluster.mcomp("load", "-", 2 * K - MIB // 2, stdin=data)
+        self.cluster.snapshot()
         self.cluster.down()
         self.cluster.up()
         self.assertTrue(self.cluster.mcomp("save", 2 * K - MIB // 2, MIB, "-").stdout == data)
