@@ -172,6 +172,9 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 			moment = earliest
 			continue
 		}
+		if int(header.Nodes) > len(nodes) {
+			return failf(Unavailable, "the grid has %d nodes, and no server has said where the added ones are: try again when one is up", header.Nodes)
+		}
 		header.PagesStored = pages
 		return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
 			for i := range nodes { // each node supplies its own segment

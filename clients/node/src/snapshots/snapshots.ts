@@ -226,6 +226,9 @@ export class Snapshots {
                 name = `@${cutNs}`;
                 continue;
             }
+            if (header!.nodes > nodes.length)
+                throw new McompError({status: "UNAVAILABLE",
+                    text: `the grid has ${header!.nodes} nodes, and no server has said where the added ones are: try again when one is up`});
             header!.pagesStored = headers.reduce((sum, {pagesStored}) => sum + pagesStored, 0n);
             await this.write(path, header!, async (writer) => {
                 for (const node of nodes)

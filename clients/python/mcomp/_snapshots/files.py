@@ -188,6 +188,8 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
         if all(header.cut_utc_ns == common_ns for header in headers):
             break
         name = f"@{common_ns}"
+    if headers[0].nodes > len(nodes):
+        raise Unavailable(f"the grid has {headers[0].nodes} nodes, and no server has said where the added ones are: try again when one is up")
     headers[0].pages_stored = sum(header.pages_stored for header in headers)
     writer = SnapshotWriter(path, headers[0])
     try:
