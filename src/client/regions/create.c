@@ -278,8 +278,11 @@ enum mcomp_status region_ensure_placeholder(const struct region_call *call, cons
     enum mcomp_status status = existing ? MCOMP_OK : create(&context, REGION_PLACEHOLDER_NAME, REGION_PLACEHOLDER_BYTES, &options, NULL);
     if (status != MCOMP_RESOURCE_EXHAUSTED)
         return status == MCOMP_ALREADY_EXISTS ? MCOMP_OK : status;
-    (void)err_set(&err, status, "regions on added nodes need the region %s on node %" PRIu32 ": %.300s", REGION_PLACEHOLDER_NAME, options.node,
-                  call->error->text);
+    if (region_find_free_slot(directory) == directory->header.slots)
+        return status;
+    (void)err_set(&err, status, "added nodes cannot be used until node %" PRIu32 " has %u free bytes for the region %s: save one of that node's regions or "
+                  "dictionaries to a file, drop it, create it again on an added node, and load the file", options.node, REGION_PLACEHOLDER_BYTES,
+                  REGION_PLACEHOLDER_NAME);
     return region_set_error(call, &err);
 }
 

@@ -115,6 +115,20 @@ class AddedRegions(unittest.TestCase):
         self.assertEqual(find_entry(grid, "dict/late").address // K, 3)
         self.assertEqual(grid.mcomp_with(old_file, "dict", "get", "late", "key").stdout.strip(), b"value")
 
+    def test_no_space_for_the_placeholder_names_a_remedy_that_works(self):
+        grid, remedy = self.grid, "until node 1 has 64 free bytes for the region mcomp/placeholder: save one of"
+        grid.mcomp("region", "create", "rest", K - MIB, "--node", 0)
+        grid.mcomp("region", "create", "last", K - DIRECTORY_BYTES, "--node", 1)
+        grid.mcomp("dict", "create", "full", MIB)
+        grid.add_node()
+        self.assertIn(remedy, self.fails("region", "create", "more", "1MiB"))
+        self.assertIn(remedy, self.fails("dict", "put", "new", "key", "value"))
+        self.assertIn(remedy, grow(grid, "full")["refusal"])
+        self.assertIn(remedy, " ".join(grid.mcomp("doctor", check=False).stdout.decode().split()))
+        grid.mcomp("region", "drop", "last")
+        grid.mcomp("region", "create", "last", K - DIRECTORY_BYTES, "--node", 2)
+        self.assertNotRegex(grid.mcomp("doctor", check=False).stdout, b"capacity .*placeholder")
+
     def test_legacy_clients_and_an_extended_region(self):
         grid = self.grid
         grid.mcomp("region", "create", "near", "4KiB", "--node", "1")
