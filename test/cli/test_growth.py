@@ -198,10 +198,11 @@ class Migrations(unittest.TestCase):
     def test_doctor_says_how_to_name_raw_data(self):
         with GrowingGrid("compatible", segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")
+            grid.mcomp("region", "grow", "dict/one", "4MiB")  # A shorter one would migrate despite the raw data.
             region = grid.json("region", "show", "dict/one")
             grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
             grid.mcomp("write", 15 * MIB, "--text", "raw")
-            self.assertNotEqual(grid.load("one", range(1000)).returncode, 0)
+            self.assertNotEqual(grid.load("one", range(2000)).returncode, 0)
             self.assertRegex(grid.findings("dictionaries")[0][1], r"^dict/one is \d+ % full, and cannot grow where it is or move elsewhere")
             self.assertRegex(grid.findings("capacity")[-1][1], "node 0, because it has data outside all regions, first at 0xf00000: .* --at ADDRESS")
             grid.mcomp("region", "create", "raw", "4KiB", "--at", 15 * MIB)

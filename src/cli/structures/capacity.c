@@ -77,12 +77,12 @@ static bool has_raw_data(struct capacity *capacity, uint32_t node)
     return state->has_raw_data;
 }
 
-bool capacity_has_target(struct capacity *capacity, uint64_t bytes)
+bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerates_raw_data)
 {
     for (uint32_t node = 0; capacity->mode != CONFIG_MIGRATION_OFF && node < count_usable_nodes(capacity); node++) {
         const struct region_span area = region_node_area(capacity->directory, node);
         for (struct region_span gap = {.to = area.from}; next_gap(capacity->directory, area.to, &gap);)
-            if (gap.to - gap.from >= bytes && !has_raw_data(capacity, node))
+            if (gap.to - gap.from >= bytes && (tolerates_raw_data || !has_raw_data(capacity, node)))
                 return true;
     }
     return false;
@@ -119,10 +119,26 @@ static void report_free_memory(const struct capacity *capacity, structure_report
     report(arg, is_short ? STRUCTURE_GRADE_HINT : STRUCTURE_GRADE_OK, "capacity", text);
 }
 
+/** Reports if added nodes are unusable because the directory's node has no gap for the placeholder. */
+static void check_placeholder(const struct capacity *capacity, structure_report_fn *report, void *arg)
+{
+    const struct region_directory *directory = capacity->directory;
+    const struct region_spec spec = {REGION_PLACEHOLDER_BYTES, REGION_PLACEHOLDER_BYTES, count_initial_nodes(directory) - 1};
+    char text[ERR_TEXT_BYTES];
+    uint64_t address;
+    if (!directory->added_nodes || region_find_placeholder(directory) || region_choose_address(directory, &spec, NULL, 0, &address))
+        return;
+    snprintf(text, sizeof text, "added nodes cannot be used until node %" PRIu32 " has %u free bytes for the region %s: save one of that node's regions or "
+             "dictionaries to a file, drop it, create it again on an added node, and load the file", spec.node, REGION_PLACEHOLDER_BYTES,
+             REGION_PLACEHOLDER_NAME);
+    report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
+}
+
 void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg)
 {
     char text[ERR_TEXT_BYTES];
     report_free_memory(capacity, report, arg);
+    check_placeholder(capacity, report, arg);
     uint32_t empty = find_empty_added_node(capacity);
     if (empty != MCOMP_NO_NODE && capacity->mode != CONFIG_MIGRATION_FULL) {
         snprintf(text, sizeof text, "added node %" PRIu32 " is empty: to let dictionaries, queues and logs move there, upgrade all programs to mcomp 0.4, set "
@@ -132,8 +148,8 @@ void capacity_check(struct capacity *capacity, structure_report_fn *report, void
     for (uint32_t node = 0; node < count_usable_nodes(capacity); node++) {
         if (!capacity->node[node].has_raw_data)
             continue;
-        snprintf(text, sizeof text, "nothing can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": name all memory "
-                 "that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'", node, capacity->node[node].raw_address);
+        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": "
+                 "name all memory that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'", node, capacity->node[node].raw_address);
         report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
 }

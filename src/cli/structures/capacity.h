@@ -19,8 +19,9 @@ struct capacity {
     } node[GRID_NODES_MAX];
 };
 
-/** Returns true if a node that structures may migrate to has a gap of `bytes`. Does not consider users' rights. */
-bool capacity_has_target(struct capacity *capacity, uint64_t bytes);
+/** Returns true if a node that structures may migrate to has a gap of `bytes`. Does not consider users' rights, nor, with `tolerates_raw_data`,
+ *  data outside regions. */
+bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerates_raw_data);
 
 /** Reports how much memory is free, added nodes that stay unused, and raw data that was found in the way. */
 void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg);

@@ -10,6 +10,7 @@
 #include "cli/structures/structure.h"
 #include "client/regions/directory_access.h"
 #include "client/structures/dict_request.h"
+#include "core/structures/dict_layout.h"
 
 #define FULL_PERCENT 95u  /* Above this usage, most new keys are rejected. */
 #define TIGHT_PERCENT 80u /* Above this usage, long keys are rejected. */
@@ -59,7 +60,10 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
-    if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes))
+    bool has_refused = checker->has_refused[entry->info.address / directory->segment_bytes];
+    /* This is the upper bound of dict_default_reach(), so a refusal overrules it. */
+    bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
+    if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
         return status;
     char base_name[MCOMP_REGION_NAME_BYTES];
     const struct region_entry *first = region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
@@ -67,7 +71,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     shortage->percent = percent > shortage->percent ? (uint8_t)percent : shortage->percent;
     shortage->is_queue = structure->kind == STRUCTURE_QUEUE;
     shortage->is_part |= first || structure->is_part;
-    shortage->has_refused |= checker->has_refused[entry->info.address / directory->segment_bytes];
+    shortage->has_refused |= has_refused;
     return MCOMP_OK;
 }
 

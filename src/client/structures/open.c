@@ -16,11 +16,8 @@
 #include "client/structures/ranged.h"
 #include "core/structures/dict_layout.h"
 
-#define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region, and of a default length */
-#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* bounds of a default length */
-#define DEFAULT_BYTES_MAX ((uint64_t)256 << 20)
-#define FREE_DIVISOR 16u                        /* by default, a structure gets 1/16 of its node's free memory */
-#define GROWTH_FACTOR 4u                          /* a structure of default size is aligned so that it can grow by this factor */
+#define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region */
+#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* of a part */
 
 static const struct {
     const char *name, *prefix; /* name for messages, and prefix of the region name */
@@ -37,12 +34,6 @@ static enum mcomp_status set_error(struct mcomp_error *error, const struct err *
 
 /* ---- creating the region ---- */
 
-static uint64_t default_length(uint64_t free)
-{
-    uint64_t length = free / FREE_DIVISOR / ALIGNMENT * ALIGNMENT;
-    return length < STRUCTURE_BYTES_MIN ? STRUCTURE_BYTES_MIN : length > DEFAULT_BYTES_MAX ? DEFAULT_BYTES_MAX : length;
-}
-
 /** Hashes the name without its prefix, as all clients do. Structures with the same name thus share a node, and a transaction on them
  *  involves only that node. */
 static uint32_t hash_name(const char *region)
@@ -56,7 +47,7 @@ static uint32_t hash_name(const char *region)
 static uint64_t growth_alignment(const struct mcomp_dict *dict, uint64_t bytes)
 {
     uint64_t alignment = ALIGNMENT;
-    while (!dict->bytes && alignment < GROWTH_FACTOR * bytes)
+    while (!dict->bytes && alignment < DICT_GROWTH_FACTOR * bytes)
         alignment *= 2;
     return alignment;
 }
@@ -118,7 +109,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
     status = MCOMP_RESOURCE_EXHAUSTED;
     for (uint32_t i = 0; status == MCOMP_RESOURCE_EXHAUSTED && (i < nodes || region_has_node(&call, &directory, i)); i++) {
         struct mcomp_region_options options = {.alignment = ALIGNMENT, .on_node = 1, .node = i < nodes ? (preferred + i) % nodes : i};
-        uint64_t bytes = dict->bytes ? requested_part_bytes(dict) : default_length(region_free_bytes(&directory, options.node));
+        uint64_t bytes = dict->bytes ? requested_part_bytes(dict) : dict_default_length(region_free_bytes(&directory, options.node));
         options.alignment = growth_alignment(dict, bytes);
         status = check_server_support(dict->grid, options.node, deadline_ns, error);
         if (status != MCOMP_OK)

@@ -12,6 +12,10 @@
 #define SLOTS_PER_BLOCK_MIN 16u    /* With fewer, blocks fill unevenly, and a single slot may overflow its block. */
 #define SLOTS_PER_BLOCK_GROWN 128u /* An enlarged table lasts until the region is eight times as long. */
 
+#define DEFAULT_BYTES_MIN (UINT64_C(1) << 20)
+#define DEFAULT_BYTES_MAX (UINT64_C(256) << 20)
+#define FREE_DIVISOR 16u /* By default, a structure gets 1/16 of its node's free memory. */
+
 static uint64_t first_block_offset(const struct dict *dict)
 {
     uint64_t end = dict->is_log ? DICT_HEADER_BYTES : dict_table_end(dict);
@@ -27,6 +31,23 @@ static struct dict with_slots(const struct dict *dict, uint32_t slots, uint64_t 
     uint64_t blocks = bytes > layout.first ? (bytes - layout.first) / DICT_BLOCK_BYTES : 0;
     layout.blocks = blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
     return layout;
+}
+
+uint64_t dict_default_length(uint64_t free_bytes)
+{
+    uint64_t length = free_bytes / FREE_DIVISOR / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
+    return length < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : length > DEFAULT_BYTES_MAX ? DEFAULT_BYTES_MAX : length;
+}
+
+uint64_t dict_default_reach(const struct dict *dict, uint64_t segment_bytes)
+{
+    uint64_t length = dict_default_length(segment_bytes);
+    if (dict->is_log || dict->cache)
+        return 0;
+    /* The original slot table shows the length for which the part was created. */
+    while (length > DEFAULT_BYTES_MIN && dict_default_slots(length) > dict->slots >> dict->doublings)
+        length -= DICT_BLOCK_BYTES;
+    return DICT_GROWTH_FACTOR * length;
 }
 
 uint64_t dict_small_length(uint64_t expected_bytes, bool is_queue)

@@ -10,6 +10,15 @@
 /** Space for blocks in a dictionary or queue that starts small. */
 #define DICT_SMALL_BLOCK_BYTES (UINT64_C(1) << 20)
 
+#define DICT_GROWTH_FACTOR 4u /* A structure that gets its default length at once is aligned so that it can grow in place by this factor. */
+
+/** Returns the default length of a structure on a node with this much free memory. */
+uint64_t dict_default_length(uint64_t free_bytes);
+
+/** Returns an upper bound on the length that a part could reach in place if it had got its default length instead of starting small. Up to this length, it
+ *  may migrate to nodes that have data outside regions. Returns 0 for caches and logs, which never start small. */
+uint64_t dict_default_reach(const struct dict *dict, uint64_t segment_bytes);
+
 /** Returns the length of a new dictionary or queue that starts small, with the slot table of a region of `expected_bytes`. All clients use this formula. */
 uint64_t dict_small_length(uint64_t expected_bytes, bool is_queue);
 

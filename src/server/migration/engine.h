@@ -53,6 +53,7 @@ struct migration_cutover {
 /** Where a part goes. */
 struct migration_plan {
     uint64_t address, bytes; /* from migration_find_target(); `bytes` is at least the part's length */
+    bool tolerates_raw_data; /* for migration_find_target(): any gap of zeros will do, as it does for a new region */
     bool is_split;           /* the source stays in use. Needs `amend` */
     /** Changes the cutover, for example to add hash ranges. Called before each attempt. An error ends the migration. May be NULL. */
     enum mcomp_status (*amend)(struct migration_cutover *cutover, void *arg, struct err *err);
@@ -88,7 +89,7 @@ uint64_t migration_restore_id(const struct node *node);
 MUST_CHECK enum mcomp_status migration_read_part(struct migration_context *context, const struct region_entry *entry, struct migration_part *part);
 
 /** Finds the lowest gap of `bytes` on a node in context->directory that the part may move to, and sets plan->address and plan->bytes. Every user has the
- *  same rights to it as to the part, and the node has no data outside regions. Errors: RESOURCE_EXHAUSTED if there is none. */
+ *  same rights to it as to the part, and unless the plan tolerates it, the node has no data outside regions. Errors: RESOURCE_EXHAUSTED if there is none. */
 MUST_CHECK enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part, uint32_t node, uint64_t bytes,
                                                    struct migration_plan *plan);
 

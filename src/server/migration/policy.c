@@ -19,7 +19,8 @@
 struct growth {
     struct migration_context *context;
     const struct migration_part *part;
-    struct mcomp_error obstacle; /* the error that tells the user most, if any: an unavailable node, or data outside regions */
+    struct mcomp_error obstacle; /* the error that tells the user most, if any: an unavailable node, data outside regions, or no space for the placeholder */
+    bool tolerates_raw_data;     /* as in struct migration_plan */
 };
 
 /** Returns true if the search goes on after this result. Remembers what prevented the use of a gap. */
@@ -72,10 +73,15 @@ static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct
     uint32_t nodes = config->nodes + (may_use_added ? context->directory.added_nodes : 0);
     uint32_t first = split ? emptiest_node(&context->directory, nodes, tried) : context->node->number;
     for (uint32_t node = first; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
-        struct migration_plan plan = {.is_split = split != NULL, .amend = split ? split_amend_cutover : NULL, .arg = split};
+        struct migration_plan plan = {.tolerates_raw_data = growth->tolerates_raw_data, .is_split = split != NULL,
+                                      .amend = split ? split_amend_cutover : NULL, .arg = split};
         enum mcomp_status status = migration_find_target(context, growth->part, node, bytes, &plan);
-        if (status == MCOMP_OK)
-            return migration_run(context, growth->part, &plan);
+        if (status == MCOMP_OK) {
+            status = migration_run(context, growth->part, &plan);
+            if (status == MCOMP_RESOURCE_EXHAUSTED)
+                growth->obstacle = *context->call.error;
+            return status;
+        }
         if (!should_continue(growth, status))
             return status;
         tried[node] = true;
@@ -204,6 +210,16 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     return is_full && status == MCOMP_RESOURCE_EXHAUSTED ? move(growth, longer_by(bytes, 8)) : status;
 }
 
+/** The last resort for a part that may have started small: it takes any gap of zeros, as it would have if it had got its default length when it was created.
+ *  Otherwise programs that mix raw addresses and structures would have less space than without migration. */
+static enum mcomp_status move_beside_raw_data(struct growth *growth, const struct space_demand *demand)
+{
+    uint64_t bytes = growth->part->entry.info.bytes, reach = dict_default_reach(&growth->part->dict, growth->context->node->size);
+    uint64_t new_bytes = demand->need == SPACE_REQUESTED ? demand->min_bytes : longer_by(bytes, 1) < reach ? longer_by(bytes, 1) : reach;
+    growth->tolerates_raw_data = true;
+    return bytes < new_bytes && new_bytes <= reach ? move(growth, new_bytes) : MCOMP_RESOURCE_EXHAUSTED;
+}
+
 static bool may_split(const struct growth *growth)
 {
     const struct dict *dict = &growth->part->dict;
@@ -259,6 +275,8 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     struct growth growth = {.context = context, .part = &part};
     context->has_raw_data = context->has_other_rights = false;
     status = meet_demand(&growth, demand);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && growth.obstacle.status != MCOMP_OK)
+        status = move_beside_raw_data(&growth, demand);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = report_no_space(&growth);
     return status == MCOMP_OK ? status : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);

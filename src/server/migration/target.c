@@ -173,6 +173,18 @@ static bool siblings_allow(const struct migration_context *context, const struct
     return node == context->node->number;
 }
 
+/** Leaves *address unchanged if `bytes` zeros start there. Otherwise advances it to the next place before `end` at which they may. */
+static enum mcomp_status skip_raw_data(struct migration_context *context, uint64_t *address, uint64_t bytes, uint64_t end)
+{
+    uint64_t used, unused = end;
+    enum mcomp_status status = migration_find_used(context, *address, *address + bytes, &used);
+    if (status != MCOMP_OK || used == *address + bytes)
+        return status;
+    status = region_find_unused(&context->call, used + 1, end, bytes, &unused);
+    *address = align_up(unused);
+    return status;
+}
+
 enum mcomp_status migration_find_target(struct migration_context *context, const struct migration_part *part, uint32_t node, uint64_t bytes,
                                         struct migration_plan *plan)
 {
@@ -194,7 +206,11 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
         } else {
             plan->address = address;
             plan->bytes = bytes;
-            return check_no_raw_data(context, node);
+            if (!plan->tolerates_raw_data)
+                return check_no_raw_data(context, node);
+            enum mcomp_status status = skip_raw_data(context, &address, bytes, area.to);
+            if (status != MCOMP_OK || address == plan->address)
+                return status;
         }
     }
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has no gap of %s", node, units_format_bytes(bytes, size));

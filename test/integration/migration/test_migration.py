@@ -4,11 +4,12 @@
 import json
 import os
 import signal
+import struct
 import unittest
 
 from lib import case, txn, wire
 from lib.grid import Grid
-from lib.snapshots import directory, files, take
+from lib.snapshots import crc32c, directory, files, take
 from lib.waiting import idle, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -233,6 +234,37 @@ class Interruptions(MigrationTestCase):
         self.put_keys("dict/d", old, range(50, 500))
         self.assert_keys("dict/d", range(500))
 
+    def test_a_restore_in_the_middle_ends_the_migration(self):
+        self.start(nodes=4, size=4 * MIB, environment={"MCOMP_LOCAL": "no"})  # The thread must wait for the directory's server.
+        part = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        self.fill_node(0, 2 * MIB)
+        self.fill_node(1, 0)
+        image = bytearray(self.read(0, MIB))
+        waiting, decide = self.start_stalled_migration(self.put_keys("dict/d", part, range(50, 60)))
+        self.grid.servers[3].kill(signal.SIGSTOP)
+        self.addCleanup(self.grid.servers[3].kill, signal.SIGCONT)
+        decide()
+        idle(0.5)  # The thread has copied all 60 keys to node 2, and waits for the directory.
+        image[:SEAL_AT + 8] = self.read(0, SEAL_AT + 8)  # The cutover finds the header that it expects, with the seal, in front of other data.
+        self.restore_node_0(bytes(image))
+        self.grid.servers[1].kill(signal.SIGCONT)
+        self.grid.servers[3].kill(signal.SIGCONT)
+        waiting.receive()
+        wait_until(lambda: not self.status()["migration"]["region"], what="the end of the migration")
+        self.wait_for_clean_up()
+        self.assert_keys("dict/d", range(50))
+        self.put_keys("dict/d", self.open("dict/d"), range(50, 500))
+        self.assert_keys("dict/d", range(500))
+
+    def restore_node_0(self, data):
+        """Replaces the node's memory with the data, followed by zeros."""
+        fields = {"address": 0, "zeros": self.size - len(data), "data": data}
+        checksum = crc32c(struct.pack("<QQ", fields["address"], fields["zeros"]) + data)
+        for operation, more in (("restore_begin", {}), ("restore_data", {**fields, "crc32c": checksum}), ("restore_end", {"phase": 1}),
+                                ("restore_end", {"phase": 2})):
+            response = self.call(0, operation, restore_id=7, **more)
+            self.assertEqual(response["status"], "OK", response)
+
 
 class Following(MigrationTestCase):
     def test_the_old_address_never_leads_to_other_data(self):
@@ -340,9 +372,27 @@ class Policy(MigrationTestCase):
         self.grid.mcomp("region", "grow", "dict/d", "2MiB")
         self.assertEqual(self.open("dict/d")["address"] // self.size, 2)
         self.fill_node(2, 2 * MIB)
-        refused = self.grid.mcomp("region", "grow", "dict/d", "3MiB", check=False)
+        refused = self.grid.mcomp("region", "grow", "dict/d", "5MiB", check=False)  # more than four times the default length
         self.assertIn(b"has data outside regions", refused.stderr)
         self.assertEqual(self.open("dict/d")["id"], part["id"])
+
+    def test_raw_data_on_all_nodes_leaves_structures_their_default_length(self):
+        for mode in ("compatible", "full"):
+            with self.subTest(mode):
+                self.start(nodes=2, size=24 * MIB, migration=mode)
+                raw = [node * self.size + offset for node in (0, 1) for offset in (0, 3 * MIB + 1, 5 * MIB - 1)]
+                for address in raw:
+                    self.call(address // self.size, "write", address=address, data=b"!")
+                self.grid.mcomp("dict", "put", "d", "0", "first")
+                self.grid.mcomp("jobs", "put", "d", "first")  # right after the dictionary, which therefore cannot grow in place
+                self.assertLess(self.regions()["dict/d"]["length"], 2 * MIB)
+                for _ in range(13):
+                    self.grid.mcomp("jobs", "put", "d", "x" * 120000)
+                count = self.fill("dict/d", self.open("dict/d"))
+                self.assertEqual(self.regions()["dict/d"]["length"], 4 * self.size // 16)
+                self.assert_keys("dict/d", range(count))
+                self.assertEqual({self.read(address, 1) for address in raw}, {b"!"})
+                self.assertFalse([region for region in self.regions().values() for address in raw if 0 <= address - region["address"] < region["length"]])
 
     def test_a_target_has_the_same_rights(self):
         self.start(nodes=2, tls=True, start=False)
