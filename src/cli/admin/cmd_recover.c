@@ -81,6 +81,27 @@ static bool query_node(struct grid_state *state, uint32_t index, uint32_t timeou
     return status == MCOMP_OK;
 }
 
+/** A replaced machine does not know which snapshots a restore has abandoned. Passes the latest rollback to each node that offers a snapshot from before
+ *  it, and updates that node's report. */
+static void share_rollback(struct grid_state *state, uint32_t timeout_ms)
+{
+    uint64_t file = 0;
+    uint32_t round = 0;
+    for (uint32_t i = 0; i < state->count; i++) {
+        if (state->nodes[i].health != NODE_UNREACHABLE && state->nodes[i].recovery.back_round > round) {
+            file = state->nodes[i].recovery.back_file;
+            round = state->nodes[i].recovery.back_round;
+        }
+    }
+    for (uint32_t i = 0; i < state->count; i++) {
+        struct mcomp_recovery *report = &state->nodes[i].recovery, updated;
+        struct mcomp_error ignored; /* without the right to restore, the user cannot choose the snapshot anyway */
+        if (state->nodes[i].health != NODE_UNREACHABLE && report->back_round < round && report->saved_round && report->saved_round <= round &&
+            mcomp_node_recovery_back(state->grid, i, file, round, &updated, timeout_ms, &ignored) == MCOMP_OK)
+            *report = updated;
+    }
+}
+
 static void query_nodes(struct grid_state *state)
 {
     uint32_t timeout_ms = cli_timeout_ms(state->cli);
@@ -94,7 +115,12 @@ static void query_nodes(struct grid_state *state)
         state->lost += node->health == NODE_LOST;
         state->unreachable += node->health == NODE_UNREACHABLE;
         state->journals += node->health == NODE_LOST && node->recovery.has_journal;
-        if (responded && node->recovery.saved_round &&
+    }
+    if (state->lost)
+        share_rollback(state, timeout_ms);
+    for (uint32_t i = 0; i < state->count; i++) {
+        const struct node_report *node = &state->nodes[i];
+        if (node->health != NODE_UNREACHABLE && node->recovery.saved_round &&
             (state->snapshot_node == state->count || node->recovery.saved_round > state->nodes[state->snapshot_node].recovery.saved_round))
             state->snapshot_node = i;
     }

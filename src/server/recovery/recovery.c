@@ -462,14 +462,15 @@ static void poll_and_decide(struct recovery *recovery, struct mcomp *grid)
         log_status(recovery, "the node is out of memory");
         return;
     }
+    survey.rollback = recovery->options.get_rollback(recovery->options.arg);
     bool must_wait = other_process_has_journal(recovery->options.config) && awaits_other_copy(recovery, grid, &survey);
+    recovery->options.merge_rollback(recovery->options.arg, &survey.rollback); /* a node that waits must not offer abandoned snapshots either */
     if (!must_wait && recovery->options.config->on_loss == CONFIG_ON_LOSS_EMPTY)
         start_empty(recovery, grid, &survey);
     if (must_wait || (recovery->options.config->on_loss == CONFIG_ON_LOSS_JOURNAL && try_journal_replay(recovery, grid, &survey))) {
         survey_close(&survey);
         return;
     }
-    survey.rollback = recovery->options.get_rollback(recovery->options.arg);
     survey_query_all(&survey, false, &recovery->stopping);
     recovery->options.merge_rollback(recovery->options.arg, &survey.rollback);
     struct decision decision = decide(survey.nodes, survey.count, recovery->options.node);
