@@ -47,6 +47,7 @@ struct process_report {
     struct mcomp_copy_state state;
     struct mcomp_journal journal; /* Zero if it has none. */
     struct mcomp_disks disks;
+    bool is_lost; /* It is the primary, has no backup, and lost its memory. */
     struct mcomp_error error;
 };
 
@@ -59,6 +60,10 @@ static void *query_process(void *arg)
         process->journal = (struct mcomp_journal){0};
     if (!process->journal.state || mcomp_node_disks(process->grid, process->node, &process->disks, process->timeout_ms, &ignored) != MCOMP_OK)
         process->disks = (struct mcomp_disks){0};
+    struct mcomp_node_status status;
+    process->is_lost = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_PRIMARY && process->state.copies < 2 &&
+                       mcomp_node_status(process->grid, process->node, &status, process->timeout_ms, &ignored) == MCOMP_OK &&
+                       status.restore_state == MCOMP_RESTORE_STATE_LOST;
     return NULL;
 }
 
@@ -77,9 +82,18 @@ static uint64_t resynced_bytes(const struct process_report *processes, uint32_t 
 }
 
 /** Returns a description of the process's problem, or "" if it is healthy. */
-static const char *problem_text(const struct process_report *process)
+static const char *problem_text(const struct process_report *process, const struct process_report *partner)
 {
-    return process->status != MCOMP_OK ? process->error.text : process->state.text;
+    if (process->status != MCOMP_OK)
+        return process->error.text;
+    if (process->is_lost)
+        return "it lost its memory and refuses requests: run 'mcomp recover'";
+    if (partner->is_lost && process->state.role == MCOMP_COPY_ROLE_WAITING && process->journal.state == MCOMP_JOURNAL_STATE_WHOLE)
+        return "it keeps its older copy until the node is recovered";
+    if (process->state.role != MCOMP_COPY_ROLE_BACKUP)
+        return process->state.text;
+    bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->status == MCOMP_OK && partner->journal.state == MCOMP_JOURNAL_STATE_NONE;
+    return is_unused ? "its journal is not used until the node's other process has one too" : "";
 }
 
 enum { COLUMN_NODE, COLUMN_PROCESS, COLUMN_ROLE, COLUMN_ADDRESS, COLUMN_JOURNAL, COLUMN_SYNC, COLUMNS };
@@ -159,9 +173,9 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
         fflush(stdout);
     }
     for (uint32_t i = 0; i < count; i++) {
-        bool backup = processes[i].status == MCOMP_OK && processes[i].state.role == MCOMP_COPY_ROLE_BACKUP;
-        if (!backup && problem_text(&processes[i])[0])
-            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem_text(&processes[i]));
+        const char *problem = problem_text(&processes[i], &processes[i ^ 1u]);
+        if (problem[0])
+            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem);
         if (processes[i].journal.state == MCOMP_JOURNAL_STATE_FAILS)
             cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node, i % 2 ? "second" : "home", processes[i].journal.text);
         if (processes[i].status != MCOMP_OK && code == CLI_DONE)

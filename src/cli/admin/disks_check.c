@@ -55,14 +55,13 @@ static void check_backups(struct findings *findings, const struct cli *cli, cons
 void disks_check(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count)
 {
     bool has_journal = findings->config->journal.mode != CONFIG_JOURNAL_OFF;
-    uint32_t safe = 0, known = 0;
+    uint32_t safe = 0;
     for (uint32_t i = 0; i < count; i++)
         has_journal |= journal_state_has_disks(&nodes[i].disks);
     if (findings->config->copies < 2 || !has_journal)
         return;
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_disks *disks = &nodes[i].disks;
-        known += nodes[i].copy.copies > 0;
         safe += disks->count == 2;
         if (nodes[i].copy.copies > 0 && !journal_state_has_disks(disks))
             add(findings, i, GRADE_BAD, "disks", "node %" PRIu32 " has its data on no disk: the process that serves it has no journal. Set journal = "
@@ -75,6 +74,6 @@ void disks_check(struct findings *findings, const struct cli *cli, const struct 
     }
     check_backups(findings, cli, nodes, count, false);
     check_backups(findings, cli, nodes, count, true);
-    if (known && safe == known)
+    if (safe == count)
         add(findings, MCOMP_NO_NODE, GRADE_OK, "disks", "%" PRIu32 " of %" PRIu32 " nodes have all their data on two disks", safe, count);
 }

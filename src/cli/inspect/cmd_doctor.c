@@ -339,7 +339,9 @@ static void report_single_copy(struct doctor *doctor, const struct patient *pati
     const struct mcomp_copy_state *copy = &patient->copy;
     const struct config_node *node = &doctor->config->node[patient->node];
     char remedy[ERR_TEXT_BYTES] = "'mcomp copies --wait 1h' returns when it has two";
-    if (strstr(copy->text, "does not follow"))
+    if (patient->restore_state == MCOMP_RESTORE_STATE_LOST)
+        snprintf(remedy, sizeof remedy, "recover the node first");
+    else if (strstr(copy->text, "does not follow"))
         snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
                  copy->second ? node->address.text : node->second_address.text);
     else if (strstr(copy->text, "refuses to follow") || strstr(copy->text, "--reset")) /* the text has the cause, and waiting may not help */

@@ -22,6 +22,7 @@
 /* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none has offered the file. */
 #define PROBE_TIMEOUT_NS 2000000000u
 #define NODES_TEXT_BYTES 160u
+#define TIME_RETRIES 2u /* Retries after a lost connection while fetching a point in time. */
 #define MARK_INTERVAL_NS UINT64_C(1000000000) /* Journal marks are at least this far apart. */
 #define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. */
 
@@ -550,7 +551,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
     snapshot_name_time(fetcher->name, requested_ns);
     if (part)
         snapshot_part_initial_ranges(part, config_total_bytes(fetcher->config), config_grid_bytes(fetcher->config), &fetcher->file->ranges);
-    while (status == MCOMP_OK && fetcher->file->fd < 0) {
+    for (uint32_t retries = 0; status == MCOMP_OK && fetcher->file->fd < 0;) {
         status = agree_on_time(fetcher, err);
         if (status != MCOMP_OK)
             break;
@@ -558,6 +559,11 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
         shown_ns = first_header(fetcher)->cut_utc_ns;
         snapshot_name(fetcher->file->name, fetcher->config->grid, 0, shown_ns);
         status = fetch_ranges(fetcher, part, err);
+        if (status == MCOMP_UNAVAILABLE && !fetcher->failed && retries++ < TIME_RETRIES) { /* a node may have moved to its other process */
+            node_query_close(fetcher->node, config_node_count(fetcher->config));
+            node_query_close(fetcher->other, config_node_count(fetcher->config));
+            status = MCOMP_OK;
+        }
     }
     if (is_refused) {
         *err = refusal;

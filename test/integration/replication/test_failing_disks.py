@@ -2,7 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """With two copies and a journal, a disk that fails or hangs costs one copy and no data. Only an operator gives up acknowledged writes."""
 import json
+import os
+import pathlib
 import random
+import shutil
 import signal
 import unittest
 import urllib.request
@@ -198,6 +201,8 @@ class LostDisk(unittest.TestCase):
                 grid.kill_process(0, SECOND, signal.SIGCONT)
                 wait_until(lambda: "has an older copy" in (log := grid.processes[0, HOME].log()) or "with zeros" in log)
                 self.assertNotIn("with zeros", grid.processes[0, HOME].log())
+                self.assertRegex(grid.mcomp("copies", check=False).stderr, rb"node 0, home process: it lost its memory.*\n.*node 0, second process: it keeps")
+                self.assertNotIn("'mcompd --node 0 --second' runs", findings(grid))
                 self.assertIn(b"journal   node 0 continues with the copy of its other process, last changed at", grid.mcomp("recover", check=False).stdout)
                 with grid.disk_fault(1, "broken"):
                     self.assertNotEqual(grid.mcomp("recover", "--yes", "journal", check=False).returncode, 0)
@@ -210,6 +215,55 @@ class LostDisk(unittest.TestCase):
             grid.wait_for_two_copies()
             self.assertEqual(read_after_power_cut(grid, 0, 1, 2), b"older")
             self.assertEqual(segment_id(grid), new_id, "the copy still counts as stale")
+
+    def test_disk_that_was_given_up_does_not_overwrite_later_writes(self) -> None:
+        """Its journal is longer than the one that replaced it."""
+        with DurableGrid() as grid:
+            stop_second(grid)
+            for _ in range(8):
+                grid.mcomp("write", 0, stdin=b"x" * MIB)
+            grid.cut_power(0)
+            directories = [f"{grid.controls(0)}/journal", *(entry.path for entry in os.scandir(grid.disk(0, "")) if entry.is_dir())]
+            for i, directory in enumerate(directories):
+                shutil.move(directory, f"{grid.journal_root}/old{i}")
+            grid.start_processes((0, SECOND))
+            grid.start_machines(0)
+            wait_until(lambda: "has an older copy" in grid.processes[0, HOME].log())
+            wait_until(lambda: grid.mcomp("recover", "--yes", "journal", check=False).returncode == 0)
+            write(grid, "later")
+            grid.wait_for_two_copies()
+            grid.cut_power(0, 1, 2)
+            grid.lose_disk(0)
+            for i, directory in enumerate(directories):
+                shutil.move(f"{grid.journal_root}/old{i}", directory)
+            grid.start_machines(0, 1, 2)
+            self.assertEqual(read(grid), b"later")
+            grid.wait_for_two_copies()
+            grid.assert_copies_are_equal()
+
+    def test_replaced_machine_does_not_offer_an_abandoned_snapshot(self) -> None:
+        with DurableGrid(snapd=True) as grid:
+            def take_snapshot(text: str) -> str:
+                write(grid, text)
+                wait_until(lambda: grid.mcomp("snapshot", "now", check=False).returncode == 0, what="a snapshot")
+                return json.loads(grid.mcomp("--json", "snapshot", "list").stdout)[0]["file"]
+
+            wanted, abandoned = take_snapshot("right"), take_snapshot("wrong")
+            grid.mcomp("snapshot", "restore", "--yes", wanted)
+            stop_second(grid)
+            write(grid, "newer")
+            grid.cut_power(0)
+            kept = {path: path.read_bytes() for path in pathlib.Path(grid.disk(0, "")).rglob("*.mcsnap")}
+            self.assertIn(abandoned, [path.name for path in kept])
+            grid.lose_disk(0)
+            for path, data in kept.items():  # as its snapshot process would fetch them from the others
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(data)
+            grid.start_processes((0, SECOND))
+            grid.start_machines(0)
+            wait_until(lambda: "has an older copy" in grid.processes[0, HOME].log())
+            wait_until(lambda: grid.mcomp("recover", "--yes", "rewind", check=False).returncode == 0)
+            self.assertEqual(read(grid), b"right")
 
 
 if __name__ == "__main__":
