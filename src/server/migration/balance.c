@@ -5,12 +5,10 @@
 
 #include <stdlib.h>
 
-#include "client/regions/region_io.h"
 #include "server/migration/split.h"
 #include "server/migration/update.h"
 
-#define GROUP_MAX 3u          /* a dictionary, a queue and a log */
-#define PROBE_TIMEOUT_MS 500u /* Parts that need space wait for this thread, so it must not wait long for a node that is down. */
+#define GROUP_MAX 3u /* a dictionary, a queue and a log */
 
 /** Parts of this node that move together. A transaction on structures with the same name then stays on one node. */
 struct group {
@@ -130,14 +128,11 @@ static enum mcomp_status send_group(struct migration_context *context, const str
 static enum mcomp_status send_to_node(struct migration_context *context, const struct group *groups, size_t count, uint32_t node, uint64_t max_bytes)
 {
     uint64_t free_bytes = region_free_bytes(&context->directory, node);
-    enum mcomp_status status = region_io_fetch_epoch(context->call.grid, node, false, PROBE_TIMEOUT_MS, context->call.error);
-    if (status != MCOMP_OK)
-        return status;
     for (const struct group *group = groups; group < groups + count; group++) {
         if (group->bytes > max_bytes || group->bytes > free_bytes)
             continue;
         context->has_raw_data = false;
-        status = send_group(context, group, node);
+        enum mcomp_status status = send_group(context, group, node);
         if (status != MCOMP_RESOURCE_EXHAUSTED || context->has_raw_data)
             return status;
     }

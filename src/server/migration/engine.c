@@ -71,19 +71,31 @@ static void format_target_name(const struct node *node, char name[MCOMP_REGION_N
     snprintf(name, MCOMP_REGION_NAME_BYTES, MIGRATION_TARGET_PREFIX "%" PRIu32, node->number);
 }
 
-/** Drops the region unless it holds a live part, which it does if only the directory's node was restored to a time before the cutover. */
-static enum mcomp_status drop_leftover(struct migration_context *context, const struct region_entry *entry)
+/** Checks that the region holds no live part, which it does if only the directory's node was restored to a time before the cutover. */
+static enum mcomp_status check_leftover(struct migration_context *context, const struct region_entry *entry)
 {
     const struct region_call *call = &context->call;
     uint8_t header[DICT_HEADER_BYTES];
     struct dict dict;
     struct err err;
-    enum mcomp_status status = mcomp_read(call->grid, entry->info.address, header, sizeof header, call->timeout_ms, call->error);
+    enum mcomp_status status = peers_probe(context, entry->info.address);
+    if (status == MCOMP_OK)
+        status = mcomp_read(call->grid, entry->info.address, header, sizeof header, call->timeout_ms, call->error);
     if (status != MCOMP_OK)
         return status;
     if (dict_parse_header(header, entry->info.bytes, &dict, &err) == MCOMP_OK)
         return migration_fail(context, MCOMP_FAILED_PRECONDITION, "region %s holds a structure that the region directory does not know there, as after "
                               "restoring only some nodes: restore all nodes from one snapshot, or save and drop the region", entry->info.name);
+    return MCOMP_OK;
+}
+
+/** Marks the region as dropped. That needs its node only if a cutover may have made it a part. */
+static enum mcomp_status drop_leftover(struct migration_context *context, const struct region_entry *entry)
+{
+    bool is_unused = context->unused_target_ns && entry->info.created_ns == context->unused_target_ns;
+    enum mcomp_status status = is_unused ? MCOMP_OK : check_leftover(context, entry);
+    if (status != MCOMP_OK)
+        return status;
     /* The entry is compared, because a late cutover may still turn the region into a part. */
     struct region_entry dropped = *entry;
     struct update update;
@@ -101,11 +113,18 @@ enum mcomp_status migration_clean_up(struct migration_context *context)
         enum mcomp_status status = migration_load_directory(context);
         const struct region_directory *directory = &context->directory;
         const struct region_entry *leftover = NULL;
-        for (size_t i = 0; status == MCOMP_OK && i < directory->count; i++)
-            if (directory->entries[i].is_protected && strcmp(directory->entries[i].info.name, name) == 0)
-                leftover = &directory->entries[i];
+        bool is_postponed = false; /* A dropped region has given up its name, so it can wait for its node. */
+        for (size_t i = 0; status == MCOMP_OK && i < directory->count; i++) {
+            const struct region_entry *entry = &directory->entries[i];
+            if (!entry->is_protected || strcmp(entry->info.name, name) != 0)
+                continue;
+            if (entry->state == REGION_DROPPED && peers_probe(context, entry->info.address) != MCOMP_OK)
+                is_postponed = true;
+            else
+                leftover = entry;
+        }
         if (!leftover) {
-            context->needs_clean_up = status != MCOMP_OK && status != MCOMP_NOT_FOUND;
+            context->needs_clean_up = is_postponed || (status != MCOMP_OK && status != MCOMP_NOT_FOUND);
             return status;
         }
         context->needs_clean_up = true;
@@ -130,6 +149,7 @@ static enum mcomp_status create_target(struct migration *migration)
                                    .info = {.id = context->directory.header.next_id, .bytes = plan->bytes, .alignment = REGION_PART_ALIGNMENT, .one_node = 1,
                                             .created_ns = clock_utc_ns()}};
     format_target_name(context->node, entry->info.name);
+    context->unused_target_ns = entry->info.created_ns;
     if (region_find(&context->directory, entry->info.name))
         return migration_fail(context, MCOMP_FAILED_PRECONDITION, "a migration needs the name of region %s: drop that region", entry->info.name);
     if (entry->slot == context->directory.header.slots)
@@ -270,6 +290,7 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
     update_write(&update, target + DICT_HEADER_BYTES, migration->sealed_page + DICT_HEADER_BYTES, sizeof migration->sealed_page - DICT_HEADER_BYTES);
     for (size_t i = 0; i < (migration->plan->is_split ? 2u : 1u); i++)
         update_entry_copy(&update, cutover->entry, i);
+    context->unused_target_ns = 0;
     enum mcomp_status status = update_commit(&update);
     migration->is_done = status == MCOMP_OK;
     *again = update.failed_compares == directory_compare;

@@ -27,6 +27,10 @@ struct migration_context {
     struct region_directory directory; /* as of the last migration_load_directory() */
     uint64_t *zero_writes;             /* for each stripe of the segment, its write count when it was last found to be zero */
     uint64_t peers_checked_ns;         /* when all servers were last found to support migration, or 0 */
+    struct peer_silence {
+        uint64_t retry_ns, pause_ns;   /* the node counts as down until retry_ns; pause_ns is 0 if it responded last time */
+    } silence[GRID_NODES_MAX];
+    uint64_t unused_target_ns;         /* creation time of this thread's last target, or 0 once a cutover to it was attempted */
     bool needs_clean_up;               /* the region "migration/I" may exist */
     bool has_raw_data;                 /* set when a node was no target because of data outside regions */
     bool has_other_rights;             /* set when free memory was no target because of users' rights */

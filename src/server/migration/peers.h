@@ -9,4 +9,11 @@
  *  a machine is down. Errors: FAILED_PRECONDITION if one is too old. */
 MUST_CHECK enum mcomp_status peers_check_support(struct migration_context *context);
 
+/** Checks that the node of `address` serves it, so that work does not wait a whole timeout for a node that is down or hangs. After a failure, fails without
+ *  asking for some seconds. Errors: UNAVAILABLE. */
+MUST_CHECK enum mcomp_status peers_probe(struct migration_context *context, uint64_t address);
+
+/** Makes peers_probe() ask all nodes again. */
+void peers_retry_now(struct migration_context *context);
+
 #endif

@@ -9,6 +9,7 @@
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
 #include "mcomp_dict.h"
+#include "server/migration/peers.h"
 #include "server/migration/split.h"
 #include "server/migration/update.h"
 
@@ -279,5 +280,7 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
         status = move_beside_raw_data(&growth, demand);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = report_no_space(&growth);
+    if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */
+        peers_retry_now(context);
     return status == MCOMP_OK ? status : migration_fail(context, status, "%s: %s", part.entry.info.name, context->call.error->text);
 }

@@ -8,6 +8,7 @@
 #include "client/regions/epochs.h"
 #include "core/regions/entry_copy.h"
 #include "net/daemon/rights.h"
+#include "server/migration/peers.h"
 #include "server/migration/update.h"
 #include "server/recovery/restore_gate.h"
 
@@ -104,7 +105,7 @@ static enum mcomp_status report_raw_data(struct migration_context *context, uint
         return status != MCOMP_OK ? status : migration_fail(context, MCOMP_ABORTED, "the region directory has changed");
     context->has_raw_data = true;
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "node %" PRIu32 " has data outside regions, at %#" PRIx64 ", and the zeros around it may be in "
-                          "use too: name that memory with 'mcomp region create NAME SIZE --at ADDRESS'", node, address);
+                          "use too: 'mcomp doctor' says how to name or erase it", node, address);
 }
 
 /** Checks that all bytes of a node outside regions are zero. Others show a program that uses raw addresses, and that may own zeros too. */
@@ -206,9 +207,10 @@ enum mcomp_status migration_find_target(struct migration_context *context, const
         } else {
             plan->address = address;
             plan->bytes = bytes;
-            if (!plan->tolerates_raw_data)
-                return check_no_raw_data(context, node);
-            enum mcomp_status status = skip_raw_data(context, &address, bytes, area.to);
+            enum mcomp_status status = peers_probe(context, address);
+            if (status != MCOMP_OK || !plan->tolerates_raw_data)
+                return status == MCOMP_OK ? check_no_raw_data(context, node) : status;
+            status = skip_raw_data(context, &address, bytes, area.to);
             if (status != MCOMP_OK || address == plan->address)
                 return status;
         }

@@ -110,10 +110,10 @@ static void clean_up_if_needed(struct migration_thread *thread)
     if (!context->needs_clean_up || clock_mono_ns() < thread->clean_up_ns || restore_gate_is_closed(context->node->gate) ||
         migration_is_stopping(context->shared))
         return;
-    if (begin_work(context) != MCOMP_OK && context->needs_clean_up) {
+    if (begin_work(context) != MCOMP_OK)
         log_line(LOG_DEBUG, "migration", "clean-up", "", "%s", thread->error.text);
+    if (context->needs_clean_up)
         thread->clean_up_ns = clock_mono_ns() + CLEAN_UP_RETRY_NS;
-    }
 }
 
 /** Sends structures to added nodes. Returns true if there may be more to send. */

@@ -211,6 +211,23 @@ class Interruptions(MigrationTestCase):
         self.put_keys("dict/d", self.open("dict/d"), range(50, 60))
         self.assert_keys("dict/d", range(60))
 
+    def test_a_killed_target_does_not_keep_a_part_from_other_nodes(self):
+        self.start(nodes=4)
+        part = self.put_keys("dict/d", self.create("dict/d"), range(50))
+        self.fill_node(0, 2 * MIB)
+        self.fill_node(1, 0)
+        _, decide = self.start_stalled_migration(part)
+        self.grid.kill(2)
+        stored = []
+        wait_until(lambda: stored.extend(self.put_where_possible(part, range(50, 60))) or stored, what="a change that the thread must copy")
+        decide()
+        wait_until(lambda: "has moved to 2 MiB on node 3" in self.grid.servers[0].log(), what="the cutover")
+        self.assertEqual(self.status()["migration"]["failed"], 1)
+        self.grid.servers[1].kill(signal.SIGCONT)
+        self.grid.start(2)
+        self.assert_keys("dict/d", [*range(50), *stored])
+        wait_until(lambda: not any(self.read(2 * self.size, 64 * KIB)), what="zeros in the first target")
+
     def test_a_dropped_target_is_not_cut_over_to(self):
         self.start()
         waiting, decide = self.start_stalled_migration(self.put_keys("dict/d", self.create("dict/d"), range(50)))
