@@ -75,7 +75,7 @@ func (d *directory) splitParts(name string) (parts []*regionEntry, fail *Error) 
 		next, valid = uint64(e.hashes.last)+1, valid && uint64(e.hashes.first) == next
 	}
 	if !valid || next != 1<<32 {
-		return nil, failf(DataLoss, "the parts of %s in the region directory do not cover each key once: restore the dictionary from a snapshot, or drop it", name)
+		return nil, failf(DataLoss, "the parts of %s in the region directory do not cover each key once: drop it, and then restore it by name from a snapshot", name)
 	}
 	return parts, nil
 }

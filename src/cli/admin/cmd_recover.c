@@ -261,9 +261,14 @@ static void explain_choices(const struct grid_state *state)
                state->serving ? ", the others keep theirs. The data is from two\n            moments, so related data on different nodes may not match" : "");
     }
     printf("  empty     %s start%s with zeros%s\n", lost, plural ? "" : "s", state->serving ? ", the others keep their data" : "");
+}
+
+static void explain_names(const struct grid_state *state)
+{
     if (state->nodes[mcomp_nodes(state->grid) - 1].health == NODE_LOST && state->serving)
         printf("\nThe names of all regions and locks were on node %" PRIu32 ". %sfter 'empty', there are none. On the other\n"
-               "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n",
+               "nodes, the data that they stood for stays as it is. Structures that have migrated keep their names.\n"
+               "Data without a name keeps large structures off its node: 'mcomp doctor' says how to name or erase it.\n",
                mcomp_nodes(state->grid) - 1,
                state->snapshot_node < state->count ? "After 'snapshot', newer names are missing, and a" : "A");
 }
@@ -422,6 +427,8 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
         explain_state(state);
         if (!settings->yes)
             explain_choices(state);
+        if (!settings->yes || choice == MCOMP_RECOVER_EMPTY)
+            explain_names(state);
         fflush(stdout);
     }
     if (!choice && interactive)

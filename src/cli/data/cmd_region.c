@@ -246,10 +246,40 @@ const struct command command_region_grow = {
     .sessions = 1,
 };
 
+struct drop_settings {
+    const char *name;
+    bool erase;
+};
+
+static const struct arg_spec drop_options[] = {
+    {.name = "erase", .kind = ARG_FLAG, .offset = offsetof(struct drop_settings, erase), .help = "also clear bytes that were named with --at"},
+};
+
+static const struct arg_spec drop_operands[] = {
+    {.name = "NAME", .kind = ARG_REGION, .offset = offsetof(struct drop_settings, name), .help = "name of the region"},
+};
+
+/** Zeroes a region that was created over existing data. Its name keeps other regions out of the memory meanwhile. */
+static enum mcomp_status erase_in_place(struct mcomp *grid, const char *name, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    static char zeros[256 << 10];
+    struct mcomp_region *region;
+    enum mcomp_status status = mcomp_region_open(grid, name, &region, timeout_ms, error);
+    if (status != MCOMP_OK)
+        return status;
+    uint64_t bytes = mcomp_region_info(region)->in_place ? mcomp_region_info(region)->bytes : 0;
+    for (uint64_t at = 0; at < bytes && status == MCOMP_OK; at += sizeof zeros)
+        status = mcomp_region_write(region, at, zeros, bytes - at < sizeof zeros ? bytes - at : sizeof zeros, timeout_ms, error);
+    mcomp_region_close(region);
+    return status;
+}
+
 static enum cli_exit run_drop(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    const struct name_settings *settings = opaque;
+    const struct drop_settings *settings = opaque;
     struct mcomp_error error;
+    if (settings->erase && erase_in_place(grid, settings->name, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
     if (mcomp_region_drop(grid, settings->name, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
     return cli->json ? cli_json_done(cli, output_json(json_pack("{s:s}", "dropped", settings->name))) : CLI_DONE;
@@ -259,12 +289,13 @@ const struct command command_region_drop = {
     .name = "region drop",
     .summary = "remove a region and clear its bytes",
     .description = "Remove region NAME, without asking, and overwrite its bytes with zeros. Bytes\n"
-                   "that were named with 'mcomp region create --at' stay as they are. Programs that\n"
-                   "have opened the region get an error from then on. Those that use its addresses,\n"
-                   "such as disks, do not notice: stop them first.",
+                   "that were named with 'mcomp region create --at' stay as they are, unless you\n"
+                   "give --erase. Programs that have opened the region get an error from then on.\n"
+                   "Those that use its addresses, such as disks, do not notice: stop them first.",
     .examples = "  mcomp region drop jobs",
-    .operands = ARG_TABLE(name_operands),
-    .settings_bytes = sizeof(struct name_settings),
+    .options = ARG_TABLE(drop_options),
+    .operands = ARG_TABLE(drop_operands),
+    .settings_bytes = sizeof(struct drop_settings),
     .run_on_grid = run_drop,
     .sessions = 1,
 };

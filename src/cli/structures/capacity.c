@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "core/structures/dict_layout.h"
 
 #define FREE_PERCENT_MIN 20u /* as in the alert McompGridNearlyFull */
 #define SEARCH_STEP_BYTES (UINT64_C(64) << 20)
@@ -134,7 +135,37 @@ static void check_placeholder(const struct capacity *capacity, structure_report_
     report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
 }
 
-void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg)
+/** Returns the length in use of a structure that starts in a gap at this address, or 0 if there is none. */
+static uint64_t measure_unnamed_structure(const struct capacity *capacity, uint32_t node, uint64_t address)
+{
+    const struct region_call *call = capacity->call;
+    struct region_span gap = {.to = address};
+    uint8_t header[DICT_HEADER_BYTES];
+    struct dict dict;
+    struct err ignored;
+    if (!next_gap(capacity->directory, region_node_area(capacity->directory, node).to, &gap) || gap.to - address < sizeof header ||
+        mcomp_read(call->grid, address, header, sizeof header, call->timeout_ms, call->error) != MCOMP_OK ||
+        dict_parse_header(header, gap.to - address, &dict, &ignored) != MCOMP_OK)
+        return 0;
+    return dict_block_offset(&dict, dict.used);
+}
+
+static void report_raw_data(const struct capacity *capacity, uint32_t node, structure_report_fn *report, void *arg)
+{
+    char text[ERR_TEXT_BYTES];
+    uint64_t address = capacity->node[node].raw_address, bytes = measure_unnamed_structure(capacity, node, address);
+    if (bytes)
+        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has a dictionary, queue or log that lost its name: "
+                 "name it with 'mcomp region create unnamed %" PRIu64 " --at 0x%" PRIx64 "', and free its memory with 'mcomp region drop --erase unnamed' "
+                 "if nobody needs its data", node, bytes, address);
+    else
+        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": "
+                 "name all memory that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'; 'mcomp region drop --erase NAME' "
+                 "then frees what nobody needs", node, address);
+    report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
+}
+
+void capacity_check(struct capacity *capacity, bool has_refused, structure_report_fn *report, void *arg)
 {
     char text[ERR_TEXT_BYTES];
     report_free_memory(capacity, report, arg);
@@ -145,11 +176,7 @@ void capacity_check(struct capacity *capacity, structure_report_fn *report, void
                  "migration = \"full\" in mcomp.cfg, and restart the servers one at a time", empty);
         report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
-    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++) {
-        if (!capacity->node[node].has_raw_data)
-            continue;
-        snprintf(text, sizeof text, "only small structures can migrate to node %" PRIu32 ", because it has data outside all regions, first at 0x%" PRIx64 ": "
-                 "name all memory that programs use by address, with 'mcomp region create NAME LENGTH --at ADDRESS'", node, capacity->node[node].raw_address);
-        report(arg, STRUCTURE_GRADE_HINT, "capacity", text);
-    }
+    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++)
+        if (has_refused ? has_raw_data(capacity, node) : capacity->node[node].has_raw_data)
+            report_raw_data(capacity, node, report, arg);
 }

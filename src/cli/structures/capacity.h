@@ -23,7 +23,8 @@ struct capacity {
  *  data outside regions. */
 bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerates_raw_data);
 
-/** Reports how much memory is free, added nodes that stay unused, and raw data that was found in the way. */
-void capacity_check(struct capacity *capacity, structure_report_fn *report, void *arg);
+/** Reports how much memory is free, added nodes that stay unused, and raw data that was found in the way. Searches all nodes for raw
+ *  data if a server `has_refused` to give a structure more space. */
+void capacity_check(struct capacity *capacity, bool has_refused, structure_report_fn *report, void *arg);
 
 #endif

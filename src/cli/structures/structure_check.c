@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "cli/structures/capacity.h"
 #include "cli/structures/structure.h"
@@ -195,7 +196,7 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const bool 
     report_shortages(&checker, &directory);
     free(checker.shortage);
     if (!is_unreachable && checker.has_growing_structures)
-        capacity_check(&checker.capacity, report_finding, arg);
+        capacity_check(&checker.capacity, memchr(has_refused, true, GRID_NODES_MAX) != NULL, report_finding, arg);
     region_directory_free(&directory);
     if (is_unreachable)
         return;

@@ -218,7 +218,7 @@ enum mcomp_status region_list_parts(const struct region_directory *directory, co
     }
     qsort(parts->entry, parts->count, sizeof(const struct region_entry *), compare_parts);
     if (parts->is_ranged && !ranges_cover_all_keys(parts))
-        return err_set(err, MCOMP_DATA_LOSS, "the parts of %s in the region directory do not cover each key once: restore the dictionary from a snapshot, "
-                       "or drop it", base_name);
+        return err_set(err, MCOMP_DATA_LOSS, "the parts of %s in the region directory do not cover each key once: drop it, and then restore it by name "
+                       "from a snapshot", base_name);
     return MCOMP_OK;
 }

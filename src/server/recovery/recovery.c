@@ -404,6 +404,8 @@ static void start_empty(struct recovery *recovery, struct mcomp *grid, struct su
     if (lost) {
         only[recovery->options.node] = true;
         plan.only = only;
+        plan.follows_migrations = plan.skips_silent_nodes = recovery_rebuilds_directory(recovery->options.config, recovery->options.node) &&
+                                                            survey_others_serve(survey, recovery->options.node, &recovery->stopping);
         recovery->total = mcomp_segment_size(grid);
         recovery->description = "on_loss = \"empty\": this node begins with zeros";
         (void)run_plan(recovery, &plan, NULL, RESTORE_FULL, 0);

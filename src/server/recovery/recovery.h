@@ -92,4 +92,10 @@ struct recovery_source {
  *  other process is slow. */
 void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *source);
 
+/** Returns true if this node has the region directory, and other nodes may have migrated parts whose names a recovery can rebuild. */
+static inline bool recovery_rebuilds_directory(const struct config *config, uint32_t node)
+{
+    return node == config->nodes - 1 && config_node_count(config) > 1 && config->migration != CONFIG_MIGRATION_OFF;
+}
+
 #endif

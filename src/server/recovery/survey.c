@@ -260,3 +260,12 @@ void survey_query_each(struct survey *survey, const _Atomic bool *stop)
     for (uint32_t i = 0; i < survey->count && !atomic_load(stop); i++)
         (void)query_node(survey, i, false);
 }
+
+bool survey_others_serve(struct survey *survey, uint32_t self, const _Atomic bool *stop)
+{
+    survey_query_all(survey, false, stop);
+    for (uint32_t i = 0; i < survey->count; i++)
+        if (i != self && (!survey->nodes[i].answered || survey->nodes[i].data_state != DECIDE_SERVED))
+            return false;
+    return true;
+}

@@ -57,4 +57,7 @@ bool survey_query_node(struct survey *survey, uint32_t node);
 /** Queries all nodes without their snapshots, continuing past nodes that do not respond. */
 void survey_query_each(struct survey *survey, const _Atomic bool *stop);
 
+/** Queries the nodes, and returns true if all but `self` serve their data. */
+bool survey_others_serve(struct survey *survey, uint32_t self, const _Atomic bool *stop);
+
 #endif

@@ -3,6 +3,9 @@
 """Dictionaries that are split until they fill the grid, and that spread onto added nodes. MCOMP_TEST_LARGE=1 selects the tests with nodes of 1 GiB."""
 import json
 import os
+import re
+import signal
+import struct
 import subprocess
 import unittest
 import zlib
@@ -10,7 +13,7 @@ import zlib
 from lib import case, snapshots
 from lib.grid import neighbours, program
 from lib.memory_loss import lose_memory
-from lib.splitting import GIB, IN_USE, MIB, SplittingGrid, find_entry, grow, growing, is_migrating, parts_of, read_bytes, read_directory
+from lib.splitting import GIB, IN_USE, MIB, SplittingGrid, find_entry, grow, growing, is_migrating, parts_of, read_bytes, read_directory, slot_address
 from lib.waiting import wait_until
 from lib.wire import Connection
 
@@ -161,6 +164,66 @@ class Splitting(SplitTestCase):
         key = next(key for key in (f"k{number}" for number in range(4000)) if key not in survivors)
         grid.mcomp("dict", "put", "lossy", key, "again")
         self.assertEqual(status(grid, "lossy")["entries"], len(survivors) + 1)
+
+    def test_a_dictionary_grows_while_an_empty_node_is_down_or_hangs(self):
+        for number in (signal.SIGKILL, signal.SIGSTOP):
+            with self.subTest(number), SplittingGrid(nodes=3, segment_size=16 * MIB) as grid:
+                grid.add_node()
+                if number == signal.SIGKILL:
+                    grid.kill(3)
+                else:
+                    grid.servers[3].kill(number)
+                    wait_until(grid.servers[3].stands_still)
+                self.assertEqual(grow(grid, "busy", keys=4000)["refusal"], "")
+                self.assertGreater(len(parts_of(grid, "busy")), 4)
+                if number == signal.SIGSTOP:
+                    grid.servers[3].kill(signal.SIGCONT)
+                else:
+                    grid.start_added(3)
+                wait_until_balanced(grid)
+
+    def test_doctor_reports_a_hole_in_the_ranges_with_a_remedy(self):
+        grid = self.open(16 * MIB, snapd=True)
+        grow(grid, "holed", keys=1500)
+        wait_until_compacted(grid, "holed")
+        self.assertEqual(snapshots.take(grid)["status"], "OK")
+        last = parts_of(grid, "holed")[-1]
+        grid.mcomp("write", slot_address(grid, last.slot) + 248, "--hex", struct.pack("<I", last.hashes[0] + 1).hex())
+        doctor = grid.mcomp("doctor", check=False)
+        self.assertEqual(doctor.returncode, 1)
+        self.assertRegex(doctor.stdout.decode(), "all calls on dict/holed fail: .* each key once: drop it, and then restore it by name")
+        grid.mcomp("region", "drop", "dict/holed")
+        grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/holed")
+        self.assertEqual(len(keys_of(grid, "holed")), 1500)
+
+    def test_split_parts_keep_their_names_when_the_directory_starts_empty_by_itself(self):
+        grid = self.open(16 * MIB)
+        grow(grid, "lossy", keys=4000)
+        wait_until_compacted(grid, "lossy")
+        lost = [part.hashes for part in parts_of(grid, "lossy") if node_of(grid, part) == 2]
+        lose_memory(grid, 2)
+        with open(grid.config, "a", encoding="utf-8") as config:
+            config.write('on_loss = "empty"\n')
+        grid.start(2)
+        wait_until(lambda: grid.mcomp("region", "list", check=False).returncode == 0)
+        survivors = sorted(key for key in (f"k{number}" for number in range(4000)) if not any(a <= zlib.crc32(key.encode()) <= b for a, b in lost))
+        self.assertEqual(keys_of(grid, "lossy"), survivors)
+
+    def test_structures_that_lost_their_names_can_be_erased(self):
+        grid = self.open(16 * MIB)
+        for node in (0, 1):
+            grid.mcomp("region", "create", f"dict/old{node}", "2MiB", "--node", node)
+            grow(grid, f"old{node}", keys=100)
+        lose_memory(grid, 2)
+        grid.start(2)
+        self.assertIn(b"after 'empty', there are none", grid.mcomp("recover", "--yes", "empty").stdout.lower())
+        self.assertIn("data outside regions", grow(grid, "new", keys=6000)["refusal"])
+        commands = re.findall(r"lost its name: name it with 'mcomp (.*?)', .* with 'mcomp (.*?)'", grid.mcomp("doctor", check=False).stdout.decode())
+        self.assertEqual(len(commands), 2)
+        for create, drop in commands:
+            grid.mcomp(*create.split())
+            grid.mcomp(*drop.split())
+        wait_until(lambda: not grow(grid, "new", keys=6000)["refusal"])
 
     def test_snapshots_of_a_split_dictionary(self):
         grid = self.open(16 * MIB, snapd=True)

@@ -39,7 +39,7 @@ export function listSplitParts(name: string, entries: readonly Entry[]): Entry[]
         .sort((a, b) => a.hashes!.first - b.hashes!.first);
     const starts = [0, ...parts.map(({hashes}) => hashes!.last + 1)];
     if (starts.pop() !== HASHES || parts.some(({hashes}, i) => hashes!.first !== starts[i]))
-        throw fail("DATA_LOSS", `the parts of ${name} in the region directory do not cover each key once: restore the dictionary from a snapshot, or drop it`);
+        throw fail("DATA_LOSS", `the parts of ${name} in the region directory do not cover each key once: drop it, then restore it by name from a snapshot`);
     return parts;
 }
 

@@ -29,7 +29,7 @@ def list_split_parts(name: str, regions: Iterable[RegionInfo]) -> list[RegionInf
     """Returns the regions of the split dictionary whose first region has this name, sorted by hash range. Raises DataLoss."""
     parts = sorted((info._hashes, info.place, info) for info in regions if info._hashes and name in (info.name, parent_dictionary(info)))
     if [first for (first, _), _, _ in parts] + [HASHES] != [0] + [last + 1 for (_, last), _, _ in parts]:
-        raise DataLoss(f"the parts of {name} in the region directory do not cover each key once: restore the dictionary from a snapshot, or drop it")
+        raise DataLoss(f"the parts of {name} in the region directory do not cover each key once: drop it, and then restore it by name from a snapshot")
     return [info for _, _, info in parts]
 
 
