@@ -273,14 +273,29 @@ static enum mcomp_status find_other_parts(const struct mcomp_dict *dict, const s
     return MCOMP_OK;
 }
 
+/** Explains why the node found no structure in the region of part 0. It also finds none if the part has outgrown the length that was looked up.
+ *  Errors: ABORTED if the region has changed since; otherwise NOT_FOUND. */
+static enum mcomp_status confirm_missing(const struct mcomp_dict *dict, const struct part_lookup *first, uint64_t deadline_ns, struct mcomp_error *error)
+{
+    struct part_lookup now = {0};
+    struct err err;
+    enum mcomp_status status = find_region(dict, NULL, &now, deadline_ns, error);
+    if (status != MCOMP_OK)
+        return status;
+    return is_unchanged(&now, first) ? MCOMP_NOT_FOUND : FAIL(error, MCOMP_ABORTED, "the region %s has changed while it was opened", dict->region);
+}
+
 static enum mcomp_status find_first_part(struct mcomp_dict *dict, struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
                                     struct mcomp_error *error)
 {
     const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
     struct err err;
     enum mcomp_status status = find_region(dict, NULL, first, deadline_ns, error);
-    if (status == MCOMP_OK && !first->is_ranged)
+    if (status == MCOMP_OK && !first->is_ranged) {
         status = open_part(dict, !dict->must_exist, first, args, deadline_ns, error);
+        if (status == MCOMP_NOT_FOUND)
+            status = confirm_missing(dict, first, deadline_ns, error);
+    }
     if (status == MCOMP_OK && dict->location.kind == LOCATION_DICT && (first->is_ranged || hash_range_is_set(args->found_range))) {
         atomic_store(&dict->is_ranged, true);
         return FAIL(error, MCOMP_ABORTED, "%s has been split", name);
