@@ -18,7 +18,8 @@ NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web"}  # commands 
 # Members whose values always fit into 32 bits.
 SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
          "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",
-         "io_threads", "workers", "max_connections", "metrics_port", "attempts", "depth", "threads", "lane", "session", "participants", "node_count"}
+         "io_threads", "workers", "max_connections", "metrics_port", "attempts", "depth", "threads", "lane", "session", "participants", "node_count",
+         "initial_nodes", "disks"}
 MAPS = {"latency_ns", "errors_by_status"}  # members that map names to numbers, from a run of at most a day
 
 
