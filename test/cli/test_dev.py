@@ -348,6 +348,24 @@ class Data(DevCase):
         self.assertNotIn("'mcompd --salvage-journal'", errors)
         self.follow_advice(errors, 0)
 
+    def test_two_copies_survive_a_lost_journal(self):
+        dev = self.start("--copies", 2, "--size", "4MiB", "--data", self.data)
+        self.output(dev, "add", 0, 7)
+        dev.stop()
+        self.delete("journal/*.0.mcjournal")
+        reset, = re.findall(r"^  (.* --node .*)$", self.refuse_start(), re.M)
+        self.assertRegex(reset, "--node 0 --reset$")
+        subprocess.run(["bash", "-c", reset], env=environment(), capture_output=True, check=True)
+        dev = Dev(self, "--free-ports", "--data", self.data)
+        options = ("--config", self.data / "mcomp.cfg")
+
+        def is_served():  # the node waits for a decision only if its home process was the last to stop
+            run(*options, "recover", "--yes", "journal")
+            return run(*options, "add", 0, 0, "--timeout", "2s").stdout == "7\n"
+
+        wait_until(is_served, what="the second copy to be served")
+        self.assertIn("is ready", dev.process.stdout.readline())
+
     def test_a_grid_that_waits_for_a_decision_says_so(self):
         self.start_with_data().stop()
         self.delete("journal/*.1.*")

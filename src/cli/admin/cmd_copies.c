@@ -176,6 +176,10 @@ static enum cli_exit print_processes(const struct cli *cli, struct process_repor
         const char *problem = problem_text(&processes[i], &processes[i ^ 1u]);
         if (problem[0])
             cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem);
+        const struct process_report *partner = &processes[i ^ 1u];
+        if (strstr(problem, "--salvage") && partner->status == MCOMP_OK && partner->state.role == MCOMP_COPY_ROLE_PRIMARY && !partner->is_lost)
+            cli_message(cli, "node %" PRIu32 " is served by its other process, so do not salvage: stop this one, run 'mcompd --node %" PRIu32 "%s --reset', "
+                        "and start it", processes[i].node, processes[i].node, i % 2 ? " --second" : "");
         if (processes[i].journal.state == MCOMP_JOURNAL_STATE_FAILS)
             cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node, i % 2 ? "second" : "home", processes[i].journal.text);
         if (processes[i].status != MCOMP_OK && code == CLI_DONE)

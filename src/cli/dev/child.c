@@ -72,8 +72,9 @@ static const char *format_log_path(const struct local_grid *grid, uint32_t index
     return path;
 }
 
-/** Returns the message of the last line of a child's log, or an empty string. The result points into `tail`. */
-static const char *read_last_message(const struct local_grid *grid, uint32_t index, char tail[LOG_TAIL_BYTES])
+/** Returns the message of the last line of a child's log, or of a recent line that contains `text` unless that is NULL. Returns an empty string if there
+ *  is none. The result points into `tail`. */
+static const char *read_message(const struct local_grid *grid, uint32_t index, const char *text, char tail[LOG_TAIL_BYTES])
 {
     static const char key[] = " msg=\"";
     char path[LOG_PATH_BYTES];
@@ -86,6 +87,12 @@ static const char *read_last_message(const struct local_grid *grid, uint32_t ind
     if (bytes <= 0)
         return "";
     tail[bytes - (tail[bytes - 1] == '\n')] = '\0';
+    if (text) {
+        char *match = strstr(tail, text);
+        if (!match)
+            return "";
+        match[strcspn(match, "\n")] = '\0';
+    }
     char *newline = strrchr(tail, '\n'), *line = newline ? newline + 1 : tail, *message = strstr(line, key);
     if (!message)
         return line;
@@ -107,7 +114,16 @@ void child_describe_exit(const struct local_grid *grid, uint32_t index, int stat
     else if (WEXITSTATUS(status) == 0)
         err_set(err, MCOMP_ABORTED, "%s has exited", name);
     else
-        err_set(err, MCOMP_ABORTED, "%s failed: %s", name, read_last_message(grid, index, tail));
+        err_set(err, MCOMP_ABORTED, "%s failed: %s", name, read_message(grid, index, NULL, tail));
+}
+
+bool child_has_logged(const struct local_grid *grid, uint32_t index, const char *text, struct err *err)
+{
+    char name[CHILD_NAME_BYTES], tail[LOG_TAIL_BYTES];
+    const char *message = read_message(grid, index, text, tail);
+    if (message[0])
+        err_set(err, MCOMP_ABORTED, "%s failed: %s", child_format_name(&grid->plan, index, name), message);
+    return message[0] != '\0';
 }
 
 /* ---- in the child ---- */

@@ -23,4 +23,7 @@ MUST_CHECK enum mcomp_status child_start(struct local_grid *grid, uint32_t index
 /** Describes in `err` how a child has exited, with the last message of its log if it failed by itself. `status` is from waitpid(2). */
 void child_describe_exit(const struct local_grid *grid, uint32_t index, int status, struct err *err);
 
+/** Returns true if a recent line of the child's log contains `text`, and then describes that line as a failure in *err. */
+bool child_has_logged(const struct local_grid *grid, uint32_t index, const char *text, struct err *err);
+
 #endif

@@ -50,6 +50,11 @@ static bool is_intact(const char *data_path, const char *grid, uint32_t node)
     return is_complete;
 }
 
+bool journals_is_process_intact(const char *data_path, const char *grid, uint32_t node, bool second)
+{
+    return is_intact(data_path, grid, second ? node | SEGMENT_SECOND : node);
+}
+
 bool journals_is_intact(const char *data_path, const char *grid, uint32_t node)
 {
     return is_intact(data_path, grid, node) || is_intact(data_path, grid, node | SEGMENT_SECOND);

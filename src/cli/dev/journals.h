@@ -9,6 +9,9 @@
  *  exists. Reads the whole journal. */
 bool journals_is_intact(const char *data_path, const char *grid, uint32_t node);
 
+/** Like journals_is_intact(), for only the home or the second process. */
+bool journals_is_process_intact(const char *data_path, const char *grid, uint32_t node, bool second);
+
 /** Returns true if the node has data in shared memory. */
 bool journals_has_memory(const char *grid, uint32_t node);
 

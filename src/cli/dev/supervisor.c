@@ -22,7 +22,9 @@
 #define STOP_GRACE_NS UINT64_C(10000000000) /* between SIGTERM and SIGKILL */
 #define STABLE_NS UINT64_C(60000000000)     /* a process that has run for this long starts with no failures */
 #define FAILURES_MAX 5u                     /* in a row, after which the grid stops */
+#define LOG_POLL_MS 200
 #define SALVAGE_OPTION "--salvage-journal"
+#define SALVAGE_ADVICE "'mcompd " SALVAGE_OPTION "'"
 
 struct supervisor {
     struct local_grid *grid; /* borrowed */
@@ -117,7 +119,7 @@ static void handle_probe_exit(struct supervisor *self, int status)
 /** Replaces a server's advice to salvage its journal, which lacks the options for this grid. Returns true if the error has such advice. */
 static bool replace_salvage_advice(struct err *err)
 {
-    static const char advice[] = "'mcompd " SALVAGE_OPTION "'";
+    static const char advice[] = SALVAGE_ADVICE;
     const struct err original = *err;
     const char *start = strstr(original.text, advice);
     if (start)
@@ -191,17 +193,47 @@ static void stop_children(struct supervisor *self)
     }
 }
 
+/** With two copies, a server that refuses its journal keeps running without a role, so the grid would never become ready. Stops the grid instead. */
+static void check_refused_journals(struct supervisor *self)
+{
+    struct err err;
+    for (uint32_t i = 0; i < self->count && !self->is_stopping; i++) {
+        struct plan_process process = plan_get_process(&self->grid->plan, i);
+        if (process.program == PLAN_SERVER && child_has_logged(self->grid, i, SALVAGE_ADVICE, &err)) {
+            (void)replace_salvage_advice(&err);
+            self->needs_salvage[process.node] = true;
+            fail(self, &err);
+        }
+    }
+}
+
 static void run_until_stopped(struct supervisor *self)
 {
     struct pollfd fds[] = {{.fd = self->signal_fd, .events = POLLIN}, {.fd = self->command_fd, .events = POLLIN}, {.fd = STDOUT_FILENO}};
     while (!self->is_stopping) {
-        (void)poll(fds, sizeof fds / sizeof *fds, -1);
+        bool watches_logs = !self->is_ready && self->grid->plan.copies > 1 && self->grid->plan.journal;
+        (void)poll(fds, sizeof fds / sizeof *fds, watches_logs ? LOG_POLL_MS : -1);
         self->is_stopping = read_signals(self->signal_fd) || fds[1].revents;
         if (!self->is_stopping && fds[2].revents & OUT_GONE) {
             cli_message(self->grid->cli, "standard output was closed: stopping the grid");
             self->is_stopping = true;
         }
         (void)reap_children(self);
+        if (watches_logs)
+            check_refused_journals(self);
+    }
+}
+
+/** Prints the commands for a node with two copies. A process whose partner has an intact journal is reset, and gets that copy. */
+static void print_pair_commands(const struct local_grid *grid, uint32_t node, bool was_refused)
+{
+    bool home = journals_is_process_intact(grid->data.path, grid->plan.grid, node, false);
+    bool second = journals_is_process_intact(grid->data.path, grid->plan.grid, node, true);
+    if (home != second) {
+        remedy_print_server_command(grid, node, home ? "--second --reset" : "--reset");
+    } else if (!home || was_refused) {
+        remedy_print_server_command(grid, node, SALVAGE_OPTION);
+        remedy_print_server_command(grid, node, "--second " SALVAGE_OPTION);
     }
 }
 
@@ -218,9 +250,12 @@ static void print_salvage_commands(const struct supervisor *self, bool is_memory
     if (access(grid->config_path, F_OK) != 0 && plan_write_config(&grid->plan, grid->data.path, &err) != MCOMP_OK) /* it was deleted with the journals */
         cli_message(grid->cli, "%s", err.text);
     cli_message(grid->cli, "%s", is_memory_kept ? "to save the data in new journals, run:" : "to continue with the data that is left, run:");
-    for (uint32_t node = 0; node < grid->plan.nodes; node++)
-        if (self->needs_salvage[node] || !journals_is_intact(grid->data.path, grid->plan.grid, node))
+    for (uint32_t node = 0; node < grid->plan.nodes; node++) {
+        if (grid->plan.copies > 1 && !is_memory_kept)
+            print_pair_commands(grid, node, self->needs_salvage[node]);
+        else if (self->needs_salvage[node] || !journals_is_intact(grid->data.path, grid->plan.grid, node))
             remedy_print_server_command(grid, node, SALVAGE_OPTION);
+    }
     remedy_print_start_command(grid->data.path);
 }
 

@@ -161,6 +161,8 @@ static void report_result(const struct salvage *salvage)
     else
         fprintf(salvage->report, "lost:    all data of node %" PRIu32 " since the last snapshot: no part of the journal is usable\n"
                                  "next:    start the server. It recovers like a node without a journal, with zeros if there is no snapshot\n", salvage->node);
+    if (!salvage->has_memory && salvage->config->copies > 1)
+        fprintf(salvage->report, "This describes only this process's copy. The node's other process may have all data: see 'mcomp copies'.\n");
     if (salvage->has_file)
         fprintf(salvage->report, "The old file is unchanged in %s. Delete it when you no longer need it.\n", salvage->old_file_path);
 }
