@@ -10,6 +10,8 @@ exception, the logs are shown first.
 import json
 import os
 import pathlib
+import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -20,6 +22,7 @@ from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 NODES = 3
 MIB = 1 << 20
+GIB = 1 << 30
 K = 8 * MIB
 ENGINE = None  # an engine.Engine, set by run
 BRIEF = False  # leave out the tests that only `scripts/test image` runs; set by run
@@ -40,11 +43,18 @@ def inspect(container):
     return json.loads(docker("inspect", container))[0]
 
 
+def power_off(*containers):
+    """Freeze the containers together, and kill them one by one: dockerd 20.10 can deadlock if several leave a network at once."""
+    if containers:
+        docker("pause", *containers, check=False)
+    for container in containers:
+        docker("kill", container, check=False)  # it may have exited
+
+
 def config_text(grid, k=K, nodes=NODES, options="", twofold=False, added=0):
-    """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml. It has no journal, because the
-    volumes of the tests' own engine are on a tmpfs."""
+    """Text of a mcomp.cfg for the services of compose.yaml; twofold: with those of compose.copies.yaml."""
     lines = [f'grid = "{grid}"', f'segment_size = "{k}"', f"nodes = {nodes}", 'migration = "full"',
-             *(["copies = 2"] if twofold else [])]
+             *(["copies = 2", 'journal = "always"'] if twofold else [])]
     for i in range(nodes + added):
         others = f'second_address = "second-{i}:7100" second_snapshot_address = "second-snapd-{i}:7200" ' if twofold else ""
         lines.append(f'{"node" if i < nodes else "added_node"} {i} {{ address = "mcompd-{i}:7100" snapshot_address = "snapd-{i}:7200" {others}}}')
@@ -73,7 +83,7 @@ class Cluster:
         self.mounted = self.config if self.secure or self.twofold else self.folder.name  # the folder, as by default, unless it holds keys
         self.environment = dict(os.environ, COMPOSE_FILE=":".join(self.files), COMPOSE_PROJECT_NAME=self.name, MCOMP_IMAGE=ENGINE.image,
                                 MCOMP_BASE=ENGINE.base, MCOMP_CONFIG_FILE=self.mounted, MCOMP_MEMORY="192m" if self.twofold else "64m",
-                                MCOMP_TLS_FOLDER=os.path.join(self.folder.name, "tls"),
+                                MCOMP_TLS_FOLDER=os.path.join(self.folder.name, "tls"), COMPOSE_HTTP_TIMEOUT=str(PATIENCE_S),
                                 **{f"MCOMP_{name}_{i}": "0" for name in ("PORT", "SECOND_PORT") for i in range(NODES)})
         self.network = f"{self.name}_default"
         self.client = f"{self.name}-client"
@@ -145,8 +155,12 @@ class Cluster:
         self.others = []
         self.compose("down", "--timeout", "1", *(["--volumes"] if volumes else []))
 
+    def kill_all(self):
+        power_off(*docker("ps", "--quiet", "--filter", f"label=com.docker.compose.project={self.name}").split())
+
     def take_down(self):
         try:
+            self.kill_all()
             self.down(volumes=True)
         except RuntimeError as error:
             print(error, file=sys.stderr)
@@ -244,3 +258,35 @@ class Cluster:
     def snapshot_files(self):
         """Names of all that is in the snapshot folders; a snapshot and its copies on other nodes have one name."""
         return {os.path.basename(path) for path in docker("exec", self.client, "find", "/snapshots", "-type", "f").split()}
+
+
+class ShippedCluster(Cluster):
+    """The production setup in a copy of docker/, with its own copies.cfg, mounts and sizes. Only the image and the ports are overridden."""
+    SEGMENT = 64 * MIB
+
+    def __init__(self):
+        super().__init__(("compose.yaml", "compose.copies.yaml"))
+        shutil.copytree(os.path.join(TOP, "docker"), self.folder.name, dirs_exist_ok=True)
+        self.files = []
+        self.use("compose.yaml", "compose.copies.yaml")
+        self.config = os.path.join(self.folder.name, "copies.cfg")
+        for name in ("MCOMP_CONFIG_FILE", "MCOMP_MEMORY", "MCOMP_TLS_FOLDER"):
+            del self.environment[name]
+
+    def use(self, *names):
+        self.files += [os.path.join(self.folder.name, name) for name in names]
+        self.environment["COMPOSE_FILE"] = ":".join(self.files)
+
+    def write_config(self, options="", more=""):
+        """Replace the file as an editor does, and enable the sample of an added node once there is one."""
+        text = pathlib.Path(self.config).read_text(encoding="utf-8")
+        edited = pathlib.Path(self.config + ".new")
+        edited.write_text(re.sub(r"^# (?=added_node)", "", text, count=self.added, flags=re.M) if self.added else text, encoding="utf-8")
+        edited.chmod(0o644)
+        edited.replace(self.config)
+
+    def add_node(self):
+        self.added = 1
+        self.write_config()
+        self.use("compose.node-3.yaml", "compose.node-3.copies.yaml")
+        self.environment |= {"MCOMP_PORT_3": "0", "MCOMP_SECOND_PORT_3": "0"}

@@ -25,13 +25,19 @@ NOBODY_PULLS_S = 60
 MEMORY_MIN_KIB = 5 << 20
 START = time.monotonic()
 
-# $1: the folder of the engine, empty; then what is to run in there.
+# $1: the folder of the engine, empty; then what is to run in there. Images go to a tmpfs if there is enough memory. Volumes stay on the disk,
+# because a journal refuses a tmpfs.
 PREPARE = r"""
 set -eu
 folder=$1; shift
+mkdir "$folder/data" "$folder/volumes"
 if [ "$(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo)" -ge """ + str(MEMORY_MIN_KIB) + r""" ]; then
-    mount -t tmpfs -o mode=711 engine "$folder"
+    mount -t tmpfs -o mode=711 engine "$folder/data"
+else
+    mount --bind "$folder/data" "$folder/data" # or dockerd does so, and hides the mount below
 fi
+mkdir "$folder/data/volumes"
+mount --bind "$folder/volumes" "$folder/data/volumes"
 mount -t tmpfs -o mode=1777,nosuid,nodev shm /dev/shm
 mountpoint -q /sys || mount -t sysfs sysfs /sys
 if ! grep -Eq ' - cgroup2? ' /proc/self/mountinfo; then
@@ -129,6 +135,12 @@ class Engine:
         for image in reversed(self.made):
             run("docker", "rmi", "--force", image, check=False)
 
+    def disk_space(self):
+        """Return the bytes that are free for journals in a new volume: 0 if volumes are in memory."""
+        kind, blocks, size = run("docker", "run", "--rm", "--network", "none", "--volume", "/volume", self.base,
+                                 "stat", "--file-system", "--format", "%T %a %S", "/volume").stdout.split()[-3:]
+        return 0 if kind in ("tmpfs", "ramfs") else int(blocks) * int(size)
+
     def _find_base(self):
         if run("docker", "image", "inspect", BASE, check=False).returncode == 0:
             return
@@ -147,7 +159,7 @@ class Engine:
         self.made.append(self.base)
 
     def _make_base(self):
-        folder = os.path.join(os.environ.get(INSIDE, "/var/tmp"), f"mcomp-base-{os.getpid()}")
+        folder = os.path.join(f"{os.environ[INSIDE]}/data" if INSIDE in os.environ else "/var/tmp", f"mcomp-base-{os.getpid()}")
         try:
             done = run("debootstrap", "--variant=minbase", "bookworm", folder, check=False)
             if done.returncode != 0:

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests replication in the TLS grid of compose.copies.yaml. Machines are lost with their memory, and no client may see an error."""
+"""Tests the production setup of compose.copies.yaml, two copies with a journal: as shipped, and with TLS. No acknowledged write may be lost."""
 import json
 import os
 import threading
 import unittest
 
 import cluster as containers
-from cluster import K, MIB, NODES, Cluster, docker
+from cluster import GIB, K, MIB, NODES, Cluster, ShippedCluster, docker, power_off
 from lib.waiting import PATIENCE_S, wait_until
 
 FILES = ("compose.yaml", "compose.copies.yaml", "compose.security.yaml", "compose.copies.security.yaml")
@@ -52,12 +52,16 @@ class Writer(threading.Thread):
         self.join(PATIENCE_S)
 
 
-class Copies(unittest.TestCase):
+class TwoCopies(unittest.TestCase):
+    cluster = None
+
     @classmethod
-    def setUpClass(cls):
+    def start(cls, cluster, disk_space):
         if containers.BRIEF:
             raise unittest.SkipTest("scripts/test image has it")
-        cls.cluster = cls.enterClassContext(Cluster(FILES))
+        if containers.ENGINE.disk_space() < disk_space:
+            raise unittest.SkipTest(f"the journals need {disk_space // GIB} GiB on a disk for the engine's volumes")
+        cls.cluster = cls.enterClassContext(cluster())
 
     def roles(self):
         """Return the state of each node's home and second process."""
@@ -65,12 +69,47 @@ class Copies(unittest.TestCase):
         return [process["role"] for process in found]
 
     def wait_for_two_copies(self):
-        wait_until(lambda: sorted(self.roles()) == ["backup"] * NODES + ["primary"] * NODES, what="two copies of all nodes")
+        nodes = NODES + self.cluster.added
+        wait_until(lambda: sorted(self.roles()) == ["backup"] * nodes + ["primary"] * nodes, what="two copies of all nodes")
+        expected = f"{nodes} of {nodes} nodes have all their data on two disks".encode()
+        wait_until(lambda: expected in self.cluster.mcomp("doctor", check=False).stdout, what="two disks for all nodes")
+
+
+class Shipped(TwoCopies):
+    @classmethod
+    def setUpClass(cls):
+        cls.start(ShippedCluster, 8 * GIB)
+
+    def test_a_grown_grid_recovers_when_all_containers_are_killed(self):
+        cluster, segment = self.cluster, ShippedCluster.SEGMENT
+        self.wait_for_two_copies()
+        cluster.add_node()
+        cluster.up()
+        self.wait_for_two_copies()
+        written = {node * segment + segment // 2: os.urandom(MIB) for node in range(NODES + 1)}
+        for address, data in written.items():
+            cluster.write(address, data)
+
+        cluster.kill_all()
+        for memory in (*containers.HOLDERS, "memory-3", "second-memory-3"):
+            left = docker("run", "--rm", "--network", "none", "--volume", f"{cluster.name}_{memory}:/memory:nocopy", containers.ENGINE.base, "ls", "/memory")
+            self.assertEqual(left, "", memory)
+        cluster.up()
+
+        for address, data in written.items():
+            self.assertTrue(cluster.read(address, MIB) == data, hex(address))
+        self.wait_for_two_copies()
+
+
+class WithTls(TwoCopies):
+    @classmethod
+    def setUpClass(cls):
+        cls.start(lambda: Cluster(FILES), 5 * GIB)
 
     def lose(self, i):
         """Destroy all containers of a machine at once, along with its memory."""
         lost = [self.cluster.container(service) for service in machine(i)]
-        docker("kill", *lost)
+        power_off(*lost)
         docker("rm", *lost)
         docker("volume", "rm", f"{self.cluster.name}_memory-{i}")
 
@@ -96,21 +135,19 @@ class Copies(unittest.TestCase):
             writer.end()
         found = b"".join(self.cluster.mcomp("save", node * K + MIB, 2 * MIB, "-").stdout for node in range(NODES))
         self.assertTrue(found == data)
-        self.assertEqual(self.cluster.mcomp("doctor").returncode, 0)
 
     def test_then_a_node_is_added(self):
         """Runs last, since the others expect three nodes."""
         self.cluster.add_node()
         self.cluster.up()
-        wait_until(lambda: sorted(self.roles()) == ["backup"] * (NODES + 1) + ["primary"] * (NODES + 1), what="two copies of the added node")
+        self.wait_for_two_copies()
         self.cluster.write(NODES * K, b"added")
         self.assertEqual(self.cluster.read(NODES * K, 5), b"added")
 
-    def test_snapshot_restores_the_grid_after_shutdown(self):
+    def test_shutdown_loses_nothing(self):
         data = os.urandom(MIB)
         self.wait_for_two_copies()
         self.cluster.mcomp("load", "-", 2 * K - MIB // 2, stdin=data)
-        self.cluster.snapshot()
         self.cluster.down()
         self.cluster.up()
         self.assertTrue(self.cluster.mcomp("save", 2 * K - MIB // 2, MIB, "-").stdout == data)
