@@ -102,6 +102,8 @@ static void serve_demand(struct migration_thread *thread, const struct space_dem
     enum space_verdict verdict = status == MCOMP_OK ? SPACE_CHANGED : is_transient ? SPACE_PENDING : SPACE_REFUSED;
     if (migration_answer_demand(context->shared, verdict, status == MCOMP_OK ? "" : thread->error.text, is_problem))
         log_line(LOG_WARN, "migration", "grow", "", "%s", thread->error.text);
+    else if (is_transient)
+        log_line(LOG_DEBUG, "migration", "grow", "", "%s", thread->error.text);
 }
 
 static void clean_up_if_needed(struct migration_thread *thread)
