@@ -9,6 +9,7 @@ import struct
 import subprocess
 import unittest
 import zlib
+from unittest import mock
 
 from lib import case, snapshots
 from lib.grid import neighbours, program
@@ -27,6 +28,10 @@ def status(grid, name):
 
 def keys_of(grid, name):
     return sorted(json.loads(line)["key"] for line in grid.mcomp("dict", "save", name, "-").stdout.splitlines())
+
+
+def regions_of(grid, name):
+    return [region for region in json.loads(grid.mcomp("region", "list", "--json").stdout)["regions"] if region["name"].endswith(f"/{name}")]
 
 
 def add_tenants(grid, count):
@@ -149,6 +154,18 @@ class Splitting(SplitTestCase):
                        what="a tenant's structures to share a node")
             self.assertEqual(grid.mcomp("dict", "get", f"tenant{number}", "key").stdout.strip(), b"value")
         self.assertEqual(grid.mcomp("dict", "get", "cache", "key").stdout.strip(), b"value")
+
+    def test_with_security_a_dictionary_is_split_and_moves_to_an_added_node(self):
+        users = {'user "app"': 'read = "all"  write = "all"'}
+        grid = self.open(16 * MIB, tls=True, start=False)
+        grid.write_config(**users)
+        grid.start()
+        with mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()), growing(grid, "secret", keys=3000) as grower:
+            grower.wait_for_puts()
+            grid.add_node(**users)
+            wait_until(lambda: any(part["address"] >= 3 * grid.segment_size for part in regions_of(grid, "secret")), what="a part on the added node")
+        self.assertEqual((grower.result["entries"], grower.result["is_full"]), (3000, False))
+        self.assertGreater(grower.result["parts"], 3)
 
     def test_a_part_whose_node_lost_its_memory_starts_empty(self):
         grid = self.open(16 * MIB)
