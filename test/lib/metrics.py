@@ -4,6 +4,8 @@ CONDITIONAL_METRICS = {
     # with a security section
     "mcomp_certificate_remaining_seconds",
     "mcomp_user_connections", "mcomp_user_operations_total", "mcomp_user_bytes_total",
+    # on the node with the region directory
+    "mcomp_capacity_bytes", "mcomp_capacity_free_bytes",
     # with copies = 2
     "mcomp_serves", "mcomp_copies", "mcomp_copy_filled_bytes",
     # with a journal; checked by test_journal.py

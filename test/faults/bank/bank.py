@@ -19,8 +19,7 @@ import subprocess
 import sys
 import time
 
-from faults.bank import power_cuts
-import tellers
+from faults.bank import power_cuts, tellers
 from lib import network
 from lib.grid import Grid, program
 from lib.snapshots import COLLECT, IDLE, Exchange, directory, status, take

@@ -3,7 +3,7 @@
 import subprocess
 import time
 
-import tellers
+from faults.bank import tellers
 from lib.disk_faults import DiskFaults
 from lib.durable import DurableGrid
 from lib.grid import program

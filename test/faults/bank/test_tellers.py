@@ -5,8 +5,7 @@ import os
 import subprocess
 import unittest
 
-import power_cuts
-import tellers
+from faults.bank import power_cuts, tellers
 from lib import case, network
 from lib.grid import program
 
