@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"sort"
+	"strings"
 	"syscall"
 	"time"
 
@@ -102,7 +103,8 @@ func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snaps
 	return nil
 }
 
-// pullChunks downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume.
+// pullChunks downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume. It also returns,
+// without an error, if the node has to reconstruct a past state first.
 func (g *Grid) pullChunks(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
 	x, fail := g.openSnapd(ctx, number, 0)
 	if fail != nil {
@@ -115,6 +117,9 @@ func (g *Grid) pullChunks(ctx context.Context, number int, w *snapshotWriter, na
 			return next, false, fail
 		}
 		part := response.GetPull()
+		if part.GetMadePercent() != 0 && strings.HasPrefix(name, "@") {
+			return next, false, nil
+		}
 		if fail = x.checkResponse(response, part != nil && (part.Complete || part.NextOffset > next)); fail != nil {
 			return next, false, fail
 		}
@@ -149,6 +154,23 @@ func (g *Grid) preparePast(ctx context.Context, number int, name string) (*Snaps
 	}
 }
 
+// pullPast downloads a node's past state. A node drops a state that nobody has read for a while, so it may have to reconstruct it again.
+func (g *Grid) pullPast(ctx context.Context, number int, w *snapshotWriter, name string) *Error {
+	for address, complete := uint64(number)*g.config.SegmentSize, false; !complete; {
+		header, fail := g.preparePast(ctx, number, name)
+		if fail != nil {
+			return fail
+		}
+		if header.CutUtcNs != w.header.CutUtcNs {
+			return g.node(number).failf(Unavailable, nil, "its journal now gives another moment for this time: try again")
+		}
+		if address, complete, fail = g.pullChunks(ctx, number, w, name, address); fail != nil {
+			return fail
+		}
+	}
+	return nil
+}
+
 func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error {
 	g.tryRefreshNodes(ctx)
 	nodes := g.joinedNodes()
@@ -178,7 +200,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 		header.PagesStored = pages
 		return writeSnapshot(path, name, header, func(w *snapshotWriter) *Error {
 			for i := range nodes { // each node supplies its own segment
-				if _, _, fail := g.pullChunks(ctx, i, w, name, uint64(i)*g.config.SegmentSize); fail != nil {
+				if fail := g.pullPast(ctx, i, w, name); fail != nil {
 					return fail
 				}
 			}

@@ -10,7 +10,7 @@ import pathlib
 import time
 import unittest
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 from unittest import mock
 
 import support  # noqa: F401  finds the others  # pylint: disable=unused-import
@@ -22,7 +22,7 @@ from lib.waiting import PATIENCE_S, wait_until
 
 import mcomp
 import mcomp.aio
-from mcomp._snapshots import exchange as _exchange, restore as _restore, writer as _snapshot_writer
+from mcomp._snapshots import exchange as _exchange, files as _files, restore as _restore, writer as _snapshot_writer
 from mcomp._data import regions as _regions
 from mcomp._base import wire
 from mcomp.errors import Status
@@ -207,6 +207,22 @@ class PointInTime(unittest.TestCase):
             self.assertEqual([snapshot.read(address, 5) for address in (100, K + 100)], [b"first"] * 2)
         self.grid.restore_snapshot(first)
         self.assertEqual([self.grid.read(address, 5) for address in (100, K + 100)], [b"first"] * 2)
+
+    def test_fetch_continues_if_a_node_drops_the_state(self) -> None:
+        """A node keeps one past state at a time. Here, a request for another time displaces ours just before it is read."""
+        self.grid.write(K + 100, b"first")
+        first = self.wait_for_mark()
+        self.grid.write(K + 100, b"other")
+        other_names = [_files.resolve_paths(self.wait_for_mark(), self.copies, self.real.name)[0]]
+        pull = _files._pull
+
+        async def displace_and_pull(conn: _exchange.DaemonConnection, *arguments: Any) -> tuple[int, bool]:
+            if conn.node == 1 and other_names:
+                await _files._rebuild_past(self.grid._options, 1, other_names.pop(), PATIENCE_S)
+            return await pull(conn, *arguments)
+
+        with mock.patch.object(_files, "_pull", displace_and_pull), mcomp.Snapshot(self.grid.fetch_snapshot(first, self.copies)) as snapshot:
+            self.assertEqual((other_names, snapshot.read(K + 100, 5)), ([], b"first"))
 
     def test_times_outside_the_journals_are_rejected(self) -> None:
         with self.assertRaisesRegex(mcomp.InvalidArgument, "since 20"):

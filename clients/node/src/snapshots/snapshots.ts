@@ -218,7 +218,7 @@ export class Snapshots {
 
     /** Downloads the latest state at or before the given time that all journals cover. Each node supplies its own segment. */
     private async fetchPast(name: string, path: string): Promise<void> {
-        const nodes = [...Array(this.count).keys()], segmentSize = BigInt(this.context.config.segmentSize);
+        const nodes = [...Array(this.count).keys()];
         for (;;) {
             const headers = await this.withConnections(nodes, (...conns) => Promise.all(conns.map((conn) => this.rebuildPast(conn, name))));
             const cutNs = headers.map(({cutUtcNs}) => cutUtcNs).reduce((a, b) => (a < b ? a : b)), [header] = headers;
@@ -232,18 +232,31 @@ export class Snapshots {
             header!.pagesStored = headers.reduce((sum, {pagesStored}) => sum + pagesStored, 0n);
             await this.write(path, header!, async (writer) => {
                 for (const node of nodes)
-                    await this.withConnections([node], (conn) => this.pull(conn, name, BigInt(node) * segmentSize, writer, [node]));
+                    await this.withConnections([node], (conn) => this.pullPast(conn, name, cutNs, writer));
             });
             return;
         }
     }
 
-    /** Copies chunks from a node. Returns undefined at the end of the file. If the node fails, removes it from `nodes` and returns the address to resume at. */
+    /** Copies a node's past state. A node drops a state that nobody has read for a while, so it may have to rebuild it again. */
+    private async pullPast(conn: SnapdConnection, name: string, cutNs: bigint, writer: SnapshotWriter): Promise<void> {
+        const {node} = conn;
+        for (let address: bigint | undefined = BigInt(node) * BigInt(this.context.config.segmentSize); address !== undefined;) {
+            if ((await this.rebuildPast(conn, name)).cutUtcNs !== cutNs)
+                throw new McompError({status: "UNAVAILABLE", node, text: `the journal of node ${node} now gives another moment for this time: try again`});
+            address = await this.pull(conn, name, address, writer, [node]);
+        }
+    }
+
+    /** Copies chunks from a node. Returns undefined at the end of the file. Returns the address to resume at if the node has to rebuild a past state first,
+     *  or if it fails, which also removes it from `nodes`. */
     private async pull(conn: SnapdConnection, name: string, from: bigint, writer: SnapshotWriter, nodes: number[]): Promise<bigint | undefined> {
         for (let address = from; ;) {
             let part: PullResult;
             try {
                 part = await conn.request({case: "pullFile", value: {name, address}}, "pull");
+                if (part.madePercent && name.startsWith("@"))
+                    return address;
                 if (part.nextOffset <= address && !part.complete)
                     throw new McompError({status: "INTERNAL", node: conn.node, text: `node ${conn.node} answered something other than was asked for`});
             } catch (error) {

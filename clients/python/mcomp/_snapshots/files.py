@@ -141,8 +141,13 @@ async def _find_copies(options: Options, name: str, seconds: float | None) -> tu
 
 
 async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, address: int, seconds: float | None) -> tuple[int, bool]:
-    """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete."""
+    """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete.
+
+    The address does not advance if the node has to rebuild a past state first.
+    """
     part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
+    if part.made_percent and name.startswith("@"):
+        return address, False
     if part.next_offset <= address and not part.complete:
         raise ProtocolError(f"node {conn.node} answered with something other than what was requested", node=conn.node)
     await asyncio.get_running_loop().run_in_executor(None, writer.put, part.chunk)
@@ -179,6 +184,19 @@ async def _rebuild_past(options: Options, node: int, name: str, seconds: float |
             await asyncio.sleep(REBUILD_POLL_S)
 
 
+async def _pull_past(options: Options, node: int, writer: SnapshotWriter, name: str, seconds: float | None) -> None:
+    """Copies a node's past state to the writer. A node drops a state that nobody has read for a while, so it may have to rebuild it again."""
+    address, complete = node * options.config.segment_size, False
+    while not complete:
+        if (await _rebuild_past(options, node, name, seconds)).cut_utc_ns != writer.header.cut_utc_ns:
+            raise Unavailable(f"the journal of node {node} now gives another moment for this time: try again", node=node)
+        async with DaemonConnection(options, node) as conn:
+            previous = None
+            while not complete and address != previous:
+                previous = address
+                address, complete = await _pull(conn, writer, name, address, seconds)
+
+
 async def _fetch_past(options: Options, name: str, path: str, seconds: float | None) -> None:
     """Fetches the latest state, up to the given time, that the journals of all nodes have. Each node supplies its own segment."""
     nodes = range(options.config.total_nodes)
@@ -194,10 +212,7 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
     writer = SnapshotWriter(path, headers[0])
     try:
         for node in nodes:
-            address, complete = node * options.config.segment_size, False
-            async with DaemonConnection(options, node) as conn:
-                while not complete:
-                    address, complete = await _pull(conn, writer, name, address, seconds)
+            await _pull_past(options, node, writer, name, seconds)
         await asyncio.get_running_loop().run_in_executor(None, writer.commit)
     finally:
         writer.discard()
