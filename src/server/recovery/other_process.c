@@ -80,3 +80,18 @@ enum mcomp_status other_process_accept_copy(const struct other_process *other, s
     mcomp_close(grid);
     return status;
 }
+
+bool other_process_merge_snapshot(const struct mcomp_recovery *report, struct local_snapshot *snapshot)
+{
+    bool is_newer = report->saved_round > snapshot->round;
+    struct local_snapshot oldest = *snapshot;
+    if (!snapshot->history_ns || (report->history_round && report->history_round < snapshot->history_round))
+        oldest = (struct local_snapshot){.history_ns = report->history_ns, .history_round = report->history_round};
+    if (is_newer)
+        *snapshot = (struct local_snapshot){.round = report->saved_round, .cut_ns = report->saved_cut_ns, .identity = report->saved_file};
+    snapshot->history_ns = oldest.history_ns;
+    snapshot->history_round = oldest.history_round;
+    if (!snapshot->problem[0])
+        snprintf(snapshot->problem, sizeof snapshot->problem, "%s", report->saved_problem);
+    return is_newer;
+}

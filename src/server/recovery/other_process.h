@@ -8,6 +8,7 @@
 
 #include "config/config.h"
 #include "mcomp_recover.h"
+#include "server/recovery/local_snapshots.h"
 #include "server/recovery/state_file.h"
 
 /** Identifies the other process of node `self`. `second` is true if the caller is the second process, and false if it is the home process. */
@@ -43,5 +44,8 @@ MUST_CHECK enum mcomp_status other_process_restore(const struct other_process *o
 /** Has the other process note on its disk that its copy is to be served although it may lack acknowledged changes. Errors: FAILED_PRECONDITION if it has no
  *  usable copy, or its disk fails; those of a connection. */
 MUST_CHECK enum mcomp_status other_process_accept_copy(const struct other_process *other, struct mcomp_error *error);
+
+/** Combines this machine's newest snapshot with the one that the other process has reported. Returns true if the other process has the newer one. */
+bool other_process_merge_snapshot(const struct mcomp_recovery *report, struct local_snapshot *snapshot);
 
 #endif

@@ -751,18 +751,7 @@ void recovery_find_snapshot(struct recovery *recovery, struct recovery_source *s
     source->has_other_copy = report.has_other_copy;
     source->can_use_other_copy = report.has_other_copy && report.has_journal && is_closed(recovery);
     source->other_copy_ns = report.other_copy_ns;
-    struct local_snapshot *snapshot = &source->snapshot;
-    struct local_snapshot oldest = *snapshot;
-    if (!snapshot->history_ns || (report.history_round && report.history_round < snapshot->history_round))
-        oldest = (struct local_snapshot){.history_ns = report.history_ns, .history_round = report.history_round};
-    if (report.saved_round > snapshot->round) {
-        source->on_other_process = true;
-        *snapshot = (struct local_snapshot){.round = report.saved_round, .cut_ns = report.saved_cut_ns, .identity = report.saved_file};
-    }
-    snapshot->history_ns = oldest.history_ns;
-    snapshot->history_round = oldest.history_round;
-    if (!snapshot->problem[0])
-        snprintf(snapshot->problem, sizeof snapshot->problem, "%s", report.saved_problem);
+    source->on_other_process = other_process_merge_snapshot(&report, &source->snapshot);
 }
 
 enum mcomp_status recovery_submit(struct recovery *recovery, enum mcomp_recover_choice choice, uint64_t snapshot_id, struct err *err)
