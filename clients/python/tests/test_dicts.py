@@ -138,7 +138,8 @@ class Dictionaries(unittest.TestCase):
         self.assertRaises(TypeError, one.get, "x")
 
     def test_dictionary_grows_and_cache_evicts(self) -> None:
-        self.open(nodes=1)
+        """Without migration, the client extends the region itself."""
+        self.open(nodes=1, migration="off")
         one, cache = self.grid.dict("one", MIB), self.grid.cache("cache", MIB)
         cache["first"] = "x" * 1000
         for number in range(1500):
@@ -157,7 +158,13 @@ class Dictionaries(unittest.TestCase):
 
     def test_does_not_grow_onto_the_next_node(self) -> None:
         """A dictionary stays on its node, even if its region was created without a node and the next node has free space."""
-        self.open()
+        self.check_stays_on_one_node("off", "on another node")
+
+    def test_does_not_migrate_across_a_node_border(self) -> None:
+        self.check_stays_on_one_node("compatible", "has no space for more")
+
+    def check_stays_on_one_node(self, migration: str, reason: str) -> None:
+        self.open(migration=migration)
         self.real.mcomp("region", "create", "dict/one", 3 * MIB)
         one = self.grid.dict("one")
         with self.assertRaisesRegex(mcomp.ResourceExhausted, "one is full"):
@@ -167,8 +174,8 @@ class Dictionaries(unittest.TestCase):
         self.real.mcomp("region", "create", "jobs/one", MIB)
         self.grid.jobs("one").put("x")
         for name in ("dict/one", "jobs/one"):
-            self.assertIn(b"on another node", self.real.mcomp("region", "grow", name, 9 * MIB, check=False).stderr)
-            self.assertRaisesRegex(mcomp.ResourceExhausted, "on another node", self.grid.grow_region, name, 9 * MIB)
+            self.assertIn(reason.encode(), self.real.mcomp("region", "grow", name, 9 * MIB, check=False).stderr)
+            self.assertRaisesRegex(mcomp.ResourceExhausted, reason, self.grid.grow_region, name, 9 * MIB)
 
     def test_is_relocated_when_loaded_into_a_different_grid_shape(self) -> None:
         """Follows the manual's procedure for loading data into a grid of a different shape."""
@@ -311,8 +318,8 @@ class Dictionaries(unittest.TestCase):
         self.assertGreater(asyncio.run(retry_after(strict=True)), 0.9e6)
         self.assertLess(asyncio.run(retry_after(strict=False)), 0.4e6)
 
-    def test_default_placement_leaves_space_to_grow(self) -> None:
-        self.open(nodes=1, segment_size=64 * MIB)
+    def test_default_placement_leaves_space_to_grow_without_migration(self) -> None:
+        self.open(nodes=1, segment_size=64 * MIB, migration="off")
         for name in ("one", "two"):
             self.grid.dict(name)["x"] = 1
         one, two = (self.grid.region(f"dict/{name}").info for name in ("one", "two"))

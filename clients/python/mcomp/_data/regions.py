@@ -122,7 +122,7 @@ class Directory:
         self.total_size = size  # including the added nodes on which regions may be placed
         self.header = header
         self.top = size - PAGE_BYTES  # address of the header
-        self.begin = (self.top - self.places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
+        self.begin: int = (self.top - self.places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
         self.entries: list[Entry] = []
 
     def address_of(self, place: int) -> int:
