@@ -204,10 +204,10 @@ class Past(unittest.TestCase):
                 return {entry["key"]: entry["value"] for entry in map(json.loads, lines)}
 
             many = "".join(f'{{"key": "user {i}", "value": {{"name": "{"x" * (i % 50 or i * 40)}"}}}}\n' for i in range(3000))
+            grid.mcomp("dict", "put", "others", "a", "old")  # first, since the other dictionary grows until it has the rest of the node
             grid.mcomp("dict", "load", "sessions", "-", stdin=many.encode())
             grid.mcomp("dict", "add", "sessions", "visits", 5)
             grid.mcomp("dict", "put", "sessions", "soon over", "x", "--expire", "1ms")
-            grid.mcomp("dict", "put", "others", "a", "old")
             was = entries("sessions")
             self.assertEqual(len(was), 3001)
             timestamp = f"@{time.time_ns() / 1e9:.6f}"

@@ -245,6 +245,7 @@ class Roles(unittest.TestCase):
         with Pair() as grid:
             grid.write(0, b"data")
             self.assertEqual(grid.primary(1), HOME)
+            wait_until(lambda: "op=serve" in grid.processes[COUNCIL].log(), what="node 0, since only a node that has served misses its journal")
             grid.kill_process(*COUNCIL)
             grid.cut(HOME, SECOND)
             for process in (COUNCIL, (1, HOME)):

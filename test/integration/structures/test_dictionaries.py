@@ -195,7 +195,7 @@ class InvalidRequests(DictionaryTestCase):
         self.assertEqual(self.status("dict_get", part={**part, "address": 2 * MIB}, key=b"x"), "NOT_FOUND")
         self.assertEqual(self.status("dict_get", key=b"x"), "INVALID_ARGUMENT")
         self.assertEqual(self.status("dict_get", part={"address": 5 * MIB, "length": MIB}, key=b"x"), "OUT_OF_RANGE")
-        self.assertEqual(self.status("dict_scan", part=part, **{"from": 1 << 40}), "INVALID_ARGUMENT")
+        self.assertEqual(self.status("dict_scan", part=part, **{"from": 1 << 30}), "INVALID_ARGUMENT")
         self.assertEqual(self.status("open_part", part=part, dict={"cache": True}), "FAILED_PRECONDITION")
         self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": 4096}, dict={}), "INVALID_ARGUMENT")
         self.assertEqual(self.status("open_part", part={"address": 2 * MIB, "length": MIB}), "NOT_FOUND")
