@@ -571,6 +571,7 @@ enum mcomp_status failover_run(const struct failover_options *options, struct er
         code = failover.code;
     }
     listeners_close(&failover.listeners);
+    failover.backup.metrics = failover.backup.journal.metrics = NULL; /* freed with the listeners */
     journal_loader_stop(&failover.loader);
     lost_memory_stop(&failover.lost); /* stop the recovery thread first, since it uses the server */
     if (failover.server)
