@@ -218,13 +218,12 @@ class Api(unittest.TestCase):
             rows = self.read_pages(web, kind="jobs", name="mails")
             self.assertEqual([(int(row["id"]), row["state"]) for row in rows], [(n, "failed" if n <= 130 else "waiting") for n in range(1, 251)])
             self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="waiting")), 120)
-            for _ in range(20):
-                mails.put("x" * 1000000)
+            numbers = [mails.put("x" * 1000000) for _ in range(20)]
             page = web.json("rows", kind="jobs", name="mails", state="taken")
             self.assertEqual((page["rows"], page["counts"]), ([], {"failed": 130, "taken": 0, "waiting": 140, "delayed": 0}))
             self.assertLess(page["scanned"], 140, "a long queue is not scanned to its end")
             self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
-            self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=270)["rows"][0]["value"]), 1000000)
+            self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=numbers[-1])["rows"][0]["value"]), 1000000)
 
     def test_outage_is_recorded_and_leaves_no_stale_responses(self) -> None:
         with Grid(segment_size="4MiB") as grid, Web(grid) as web:
