@@ -65,6 +65,8 @@ static void run_request(struct task *task, const struct executor *executor)
             executed = execute(executor, &message, &reply);
         else
             executed = execute_rejection(executor, &message, &reply, retained->refusal, retained->refusal_text);
+        if (executed == EXECUTED_WORKER) /* No operation should return this here, but if one does, the client must still get a reply. */
+            executed = execute_rejection(executor, &message, &reply, MCOMP_UNAVAILABLE, "nothing was done, because the memory was busy; try again");
         arena_reset(executor->arena);
     }
     retained->must_wait = executed == EXECUTED_WAIT;

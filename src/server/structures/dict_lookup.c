@@ -110,7 +110,7 @@ struct compaction_state {
     const struct dict_planned_entry *others;
     uint32_t other_count;
     enum dict_status status;
-    bool skipped_block;          /* A candidate block was busy and could not be read. Never happens on a worker. */
+    bool skipped_block;          /* A candidate block could not be read: it was busy, or a prepared transaction has locked it. */
     struct dict_compaction compaction;
     struct long_garbage garbage; /* Unreferenced long values, whose pieces are discarded. */
 };
@@ -242,8 +242,8 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         outcome = long_garbage_evict_owners(lookup, state->compaction.referenced, state->compaction.referenced_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
         dict_lookup_set_damaged(executor, block_at, lookup->err);
-    if (state->status == DICT_REFUSED && state->skipped_block)
-        outcome = SEGMENT_BUSY;
+    if (state->status == DICT_REFUSED && state->skipped_block) /* A worker waits for busy blocks, so it has met a lock. */
+        outcome = executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
     lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
     bool was_full = state->compaction.was_full;
     free(state);

@@ -181,6 +181,12 @@ static bool read_block_header(void *arg, uint32_t block, uint8_t header[DICT_BLO
                         lookup->executor->may_sleep) == SEGMENT_DONE;
 }
 
+/** Returns why read_block_header() has failed. A worker waits for busy blocks, so it has met a prepared transaction. */
+static enum segment_outcome unreadable_outcome(const struct dict_lookup *lookup)
+{
+    return lookup->executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
+}
+
 /** Reads the header of the current block. Returns UNDONE without an error if the log has advanced meanwhile. */
 static enum segment_outcome read_newest(struct dict_lookup *lookup, struct events_block_header *newest)
 {
@@ -249,7 +255,7 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
     if (number < query->newest.first)
         block = events_find_block(&lookup->dict, number, read_block_header, lookup);
     if (block == DICT_NO_BLOCK)
-        return SEGMENT_BUSY;
+        return unreadable_outcome(lookup);
     enum segment_outcome outcome = select_entries(lookup, block, number, query->max_entries, &run, &copy);
     if (outcome != SEGMENT_DONE)
         return outcome;
@@ -282,7 +288,7 @@ static enum segment_outcome verify_position(struct dict_lookup *lookup, struct e
         return SEGMENT_DONE;
     uint32_t block = query->after < query->newest.first ? events_find_block(&lookup->dict, query->after, read_block_header, lookup) : lookup->dict.current;
     if (block == DICT_NO_BLOCK)
-        return SEGMENT_BUSY;
+        return unreadable_outcome(lookup);
     enum segment_outcome outcome = select_entries(lookup, block, query->after, 1, &run, &copy);
     if (outcome != SEGMENT_DONE)
         return outcome;

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import os
+import select
 import unittest
 from typing import Any
 
@@ -180,6 +181,26 @@ class Capacity(PreparedStepsTestCase):
             self.assertEqual(self.get(0, key), {"data": value}, key)
         self.assertEqual(self.get(0, b"mine"), {"integer": 29})
         self.assertEqual([number for number in range(1, 30, 2) if self.get(0, b"new %d" % number)], list(range(1, 30, 4)))
+
+    def test_a_put_that_needs_space_in_a_locked_block_gets_a_reply(self) -> None:
+        def large_put(number: int) -> dict[str, Any]:
+            return {"steps": [self.step(0, DICT, "dict_put", key=b"%d" % number, value={"data": bytes(3000)})]}
+
+        def is_answered_or_waiting() -> bool:
+            return bool(select.select([other.socket], [], [], 0)[0] or self.connections[0].call("status")["node_status"]["jobs_waiting"])
+
+        self.open()
+        stored = 0
+        while self.call_ok(0, "execute_steps", items=large_put(stored))["outcome"] == COMMITTED:
+            stored += 1
+        other = self.enterContext(wire.Connection(self.grid.port(0)))
+        for sequence in range(1, 41):  # Some of these keys are in the blocks in which the put looks for space.
+            self.prepare_ok(0, sequence, self.step(0, DICT, "dict_remove", key=b"%d" % sequence))
+            self.prepare_ok(1, sequence, self.put(1, b"key", 1))
+            other.send("execute_steps", items=large_put(stored))
+            wait_until(is_answered_or_waiting, what="a reply, or a wait for the lock")
+            self.decide(sequence, False)
+            self.assertEqual(other.receive()["status"], "OK")
 
     def test_prepared_steps_grow_the_dictionary(self) -> None:
         self.open()
