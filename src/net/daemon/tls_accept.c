@@ -20,6 +20,7 @@
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000) /* time limit for a handshake */
 #define LINGER_NS UINT64_C(2000000000)  /* time that a rejected peer gets to read the error */
 #define TICK_S 1.0
+#define FLOOD_PER_S 100.0 /* more new connections than this are a flood; fewer cost only a few percent of a processor */
 
 /** A newly accepted socket. The peer address is fetched immediately, because it is unavailable once the peer has reset the connection. */
 struct accepted_socket {
@@ -59,7 +60,7 @@ struct tls_accept {
     pthread_t thread;
     ev_async wake;               /* wakes the acceptor thread */
     ev_async completion;         /* wakes the main loop */
-    ev_timer tick;               /* runs while there are handshakes */
+    ev_timer tick;               /* runs while there are handshakes, or a flood */
 
     pthread_mutex_t lock;            /* guards the fields from `incoming` to `stop` */
     struct accepted_socket incoming[TLS_ACCEPT_PENDING_MAX]; /* ring buffer of new sockets, which it owns */
@@ -70,6 +71,8 @@ struct tls_accept {
     struct handshake_list handshakes; /* handshakes in progress; this and the fields below belong to the acceptor thread */
     struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
     uint64_t ticked_ns;               /* time of the last tick */
+    uint32_t arrivals;                /* new connections since then */
+    bool is_flooded;                  /* the loop runs at low priority */
     struct log_limit log_limit;
 };
 
@@ -310,6 +313,7 @@ static void start_handshake(struct tls_accept *acceptor, const struct accepted_s
         close(fd);
         return;
     }
+    acceptor->arrivals++;
     handshake->source = count_source(acceptor, peer);
     if (acceptor->handshakes.count >= TLS_ACCEPT_PENDING_MAX)
         close_handshake(pick_eviction_victim(acceptor));
@@ -328,6 +332,16 @@ static void start_handshake(struct tls_accept *acceptor, const struct accepted_s
 
 /* ---- the thread ---- */
 
+/** Leaves the loop when a flood begins or ends, so that it continues at the other priority. */
+static void detect_flood(struct tls_accept *acceptor, uint64_t passed_ns)
+{
+    bool is_flooded = !acceptor->callbacks.urgent && acceptor->arrivals > FLOOD_PER_S * (double)passed_ns / 1e9;
+    if (is_flooded != acceptor->is_flooded)
+        ev_break(acceptor->loop, EVBREAK_ALL);
+    acceptor->is_flooded = is_flooded;
+    acceptor->arrivals = 0;
+}
+
 static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct tls_accept *acceptor = watcher->data;
@@ -336,6 +350,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     bool has_more_to_log = log_limit_tick(&acceptor->log_limit, "door");
     uint64_t passed_ns = now_ns - acceptor->ticked_ns, tick_ns = (uint64_t)(TICK_S * 1e9), late_ns = passed_ns > tick_ns ? passed_ns - tick_ns : 0;
     acceptor->ticked_ns = now_ns;
+    detect_flood(acceptor, tick_ns + late_ns); /* after a late tick, the next can follow at once */
     for (struct handshake *handshake = acceptor->handshakes.first, *next; handshake; handshake = next) {
         next = handshake->next;
         handshake->deadline_ns += late_ns; /* do not count the time in which this thread got no CPU */
@@ -348,7 +363,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         }
         close_handshake(handshake);
     }
-    if (acceptor->handshakes.count == 0 && !has_more_to_log)
+    if (acceptor->handshakes.count == 0 && !has_more_to_log && !acceptor->is_flooded)
         ev_timer_stop(loop, watcher);
 }
 
@@ -370,24 +385,42 @@ static void drain_incoming(struct tls_accept *acceptor)
     }
 }
 
-static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+static bool is_stopping(struct tls_accept *acceptor)
 {
-    struct tls_accept *acceptor = watcher->data;
     pthread_mutex_lock(&acceptor->lock);
     bool stop = acceptor->stop;
     pthread_mutex_unlock(&acceptor->lock);
-    if (stop)
+    return stop;
+}
+
+static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
+{
+    struct tls_accept *acceptor = watcher->data;
+    if (is_stopping(acceptor))
         ev_break(loop, EVBREAK_ALL);
     drain_incoming(acceptor);
 }
 
+static void *flood_main(void *arg)
+{
+    struct tls_accept *acceptor = arg;
+    priority_low();
+    ev_run(acceptor->loop, 0);
+    return NULL;
+}
+
+/** An unprivileged thread cannot raise its priority again, so a second thread takes over the loop for the length of a flood. */
 static void *tls_accept_main(void *arg)
 {
     struct tls_accept *acceptor = arg;
     (void)pthread_setname_np(pthread_self(), "door");
-    if (!acceptor->callbacks.urgent)
-        priority_low();
-    ev_run(acceptor->loop, 0);
+    while (!is_stopping(acceptor)) {
+        pthread_t thread;
+        if (acceptor->is_flooded && pthread_create(&thread, NULL, flood_main, acceptor) == 0)
+            pthread_join(thread, NULL);
+        else
+            ev_run(acceptor->loop, 0);
+    }
     return NULL;
 }
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Runs the TLS handshakes of accepted connections, on a dedicated thread.
  *
- *  A handshake costs a third of a millisecond of CPU, and anyone can request one. So they all run on one low-priority thread (unless
- *  `urgent` is set), and their number is limited. At the limit, the oldest handshake from the address with the most
- *  handshakes is evicted. Only authenticated connections are passed on to the rest of the program. */
+ *  A handshake costs a third of a millisecond of CPU, and anyone can request one. So they all run on one thread, which has low priority
+ *  during a flood (unless `urgent` is set), and their number is limited. At the limit, the oldest handshake from the address with
+ *  the most handshakes is evicted. Only authenticated connections are passed on to the rest of the program. */
 #ifndef NET_DAEMON_TLS_ACCEPT_H
 #define NET_DAEMON_TLS_ACCEPT_H
 
@@ -24,7 +24,7 @@ struct tls_accept_callbacks {
     bool (*serve_plaintext)(void *arg, struct channel *channel);
     /** Sends the peer the reason for its rejection, best effort and without blocking. Called on the acceptor thread. */
     void (*refuse)(void *arg, struct channel *channel, enum mcomp_status code, const char *reason);
-    bool urgent; /* run the thread at normal instead of low priority */
+    bool urgent; /* keep the normal priority even during a flood */
     void *arg;
 };
 

@@ -13,6 +13,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import unittest
 
 from lib import case
@@ -400,6 +401,33 @@ class PendingHandshakes(unittest.TestCase):
                     self.assertIn("max_connections", stack.enter_context(Connection(grid.port(), hello=False, tls=True)).receive()["message"])
             for stranger in crowd:
                 stranger.close()
+
+    def test_handshakes_have_low_priority_only_during_a_flood(self) -> None:
+        def has_low_priority() -> bool:
+            pid, values = grid.servers[0].pid, []
+            for task in os.listdir(f"/proc/{pid}/task"):
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/comm", encoding="latin-1") as name:
+                    if name.read() == "door\n":
+                        values.append(os.getpriority(os.PRIO_PROCESS, int(task)))
+            return max(values) > os.getpriority(os.PRIO_PROCESS, pid)
+
+        def flood() -> bool:
+            grid.servers[0].kill(signal.SIGSTOP)  # so that the connections arrive at once, however slow this process is
+            for _ in range(PENDING_MAX):
+                socket.create_connection(("127.0.0.1", grid.port())).close()
+            grid.servers[0].kill(signal.SIGCONT)
+            end = time.monotonic() + 3
+            return bool(wait_until(lambda: has_low_priority() or time.monotonic() > end)) and has_low_priority()
+
+        if os.getpriority(os.PRIO_PROCESS, 0) == 19:
+            self.skipTest("there is no lower priority")
+        with Grid(nodes=1, tls=True) as grid:
+            Connection(grid.port(), tls=True).close()
+            self.assertFalse(has_low_priority())
+            wait_until(flood, what="low priority")
+            Connection(grid.port(), tls=True).close()
+            wait_until(lambda: not has_low_priority(), what="normal priority")
+            wait_until(flood, what="low priority again")  # The server must also stop in this state.
 
 
 if __name__ == "__main__":
