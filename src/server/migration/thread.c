@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "client/handle.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/balance.h"
 #include "server/migration/compact.h"
@@ -33,6 +34,7 @@ struct migration_thread {
     uint64_t balance_ns;     /* time of the next check of the balance */
     uint32_t balanced_nodes; /* the node count at the last one */
     uint32_t aborted_sends;  /* in a row */
+    bool awaits_node;        /* the last check found a node unavailable. The thread stays connected, so that a slow handshake can finish */
 };
 
 /* ---- the connection ---- */
@@ -53,6 +55,9 @@ static enum mcomp_status begin_work(struct migration_context *context)
         disconnect(context);
     if (!context->call.grid)
         status = survey_connect(&context->call.grid, node->config, node->number, context->is_second, context->listen_at, context->call.error);
+    /* A TLS handshake that times out starts over, so on a busy machine short attempts might all fail, while steps wait for space. */
+    if (status == MCOMP_OK && context->call.grid->security)
+        context->call.grid->connect_timeout_ms = REQUEST_TIMEOUT_MS;
     context->node_count = node_count;
     return status == MCOMP_OK ? migration_clean_up(context) : status;
 }
@@ -132,7 +137,9 @@ static bool balance_if_due(struct migration_thread *thread)
         status = balance_send(context);
     thread->aborted_sends = status == MCOMP_ABORTED ? thread->aborted_sends + 1 : 0;
     bool has_more = status == MCOMP_OK || (status == MCOMP_ABORTED && thread->aborted_sends < MIGRATION_PLANS_MAX);
-    bool retries_soon = status == MCOMP_ABORTED || nodes != thread->balanced_nodes; /* The count rises just before the new node serves. */
+    thread->awaits_node = status == MCOMP_UNAVAILABLE;
+    /* The count rises just before the new node serves. */
+    bool retries_soon = status == MCOMP_ABORTED || thread->awaits_node || nodes != thread->balanced_nodes;
     if (!has_more && status != MCOMP_NOT_FOUND)
         log_line(LOG_DEBUG, "migration", "balance", "", "%s", thread->error.text);
     thread->balanced_nodes = nodes;
@@ -154,7 +161,7 @@ static void *migration_main(void *arg)
             serve_demand(thread, &demand);
         is_busy = has_demand || compact_slice(context, &thread->compactor) || balance_if_due(thread);
         clean_up_if_needed(thread);
-        if (!is_busy && !was_busy)
+        if (!is_busy && !was_busy && !thread->awaits_node)
             disconnect(context);
     }
     disconnect(context);

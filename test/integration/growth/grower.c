@@ -62,7 +62,8 @@ static struct client open_client(void)
 {
     struct client client;
     struct mcomp_error error;
-    CALL(mcomp_open(&client.grid, options.config, NULL, &error));
+    const struct mcomp_options patient = {.connect_timeout_ms = TIMEOUT_MS}; /* On a busy machine, concurrent TLS handshakes take seconds. */
+    CALL(mcomp_open(&client.grid, options.config, &patient, &error));
     CALL(mcomp_dict_open(client.grid, options.name, NULL, &client.dict, TIMEOUT_MS, &error));
     return client;
 }

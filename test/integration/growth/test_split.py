@@ -160,12 +160,13 @@ class Splitting(SplitTestCase):
         grid = self.open(16 * MIB, tls=True, start=False)
         grid.write_config(**users)
         grid.start()
-        with mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()), growing(grid, "secret", keys=3000) as grower:
+        with mock.patch.dict(os.environ, grid.authorities[grid.name].user("app").environment()), growing(grid, "secret", keys=3000, check=1) as grower:
             grower.wait_for_puts()
             grid.add_node(**users)
             wait_until(lambda: any(part["address"] >= 3 * grid.segment_size for part in regions_of(grid, "secret")), what="a part on the added node")
-        self.assertEqual((grower.result["entries"], grower.result["is_full"]), (3000, False))
+        self.assertEqual((grower.result["entries"], grower.result["is_full"]), (3000 + 64, False))  # with the counters
         self.assertGreater(grower.result["parts"], 3)
+        self.assertGreater(grower.result["additions"], 0)
 
     def test_a_part_whose_node_lost_its_memory_starts_empty(self):
         grid = self.open(16 * MIB)
