@@ -23,6 +23,7 @@
 #include "mcomp_dict.h"
 #include "mcomp_txn.h"
 
+#define LEAD_MAX 256u /* keys that a writer may store ahead of the slowest */
 #define WRITERS 4u
 #define COUNTERS 64u
 #define KEYS_MAX (UINT64_C(1) << 25)
@@ -99,6 +100,14 @@ static void wait_until_due(uint64_t due_ns)
     pthread_mutex_unlock(&lock);
 }
 
+/** Waits while the writer is far ahead of another. A second run with somewhat more keys then stores all keys of the first again. */
+static void wait_for_other_writers(const struct writer *writer)
+{
+    for (uint32_t i = 0; i < WRITERS; i++)
+        while (!is_full && writer->stored > writers[i].stored + LEAD_MAX)
+            wait_until_due(clock_mono_ns() + SECOND_NS / 1000);
+}
+
 static void *run_writer(void *arg)
 {
     struct writer *writer = arg;
@@ -108,6 +117,7 @@ static void *run_writer(void *arg)
     for (uint64_t number = (uint64_t)(writer - writers); number < options.keys && !is_full; number += WRITERS) {
         struct mcomp_error error;
         size_t bytes = make_value(number, value);
+        wait_for_other_writers(writer);
         if (options.rate)
             wait_until_due(start_ns + number * SECOND_NS / options.rate);
         uint64_t begin_ns = clock_mono_ns();
