@@ -261,7 +261,7 @@ static void test_headers(void **state)
     (void)state;
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_NOT_FOUND);
     memcpy(header, region.bytes, sizeof header);
-    header[12] = 4; /* An unknown feature bit. */
+    header[12] = 128; /* An unknown feature bit. */
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);
     memcpy(header, "something", 9);
     assert_int_equal(dict_parse_header(header, SMALL_REGION, &dict, &err), MCOMP_FAILED_PRECONDITION);

@@ -91,7 +91,7 @@ static void roles_grant_the_expected_rights(void **unused)
                   *c = create_rights(IDENTITY_USER, "c"), *d = create_rights(IDENTITY_USER, "d");
     assert_int_equal(rights_check(admin, true, 0, 8192, &err), MCOMP_OK);
     assert_int_equal(rights_check(admin, true, 0, 8193, &err), MCOMP_PERMISSION_DENIED);
-    assert_int_equal(rights_check(node, false, 0, 1, &err), MCOMP_PERMISSION_DENIED);
+    assert_int_equal(rights_check(node, true, 0, 8192, &err), MCOMP_OK); /* for migrations */
     assert_int_equal(admin->privileges & MAY_BE_NODE, 0);
     assert_int_equal(a->privileges, 0);
     assert_int_equal(c->privileges, MAY_SNAPSHOT | MAY_RESTORE);

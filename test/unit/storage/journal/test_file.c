@@ -198,7 +198,7 @@ static void invalid_files_are_rejected(void **state)
     change_header(fixture, offsetof(struct journal_header, format), 2);
     expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
-    change_header(fixture, offsetof(struct journal_header, required_features), 1);
+    change_header(fixture, offsetof(struct journal_header, required_features), 128);
     expect_open_error(fixture, MCOMP_UNIMPLEMENTED, "later version");
     fixture_write_file(fixture, content, bytes);
     change_header(fixture, offsetof(struct journal_header, base_offset), 1);
