@@ -28,7 +28,7 @@ SETUP = ("scripts/install-deps", "build/release/bin/mcomp dev", "export PATH=", 
 # Lines that vary between runs: the log of a reset, the shell's job messages, and reports with a speed or a snapshot's name.
 NOTICE = re.compile(r" op=reset |^(?:bash|environment): line \d+: +\d+ Killed |^\[\d+\][-+ ]"
                     r"|^[\d.]+ \w+ (?:written at|from \w+ saved to) |^restored | fetched to ")
-PROGRESS = re.compile(r"(?:[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
+PROGRESS = re.compile(r"(?:\r?[^\r\n]*\033\[K\r?)+")  # is shown where the machine is slow, and deleted
 STEP = "\036"  # ends the output of each
 SESSIONS = 3  # if the machine stalls during the command with a 500 ms timeout, its message differs
 # Where the page leaves the time-out to mcomp, a slow machine may need more; and a server that was started comes before the next command.
