@@ -412,8 +412,8 @@ class Startup(unittest.TestCase):
             reported = grid.mcomp("status")
             self.assertIn(b"failed", reported.stdout)
             self.assertIn(b"the journal of node 0 takes no changes", reported.stderr)
-            self.assertIn("takes no changes", [finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
-                                               if finding["check"] == "journal"][0])
+            findings = json.loads(grid.mcomp("--json", "doctor", check=False).stdout)
+            self.assertIn("takes no changes", " ".join(finding["text"] for finding in findings if finding["check"] == "journal"))
             os.unlink(f"{grid.disk}/broken")
 
     def test_reset_deletes_the_journal(self) -> None:
