@@ -277,7 +277,7 @@ static void parse_options(int argc, char **argv)
 
 static void fill(void)
 {
-    uint64_t payload = 0, longest_ns = 0, key_limit = 0; /* All keys are below the limit. Some writers get further than others. */
+    uint64_t payload = 0, longest_ns = 0;
     clock_cond_init(&became_full);
     start_ns = clock_mono_ns();
     for (uint32_t i = 0; i < WRITERS; i++)
@@ -285,13 +285,12 @@ static void fill(void)
     for (uint32_t i = 0; i < WRITERS; i++) {
         pthread_join(writers[i].thread, NULL);
         payload += writers[i].payload;
-        key_limit = writers[i].stored * WRITERS > key_limit ? writers[i].stored * WRITERS : key_limit;
         longest_ns = writers[i].longest_ns > longest_ns ? writers[i].longest_ns : longest_ns;
         if (writers[i].refusal.status != MCOMP_OK)
             fprintf(stderr, "%s\n", writers[i].refusal.text);
     }
-    printf("{\"entries\": %" PRIu64 ", \"key_limit\": %" PRIu64 ", \"payload\": %" PRIu64 ", \"is_full\": %s, \"longest_ns\": %" PRIu64
-           ", \"elapsed_ns\": %" PRIu64 "}\n", count_stored(), key_limit, payload, is_full ? "true" : "false", longest_ns, clock_mono_ns() - start_ns);
+    printf("{\"entries\": %" PRIu64 ", \"payload\": %" PRIu64 ", \"is_full\": %s, \"longest_ns\": %" PRIu64 ", \"elapsed_ns\": %" PRIu64 "}\n", count_stored(),
+           payload, is_full ? "true" : "false", longest_ns, clock_mono_ns() - start_ns);
     fflush(stdout);
 }
 

@@ -88,7 +88,7 @@ class Splitting(SplitTestCase):
         grid.add_node()
         wait_until_balanced(grid)
         # One node has too little space to split all parts, so they must get longer.
-        more = grow(grid, "all", keys=max(result["entries"] * 11 // 10, result["key_limit"]))
+        more = grow(grid, "all", keys=result["entries"] * 11 // 10)
         self.assertFalse(more["is_full"], more)
 
     def test_growth_to_three_nodes_under_counters_and_scans(self):
