@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "client/handle.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/balance.h"
 #include "server/migration/compact.h"
@@ -53,11 +52,10 @@ static enum mcomp_status begin_work(struct migration_context *context)
     enum mcomp_status status = MCOMP_OK;
     if (node_count != context->node_count)
         disconnect(context);
-    if (!context->call.grid)
-        status = survey_connect(&context->call.grid, node->config, node->number, context->is_second, context->listen_at, context->call.error);
     /* A TLS handshake that times out starts over, so on a busy machine short attempts might all fail, while steps wait for space. */
-    if (status == MCOMP_OK && context->call.grid->security)
-        context->call.grid->connect_timeout_ms = REQUEST_TIMEOUT_MS;
+    if (!context->call.grid)
+        status = survey_connect_with_timeout(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number, context->is_second, context->listen_at,
+                                             context->call.error);
     context->node_count = node_count;
     return status == MCOMP_OK ? migration_clean_up(context) : status;
 }

@@ -17,6 +17,10 @@
 MUST_CHECK enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                             const struct config_endpoint *listen_at, struct mcomp_error *error);
 
+/** Like survey_connect(), but with TLS each attempt to connect may take `tls_attempt_ms`. */
+MUST_CHECK enum mcomp_status survey_connect_with_timeout(struct mcomp **grid, uint32_t tls_attempt_ms, const struct config *config, uint32_t self, bool second,
+                                                         const struct config_endpoint *listen_at, struct mcomp_error *error);
+
 /** Like survey_connect(), but connects to each node's home process (side 0) or second process (side 1), whatever its role. */
 MUST_CHECK enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self, bool second,
                                                  const struct config_endpoint *listen_at, struct mcomp_error *error);
