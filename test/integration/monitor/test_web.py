@@ -191,7 +191,7 @@ class Api(unittest.TestCase):
         return rows
 
     def test_every_entry_is_reachable_at_any_length(self) -> None:
-        with Grid(segment_size="32MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+        with Grid(segment_size="32MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             entries, traces = client.dict("entries"), client.log("traces")
             for i in range(250):
                 entries[f"key {i}"] = i
@@ -209,7 +209,7 @@ class Api(unittest.TestCase):
             self.assertEqual(web.json("rows", kind="log", name="traces", id=251)["rows"], [])
 
     def test_failed_jobs_come_first_and_are_complete(self) -> None:
-        with Grid(segment_size="128MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config) as client:
+        with Grid(segment_size="128MiB") as grid, Web(grid) as web, mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
             mails = client.jobs("mails", attempts=1)
             for i in range(250):
                 mails.put(f"job {i}")
