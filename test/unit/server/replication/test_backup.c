@@ -18,12 +18,14 @@
 #include "storage/segment/segment.h"
 #include "server/replication/backup.h"
 #include "net/wire/wire.h"
+#include "server/recovery/lost_memory.h"
 
 #define EPOCH 77
 #define TIMEOUT_NS UINT64_C(60000000000)
 
 struct env {
     struct config config;
+    struct lost_memory lost;
     struct backup backup;
     char grid[64];
 };
@@ -39,7 +41,8 @@ static void set_up(struct env *env)
     assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);
     if (config_parse(&env->config, "test.cfg", text, (size_t)n, stderr, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
-    env->backup = (struct backup){.config = &env->config, .side = COUNCIL_SECOND, .loop = ev_loop_new(EVFLAG_AUTO)};
+    env->lost = (struct lost_memory){.config = &env->config};
+    env->backup = (struct backup){.config = &env->config, .lost = &env->lost, .side = COUNCIL_SECOND, .loop = ev_loop_new(EVFLAG_AUTO)};
     backup_open(&env->backup);
     if (backup_follow(&env->backup, &row, false, &err) != MCOMP_OK)
         fail_msg("%s", err.text);
