@@ -211,7 +211,7 @@ struct mcomp_disks {
     uint32_t count;          /* journals that have every acknowledged byte: 0, 1 or 2 */
     uint32_t recent_resyncs; /* resyncs that the serving process has started in the last hour */
     uint64_t sync_ns;        /* total time of mcomp_journal.syncs */
-    char text[256];          /* why `count` is not 2; for people */
+    char text[256];          /* human-readable reason why `count` is not 2 */
 };
 
 /** Errors: as mcomp_node_status(). */

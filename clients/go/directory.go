@@ -29,7 +29,7 @@ const (
 	dirSlotsReserved  = 16  // slots at the end of a full-size directory that only the servers' migrations use
 	extendedAddressAt = 208 // offset of the address in an extended entry
 
-	placeholderName  = "mcomp/placeholder" // the region at which older clients see all extended entries
+	placeholderName  = "mcomp/placeholder" // the region that extended entries point to in the fields that older clients read
 	placeholderBytes = 64
 
 	regionFree    = 0
@@ -377,7 +377,7 @@ func (e *regionEntry) encode() []byte {
 	if e.protected {
 		flags |= flagProtected
 	}
-	if e.extended { // older clients see one byte of the placeholder
+	if e.extended { // to older clients, the region is one byte of the placeholder
 		flags |= flagExtended
 		le.PutUint64(out[16:], e.placeholder)
 		le.PutUint64(out[24:], 1)

@@ -86,7 +86,7 @@ func (g *Grid) ensureDirectory(ctx context.Context) (*directory, error) {
 // Values of Grid.end: what the end of the grid is known to be used for.
 const (
 	endUnknown = iota
-	endKnown   // the directory is there, or the last node is not responding
+	endKnown   // the directory is at the end of the grid, or the last node is not responding
 	endOwn     // a Section uses it, so nodes refuse to create a directory there; only a restore can add one
 )
 

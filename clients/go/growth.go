@@ -21,7 +21,7 @@ func (g *Grid) RefreshNodes(ctx context.Context) error {
 	})
 }
 
-// refreshNodes asks all nodes at once. A node serves only after all others have counted it, so the first response is as good as any.
+// refreshNodes queries all nodes at once and uses the first response. Any will do, since a new node serves only after all others know of it.
 func (g *Grid) refreshNodes(ctx context.Context) (first *Error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,7 +42,7 @@ func (g *Grid) refreshNodes(ctx context.Context) (first *Error) {
 	return first
 }
 
-// tryRefreshNodes refreshes the nodes if a server responds soon. Snapshot processes also work while all servers are down.
+// tryRefreshNodes calls refreshNodes with a short timeout and ignores errors, since snapshot operations must work while all servers are down.
 func (g *Grid) tryRefreshNodes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, g.connectTimeout())
 	defer cancel()
@@ -68,7 +68,7 @@ func (n *node) queryAddedNodes(ctx context.Context) *Error {
 	return nil
 }
 
-// recordGrowth records the node count and the added nodes that a server has reported. Known addresses stay, and nodes without one do not count.
+// recordGrowth records the node count and the added nodes that a server has reported. It keeps known addresses, and skips nodes without one.
 func (g *Grid) recordGrowth(count int, added []NodeConfig) {
 	if count <= g.TotalNodes() && len(added) <= len(g.addedNodes()) {
 		return

@@ -72,7 +72,7 @@ type restoreRun struct {
 
 func (r *restoreRun) run(ctx context.Context, g *Grid) *Error {
 	fail := r.checkFit(g)
-	if fail == nil || r.hasSameShape(g) { // only then can more nodes help
+	if fail == nil || r.hasSameShape(g) { // added nodes help only if the shapes match
 		fail = g.refreshNodes(ctx)
 	}
 	if fail == nil {

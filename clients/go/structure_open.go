@@ -15,7 +15,7 @@ var errMoved = errors.New("the region is another one now")
 // An opener is one attempt to open a structure. Its methods return errMoved if it must start over.
 type opener struct {
 	*structure
-	count         bool     // the nodes count the contents
+	count         bool     // ask the nodes to count the entries
 	suspects      []uint32 // hashes whose parts must be opened even if the dictionary is split, since they may be missing
 	directory     *directory
 	first         *regionEntry
@@ -91,7 +91,7 @@ func (o *opener) openUnsplit(ctx context.Context) ([]*partRegion, *pbOpenPartRes
 	return all, found, nil
 }
 
-// openSplit opens as few parts of a split dictionary as possible. The id of one gives those of all.
+// openSplit opens as few parts of a split dictionary as possible. The ids of all parts can be computed from any one.
 func (o *opener) openSplit(ctx context.Context) (all []*partRegion, total *pbOpenPartResult, err error) {
 	entries, fail := o.directory.splitParts(o.region)
 	if fail != nil {
@@ -148,7 +148,7 @@ func (o *opener) openSplitPart(ctx context.Context, e *regionEntry) (*pbOpenPart
 	return o.createLater(ctx, e, found)
 }
 
-// findRegion returns the entry of a part, creating the region if there is none. That of a later part is missing if the dictionary's creator has not finished.
+// findRegion returns the entry of a part, creating the region if there is none. A later part has none until the dictionary's creator finishes.
 func (o *opener) findRegion(ctx context.Context, number int) (*regionEntry, error) {
 	name := partName(o.region, number)
 	e := o.directory.lookUp(name)

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Where the parts of a structure are, and which one has a key. See "Dictionaries on several nodes" and "Split dictionaries" in docs/reference/protocol.md.
+// Locates the parts of a structure, and maps keys to them. See "Dictionaries on several nodes" and "Split dictionaries" in docs/reference/protocol.md.
 
 // A structure is a dictionary, queue or log. Each of its parts is a region on one node, and only dictionaries have several. They are looked up on first use.
 type structure struct {

@@ -202,7 +202,7 @@ func (g *Grid) growOrMigrate(ctx context.Context, name string, length uint64, on
 	}
 }
 
-// requestMigration asks the node of a structure's region to give it this length. It returns nil if the caller should look at the directory again, also if the
+// requestMigration asks the node of a structure's region to give it this length. It returns nil if the caller should reread the directory, and also if the
 // region holds no structure or the node does not migrate.
 func (g *Grid) requestMigration(ctx context.Context, e *regionEntry, length uint64) error {
 	isStructure, err := g.holdsStructure(ctx, e)

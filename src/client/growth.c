@@ -7,7 +7,7 @@
 struct refresh {
     struct mcomp *grid;
     struct mcomp_error *error; /* borrowed; may be NULL */
-    enum mcomp_status status;  /* of the first failure, until a node responds */
+    enum mcomp_status status;  /* the first error, until a node responds */
     bool is_done;
 };
 
@@ -60,7 +60,7 @@ static void on_completed(void *arg, const struct mcomp_completion *completion)
         refresh->status = error_set(refresh->error, completion->status, failure->sys_errno, failure->node, "%s", failure->text);
 }
 
-/* A node serves only after all others have counted it, so the first response is as good as any. */
+/* Uses the first response. Any will do, since a new node serves only after all others know of it. */
 enum mcomp_status mcomp_refresh_nodes(struct mcomp *grid, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct refresh refresh = {.grid = grid, .error = error};

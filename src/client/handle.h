@@ -38,7 +38,7 @@ struct mcomp {
     struct direct_reads *local;               /* owned; NULL if direct reads are disabled */
     bool unix_sockets;                        /* use Unix sockets for nodes on this machine */
     _Atomic bool by_unix[GRID_NODES_MAX];     /* the last connection to each node used a Unix socket */
-    _Atomic bool migrates[GRID_NODES_MAX];    /* the last connection to each node said that it migrates structures */
+    _Atomic bool migrates[GRID_NODES_MAX];    /* per node: its last HelloResult reported that it migrates structures */
     struct tls_context *security;             /* owned; NULL if the grid does not use TLS */
     uint64_t tick_ns;                         /* maximum lag of the coarse clock */
     struct address_cache *address_cache;      /* owned; address cache for failover (route.h). NULL if nodes have one process */

@@ -17,7 +17,7 @@
 
 static enum mcomp_status open_memory(struct mcomp_queue *queue, bool pooled, struct mcomp_error *error)
 {
-    uint32_t places = GRID_NODES_MAX * (queue->grid->address_cache ? 2 : 1); /* of connections */
+    uint32_t places = GRID_NODES_MAX * (queue->grid->address_cache ? 2 : 1); /* number of connection slots */
     queue->conns = calloc(places, sizeof(struct conn *));
     queue->used_nodes = calloc(places, sizeof *queue->used_nodes);
     queue->received = queue->own_received = malloc(RECEIVE_BYTES);
@@ -112,7 +112,7 @@ void mcomp_queue_close(struct mcomp_queue *queue)
     for (uint32_t i = 0; i < queue->used_count && queue->internal > 0; i++) {
         struct conn *conn = queue->conns[queue->used_nodes[i]];
         if (conn->state == CONN_READY && conn->under_way > 0)
-            conn_receive_responses(conn); /* acknowledgements that have come already make sessions ones that the nodes need not keep for us */
+            conn_receive_responses(conn); /* acknowledgements that have already arrived may finish sessions, which the nodes then need not keep */
     }
     lock_session_close(queue);
     transact_close(queue);

@@ -82,7 +82,7 @@ enum config_records { CONFIG_RECORDS_MCOMP, CONFIG_RECORDS_OPENSSL };
 
 enum config_compression { CONFIG_COMPRESSION_NONE, CONFIG_COMPRESSION_ZSTD };
 
-/** The node numbers that rise while a program runs. Use config_listed_nodes() and config_node_count(). */
+/** The node counts, which can rise while a program runs. Use config_listed_nodes() and config_node_count(). */
 struct config_growth {
     _Atomic uint32_t listed, joined;
 };
@@ -148,7 +148,7 @@ struct config {
     uint64_t literal_paths;
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
-    uint32_t hash_start; /* the same without what a running server takes anew: security, users and added nodes */
+    uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users and added nodes */
     uint32_t hash_0_1; /* the same as version 0.1 takes it, which counts the file's folder */
 };
 
@@ -160,7 +160,7 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
 }
 
 #define CONFIG_PRESERVE_PAGES_MIN 64u /* some writers at once, each with a page or two */
-#define CONFIG_MINOR 4u /* version 0.N that was the last to get new settings */
+#define CONFIG_MINOR 4u /* minor number of the last release that added settings */
 #define CONFIG_FILE_BYTES_MAX (1u << 20) /* 256 nodes need 30 KiB; what is larger is something else */
 
 /** An environment variable for tests: with "1", copies = 2 needs no three nodes. */

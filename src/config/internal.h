@@ -54,7 +54,7 @@ enum schema_section {
     SECTION_UNKNOWN, /* not in the schema */
 };
 
-#define ADDED_NODE "added_node" /* the other name of SECTION_NODE, for nodes that join a running grid */
+#define ADDED_NODE "added_node" /* alternative name of SECTION_NODE, for nodes that join a running grid */
 
 enum schema_kind { KIND_GRID, KIND_COUNT, KIND_BYTES, KIND_TIME, KIND_FLAG, KIND_CHOICE, KIND_PATH, KIND_ENDPOINT, KIND_RANGES, KIND_SERIAL, KIND_SERIALS };
 

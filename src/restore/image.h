@@ -12,8 +12,8 @@
 /** A snapshot as seen by the target grid. Not thread-safe. */
 struct image {
     struct snapshot_reader *reader; /* borrowed; NULL for an all-zero image */
-    uint64_t segment_size;          /* of the target grid */
-    uint32_t initial_nodes;         /* of the target grid */
+    uint64_t segment_size;          /* segment size of the target grid */
+    uint32_t initial_nodes;         /* the target grid's setting `nodes` */
     struct region_move move;
     struct overlay overlay;         /* applied after the move */
     bool file_is_damaged;           /* a read has failed because of the file */

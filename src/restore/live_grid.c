@@ -6,8 +6,8 @@
 
 struct live_grid {
     const struct restore_plan *plan;
-    enum mcomp_status status; /* of the read that has failed */
-    uint64_t node;            /* on which it has failed */
+    enum mcomp_status status; /* error of the failed read, or MCOMP_OK */
+    uint64_t node;            /* node on which that read failed */
 };
 
 static enum mcomp_status read_ranges(struct live_grid *live, const struct mcomp_range *ranges, size_t count, struct err *err)

@@ -12,7 +12,7 @@
 
 #define PLACEMENT_WORDS_MAX 256u /* maximum `count` of placement_input.read_words */
 
-/** Questions about the users' rights on a secured grid. */
+/** Callbacks that compare the users' rights on a secured grid. */
 struct placement_rights {
     /** Returns true if each user who may write any byte of `span` may write all of `other`. */
     bool (*writers_may_write)(struct region_span span, struct region_span other);
@@ -25,7 +25,7 @@ struct placement_input {
     struct region_source live;     /* the running grid; read only on surviving nodes */
     /** Reads `count` 8-byte words of one surviving node, `stride` bytes apart. Gets live.self. */
     enum mcomp_status (*read_words)(void *self, uint64_t address, uint64_t stride, size_t count, uint64_t *words, struct err *err);
-    uint32_t nodes;                        /* including added nodes */
+    uint32_t nodes;                        /* node count, including added nodes */
     const bool *lost;                      /* borrowed; per node, true if it is being restored */
     const struct placement_rights *rights; /* borrowed; NULL on a grid without security */
 };

@@ -52,7 +52,7 @@ struct restore_result {
     char regions_problem[ERR_TEXT_BYTES]; /* describes regions that could not be restored, or is empty */
 };
 
-/** Start of a node's recovery status after a recovery that had a regions_problem, which follows. */
+/** Prefix of a node's recovery status text if the recovery had a regions_problem. The problem's text follows the prefix. */
 #define RESTORE_WARNING_PREFIX "warning: "
 
 /** Returns the size of all nodes of the plan's grid. */

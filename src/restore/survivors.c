@@ -17,8 +17,8 @@ static bool may_claim(const struct placement *placement, const struct part *part
     return !rights || rights->writers_may_write(first_page, span);
 }
 
-/** A user can write any entry copy into its own memory. So a copy counts only if those users could have changed what the name stood for in the snapshot or,
- *  for a new name, the directory itself. */
+/** Returns true if the name in the part's entry copy can be trusted. Users can forge a copy in their own memory, so each user who may write it must also be
+ *  allowed to write the snapshot's region of that name or, for a new name, the directory. */
 static bool may_claim_name(const struct placement *placement, const struct part *part)
 {
     const struct region_entry *named = region_find(&placement->old, part->base_name);

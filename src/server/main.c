@@ -111,7 +111,7 @@ static void warn_of_snapshots(const struct config *config)
 static enum mcomp_status reset(const struct config *config, uint32_t node, bool second, struct err *err)
 {
     const char *which = second ? "second copy" : "segment";
-    if (node_journal_remove(config, node | (second ? JOURNAL_SECOND : 0), err) != MCOMP_OK) /* first: else the data would come back from there */
+    if (node_journal_remove(config, node | (second ? JOURNAL_SECOND : 0), err) != MCOMP_OK) /* first, or a replay would bring the data back */
         return err->code;
     if (segment_remove(config->grid, node | (second ? SEGMENT_SECOND : 0), err) != MCOMP_OK)
         return err->code;

@@ -38,7 +38,7 @@ static void watchdog_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int even
 void process_start(struct process *process)
 {
     double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
-    notify_long_work(false); /* see lobby_wait() */
+    notify_long_work(false); /* ends the startup work that lobby_wait() may have announced */
     process->signals = (struct daemon_signals){.stop = stop_cb, .reopen = reopen_cb, .arg = process};
     daemon_signals_start(&process->signals, process->loop);
     ev_timer_init(&process->watchdog, watchdog_cb, period_s, period_s);

@@ -661,7 +661,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     if (server->node.primary)
         fill_copies(server, result);
     server_fill_journal(config, &server->journal, result);
-    static _Thread_local struct migration_status migration; /* until the thread has encoded the result */
+    static _Thread_local struct migration_status migration; /* must live until this thread has encoded the result */
     result->migration = migration_get_status(server->node.migration, config, &migration);
     if (server->node.primary && server->journal.writer)
         disks_status_fill(server->node.primary, result);

@@ -87,7 +87,7 @@ bool server_is_stuck(const struct server *server, char text[SERVER_STUCK_BYTES])
 /** Answer to StatusQuery; any thread. */
 void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result);
 
-/** The fields about a journal, if it has a writer. Their texts are valid until the thread's next call. */
+/** Fills in the status fields about the journal, if it has a writer. Their texts are valid until the thread's next call. */
 void server_fill_journal(const struct config *config, const struct node_journal *journal, Mcomp__V1__StatusResult *result);
 
 /** Add what all threads have counted to *all, which is zeroed; any thread. */

@@ -26,7 +26,7 @@ struct board_state {
     Mcomp__Snapshot__V1__RoundStatus__Phase phase;
     uint32_t round;        /* running, or the last one */
     uint64_t started_ns;   /* of the running round */
-    uint32_t nodes;        /* in the running round */
+    uint32_t nodes;        /* number of nodes in the running round */
     uint64_t node_bytes[GRID_NODES_MAX];
     uint64_t bytes_written;
     uint64_t rounds_done, rounds_failed;

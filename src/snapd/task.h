@@ -40,7 +40,7 @@ struct task {
     enum task_op op;
     uint32_t round;         /* FREEZE, CUT, UNFREEZE, PULL, END */
     uint32_t lease_ms;      /* FREEZE, MARK */
-    uint32_t node_count; /* FREEZE, MARK */
+    uint32_t node_count; /* FREEZE, MARK: number of nodes that take part */
     uint32_t step;          /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
     bool measured;          /* MARK */

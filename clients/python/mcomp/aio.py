@@ -381,7 +381,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         return await self._run(growth.refresh_nodes(), timeout)
 
     async def _try_refresh_nodes(self, timeout: float | None) -> None:
-        """Refreshes the nodes if a server responds soon. Snapshot processes also work while all servers are down."""
+        """Refreshes the node list with a short timeout and ignores errors, since snapshot operations must work while all servers are down."""
         with contextlib.suppress(Error):
             await self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 

@@ -23,7 +23,7 @@ NODE_KEYS = ("address", "snapshot_address", "second_address", "second_snapshot_a
 OURS = {"": ("grid", "segment_size", "nodes"), "node": NODE_KEYS, "added_node": NODE_KEYS,
         "server": ("max_message",),
         "security": ("ca",)}  #: sections and keys for clients
-SECTIONS = ("node", "added_node", "server", "snapshot", "oplog", "security", "user")  #: of all programs
+SECTIONS = ("node", "added_node", "server", "snapshot", "oplog", "security", "user")  #: the section names that any mcomp program knows
 _UNITS = {"": 1, "b": 1}
 for _power, _letter in enumerate("kmgtpe", 1):
     _UNITS.update({_letter: 1 << 10 * _power, _letter + "ib": 1 << 10 * _power, _letter + "b": 1000 ** _power})
@@ -205,7 +205,7 @@ class Config:
         return self.segment_size * len(self._listed)
 
     def _record_growth(self, count: int, added: Sequence[NodeConfig] = ()) -> None:
-        """Records the node count and the added nodes that a server has reported. Known addresses stay, and nodes without one do not count."""
+        """Records the node count and the added nodes that a server has reported. Keeps known addresses, and skips nodes without one."""
         for number, node in enumerate(added, self.nodes):
             self._listed.setdefault(number, node)
         self._joined.update(range(min(count, len(self._listed))))
@@ -285,7 +285,7 @@ class _Reader:
     def __init__(self, name: str, data: bytes) -> None:
         self.name = name
         self.values: dict[tuple[str, str], _Token] = {}  # by section ("", "node 0", "server") and key, those of clients only
-        self.nodes: dict[int, tuple[str, int]] = {}  # name and line of their sections
+        self.nodes: dict[int, tuple[str, int]] = {}  # name and line of each node's section
         self.secure = False  # there is a section security
         if data.startswith((b"\xff\xfe", b"\xfe\xff")):
             self.fail(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)")

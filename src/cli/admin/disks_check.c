@@ -7,8 +7,8 @@
 
 #include "cli/inspect/journal_state.h"
 
-#define SLOW_SHARE 100u    /* one sync in this many may be slow */
-#define USUAL_RESYNCS 3u /* per hour */
+#define SLOW_SHARE 100u    /* doctor reports a disk if more than one sync in this many is slow */
+#define USUAL_RESYNCS 3u /* resyncs per hour that are normal */
 
 static void PRINTF_LIKE(5, 6) add(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format, ...)
 {
@@ -25,14 +25,14 @@ void disks_check_journal(struct findings *findings, uint32_t node, const char *p
     const struct config *config = findings->config;
     if (warning[0])
         add(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %s", node, process, warning);
-    bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1; /* only the servers' file has the mode */
+    bool clients_wait = config->journal.mode == CONFIG_JOURNAL_ALWAYS || config->copies > 1; /* our configuration may lack the mode */
     if (clients_wait && journal->slow_syncs * SLOW_SHARE > journal->syncs)
         add(findings, node, GRADE_HINT, "journal", "node %" PRIu32 "%s: %" PRIu64 " of %" PRIu64 " syncs took longer than 0.1 s, and clients waited: set "
             "journal_directory to a faster disk, or one with less other work%s", node, process, journal->slow_syncs, journal->syncs,
             config->copies > 1 ? ". If the state directory is on that disk, failovers are slow too" : "");
 }
 
-/** Checks the journals of the second processes, or of the home processes, where these are backups. */
+/** Checks the journals of the backups among the second processes if `second` is set, or else among the home processes. */
 static void check_backups(struct findings *findings, const struct cli *cli, const struct disks_report *nodes, uint32_t count, bool second)
 {
     struct mcomp *grid;

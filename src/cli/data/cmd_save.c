@@ -34,12 +34,12 @@ static const struct arg_spec operands[] = {
 struct saver {
     struct output_file file;
     char name[TEXT_QUOTE_BYTES]; /* for messages */
-    /* Of a whole grid with added nodes: moves the region directory to the end of the file, where `mcomp load` looks for it. */
+    /* When a whole grid with added nodes is saved, `move` relocates the region directory to the end of the file, where `mcomp load` expects it. */
     struct region_move move;
     struct region_source source;
     bool has_directory;
-    uint8_t directory_header[REGION_HEADER_BYTES]; /* as it was before the first piece */
-    uint64_t address; /* of the next piece */
+    uint8_t directory_header[REGION_HEADER_BYTES]; /* the header before the first piece was read */
+    uint64_t address; /* grid address of the next piece */
     struct mcomp_region *structure; /* owned; the saved region if it can migrate, else NULL */
 };
 

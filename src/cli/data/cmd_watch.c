@@ -19,7 +19,7 @@
 #include "mcomp_look.h"
 #include "mcomp_region.h"
 
-#define FOLLOW_MS 1000 /* interval of the checks whether a structure has migrated */
+#define FOLLOW_MS 1000 /* how often to check whether a structure has migrated */
 #define SHOWN_BYTES 8u /* of each side, in text */
 
 struct watch_settings {

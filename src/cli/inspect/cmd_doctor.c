@@ -36,7 +36,7 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     struct findings findings;
-    struct patient *patients;       /* owned; GRID_NODES_MAX elements, like the next */
+    struct patient *patients;       /* owned; GRID_NODES_MAX elements, as has the next array */
     struct node_growth *growth;
     struct disks_report *disks;     /* owned; one for each node */
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */

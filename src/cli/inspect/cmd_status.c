@@ -137,8 +137,8 @@ static const char *address_of(const struct asked *asked)
 
 enum { COLUMN_NODE, COLUMN_STATE, COLUMN_ADDRESS, COLUMN_SEGMENT, COLUMN_CONNECTIONS, COLUMN_OPS, COLUMN_READ, COLUMN_WRITE, COLUMN_ADD,
        COLUMN_CAS, COLUMN_MULTI, COLUMN_TXN, COLUMN_PREPARED, COLUMN_ERRORS, COLUMN_TRIP, COLUMN_UPTIME,
-       COLUMN_COPIES,  /* only shown where nodes have two, or a journal in their place */
-       COLUMN_JOURNAL, /* only shown where nodes have both */
+       COLUMN_COPIES,  /* shown only if nodes have two copies; with one copy, it shows the journal if there is one */
+       COLUMN_JOURNAL, /* shown only if nodes have both two copies and a journal */
        COLUMNS };
 
 static const struct table_column columns[COLUMNS] = {
@@ -195,7 +195,7 @@ static void fill_copies(struct table_cell *cell, const struct asked *asked)
 static void fill_journal(struct table_cell *cell, const struct asked *asked)
 {
     bool is_whole = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE;
-    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role; /* only the file has the mode */
+    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role; /* nodes do not report the mode */
     if (is_whole && asked->copy.copies == 2 && asked->disks.count < 2) { /* the backup has no complete journal */
         snprintf(cell->text, TABLE_CELL_BYTES, "-");
         cell->colour = COLOUR_YELLOW;

@@ -15,7 +15,7 @@ struct node_stats {
     size_t count;
 };
 
-/** Returns *count elements, one for each node of the grid; the caller frees them with node_stats_free(). NULL: no memory. */
+/** Returns *count elements, one for each node of the grid; the caller frees them with node_stats_free(). Returns NULL if out of memory. */
 struct node_stats *node_stats_ask(struct mcomp *grid, uint32_t timeout_ms, uint32_t *count);
 void node_stats_free(struct node_stats *nodes, uint32_t count);
 

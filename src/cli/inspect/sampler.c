@@ -12,7 +12,7 @@
 struct asked {
     struct sampler *sampler;
     struct node_sample *sample;
-    bool is_for_leader; /* the leading snapshot process is asked, and no node */
+    bool is_for_leader; /* query the leading snapshot process instead of the nodes */
     double seconds; /* since the look before; 0: there was none */
 };
 

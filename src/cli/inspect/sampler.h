@@ -35,7 +35,7 @@ struct sampler {
     const struct config *config; /* borrowed */
     uint32_t timeout_ms;
     uint64_t looked_ns;          /* monotonic; 0: never */
-    uint32_t count;              /* of nodes; rises when one joins */
+    uint32_t count;              /* number of nodes; rises when one joins */
     struct node_sample *nodes;   /* owned */
     struct node_sample all;      /* sums; state: the worst */
     exchange_response *round;    /* owned: what the process that leads snapshots says; NULL: none does */

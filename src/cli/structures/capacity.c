@@ -49,7 +49,7 @@ static bool is_directory_current(const struct capacity *capacity)
     return is_same;
 }
 
-/** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up when the time for all searches is used. */
+/** Searches a node's gaps for a nonzero byte. After the first SEARCH_STEP_BYTES, gives up once all searches together have taken SEARCH_MAX_NS. */
 static bool find_raw_data(struct capacity *capacity, uint32_t node, uint64_t *address)
 {
     const struct region_span area = region_node_area(capacity->directory, node);

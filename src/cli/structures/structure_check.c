@@ -62,7 +62,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
     bool has_refused = checker->has_refused[entry->info.address / directory->segment_bytes];
-    /* This is the upper bound of dict_default_reach(), so a refusal overrules it. */
+    /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
     if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
         return status;

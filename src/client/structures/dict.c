@@ -280,7 +280,7 @@ enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict
 
 /* ---- scanning ---- */
 
-/** The keys of a hash range that a scan has not visited yet: those from a cursor on. */
+/** The keys that a scan has yet to visit in one hash range, starting at a cursor. */
 struct scan_range {
     struct hash_range range;
     uint64_t from;

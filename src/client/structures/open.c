@@ -17,7 +17,7 @@
 #include "core/structures/dict_layout.h"
 
 #define ALIGNMENT REGION_PART_ALIGNMENT    /* alignment of the region */
-#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* of a part */
+#define STRUCTURE_BYTES_MIN ((uint64_t)1 << 20)    /* minimum length of a part */
 
 static const struct {
     const char *name, *prefix; /* name for messages, and prefix of the region name */

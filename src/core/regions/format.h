@@ -26,7 +26,7 @@
 #define REGION_SLOTS_MAX 1008u /* slots in a new directory: 256 KiB including the header */
 #define REGION_SLOTS_RESERVED 16u /* slots at the end of a full-size directory that only migrations use */
 #define REGION_EXTENDED_ADDRESS_AT 208u /* offset of the address in an extended entry */
-#define REGION_PLACEHOLDER_NAME "mcomp/placeholder" /* the region at which legacy clients see all extended entries */
+#define REGION_PLACEHOLDER_NAME "mcomp/placeholder" /* the region that extended entries point to in the fields that legacy clients read */
 #define REGION_PLACEHOLDER_BYTES 64u
 #define REGION_NEEDS_NEWER_TEXT "this region needs a newer mcomp: upgrade this program to version 0.4 or later" /* for legacy clients */
 

@@ -93,7 +93,7 @@ MUST_CHECK bool dict_init_log_header(uint8_t header[DICT_HEADER_BYTES], uint64_t
  *  holds something else or a newer format; DATA_LOSS. */
 MUST_CHECK enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err);
 
-/** Returns true if the header starts like that of a dictionary, queue or log, of whatever format. */
+/** Returns true if the header starts with the magic of a dictionary, queue or log, in any format version. */
 bool dict_has_magic(const uint8_t header[DICT_HEADER_BYTES]);
 
 /** Offset and size of the header's count of used blocks. */
@@ -128,7 +128,7 @@ static inline bool dict_is_sealed(const uint8_t header[DICT_HEADER_BYTES])
     return le64_get(header + DICT_SEAL_AT) != 0;
 }
 
-/** Returns true if a full block means that the region should grow: less than a quarter of the blocks are unused. Used bytes are no measure, because they
+/** Returns true if a full block means that the region should grow: less than a quarter of the blocks are unused. Used bytes would mislead, because they
  *  include expired entries. */
 static inline bool dict_is_short_of_space(const struct dict *dict)
 {

@@ -22,7 +22,7 @@ static uint64_t first_block_offset(const struct dict *dict)
     return (end + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
-/** Returns the layout with another number of slots. */
+/** Returns the layout that `dict` would have with `slots` slots in a region of `bytes` bytes. */
 static struct dict with_slots(const struct dict *dict, uint32_t slots, uint64_t bytes)
 {
     struct dict layout = *dict;

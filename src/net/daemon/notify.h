@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-/** Send "READY=1" to $NOTIFY_SOCKET; does nothing where there is none, or the second time. Waits while a manager that is busy takes no more. */
+/** Sends "READY=1" to $NOTIFY_SOCKET, if that is set. Only the first call has an effect. Blocks while the service manager is too busy to receive it. */
 void notify_ready(void);
 
 /** Send another state, e.g. "STOPPING=1". Does not wait, and failures are ignored: it is only a courtesy. */

@@ -21,7 +21,7 @@ static struct {
     const struct config *config; /* most recent valid configuration */
     const struct config *started; /* borrowed; the configuration at startup */
     struct config read;          /* owned; all zero until the first reload */
-    uint32_t hash;               /* of the last file read that differs from `started` only in what applies without a restart */
+    uint32_t hash;               /* config.hash of the last file read that differs from `started` only in reloadable settings */
     struct stat file;            /* file status just before the last read */
 } rules = {.lock = PTHREAD_MUTEX_INITIALIZER};
 

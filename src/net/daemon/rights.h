@@ -77,8 +77,8 @@ bool rights_writers_may_write(uint64_t from, uint64_t to, uint64_t other_from, u
 /** Checks for a privilege from enum privilege. `action` describes the request in the error, e.g. "list snapshots". Errors: PERMISSION_DENIED. */
 MUST_CHECK enum mcomp_status rights_check_privilege(const struct rights *rights, enum privilege privilege, const char *action, struct err *err);
 
-/** Looks for addresses in `target` that keep a structure from moving there from `source`: a user who may read or write all of `source` may not do so there,
- *  or any other user may. Returns false if there are none. Otherwise sets *difference to the first run of them, which may extend past the end of `target`.
+/** Finds addresses in `target` where a structure from `source` would get other rights: a user who may read or write all of `source` lacks that right, or
+ *  another user has it. Returns false if there are none. Otherwise sets *difference to the first such range, which may extend past the end of `target`.
  *  Thread-safe. */
 bool rights_find_difference(struct config_range source, struct config_range target, struct config_range *difference);
 

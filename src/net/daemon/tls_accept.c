@@ -20,7 +20,7 @@
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000) /* time limit for a handshake */
 #define LINGER_NS UINT64_C(2000000000)  /* time that a rejected peer gets to read the error */
 #define TICK_S 1.0
-#define FLOOD_PER_S 100.0 /* more new connections than this are a flood; fewer cost only a few percent of a processor */
+#define FLOOD_PER_S 100.0 /* more new connections than this are a flood; fewer cost only a few percent of a CPU */
 
 /** A newly accepted socket. The peer address is fetched immediately, because it is unavailable once the peer has reset the connection. */
 struct accepted_socket {
@@ -71,7 +71,7 @@ struct tls_accept {
     struct handshake_list handshakes; /* handshakes in progress; this and the fields below belong to the acceptor thread */
     struct source_count sources[TLS_ACCEPT_PENDING_MAX + 1]; /* one extra, since a new connection is counted before one is evicted */
     uint64_t ticked_ns;               /* time of the last tick */
-    uint32_t arrivals;                /* new connections since then */
+    uint32_t arrivals;                /* new connections since the last tick */
     bool is_flooded;                  /* the loop runs at low priority */
     struct log_limit log_limit;
 };

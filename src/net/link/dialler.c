@@ -187,7 +187,7 @@ static void resolved_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int even
     }
 }
 
-/** Initializes the connections to the first `count` nodes, if they are not yet. */
+/** Initializes the connections to the first `count` nodes, skipping those that are already initialized. */
 static void init_conns(struct dialler *dialler, uint32_t count)
 {
     for (; dialler->count < count; dialler->count++) {

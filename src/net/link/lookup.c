@@ -19,7 +19,7 @@ struct lookup {
     struct resolved *resolved; /* owned, GRID_NODES_MAX elements */
 };
 
-/** A node in this state; GRID_NODES_MAX: none is. */
+/** Returns a node in this state, or GRID_NODES_MAX if there is none. */
 static uint32_t find_locked(const struct lookup *lookup, enum state state)
 {
     uint32_t node = 0;

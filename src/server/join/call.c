@@ -159,7 +159,7 @@ enum mcomp_status join_call(const struct join_target *target, Mcomp__Copies__V1_
     Mcomp__Copies__V1__Request request = MCOMP__COPIES__V1__REQUEST__INIT;
     Mcomp__Copies__V1__Response *response = NULL;
     struct channel channel;
-    /* The other steps make the peer wait too, for a disk or for a call of its own, whose failure it must have time to report. */
+    /* In CHECK and COMMIT, the peer waits for its disk or calls other processes. It needs time to report if that fails. */
     uint32_t timeout_ms = join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_QUERY ? RESPONSE_TIMEOUT_MS : 3 * RESPONSE_TIMEOUT_MS;
     request.id = REQUEST_ID;
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_JOIN_NODE;

@@ -10,7 +10,7 @@
 
 struct count_file {
     uint32_t initial_nodes; /* the setting `nodes` when the file was written */
-    uint32_t count;         /* including added nodes */
+    uint32_t count;         /* node count, including added nodes */
     uint64_t joined_ns;     /* see membership_joined_ns() */
 };
 

@@ -35,8 +35,8 @@ static struct {
 
 /** The combined responses of several processes to one step. */
 struct tally {
-    uint32_t node_count;                     /* the highest that any process knows, or 0 */
-    uint32_t snapshot_round, snapshot_nodes; /* of the newest snapshot that any process has reported */
+    uint32_t node_count;                     /* highest count that any process reported, or 0 */
+    uint32_t snapshot_round, snapshot_nodes; /* round and node count of the newest snapshot that any process reported */
     uint64_t joined_ns;                      /* as reported by this node's other process */
     uint32_t successes, failures;
     uint32_t silent_homes; /* home processes that did not respond */
@@ -83,7 +83,7 @@ static void ask_process(struct tally *tally, Mcomp__Copies__V1__JoinNode *join, 
         tally->problem = err;
 }
 
-/** Sends a step to every other process of the nodes from `first` to before `end`. It goes on after a failure, so that all of them can report the reason. */
+/** Sends a step to every other process of the nodes from `first` to before `end`. Continues after a failure, so that all of them can report the reason. */
 static void ask_nodes(struct tally *tally, Mcomp__Copies__V1__JoinNode__Step step, uint32_t first, uint32_t end)
 {
     const struct member *self = membership_self();

@@ -190,7 +190,7 @@ static void refuse_cb(void *arg, struct channel *channel, enum mcomp_status code
 
 /* ---- waiting ---- */
 
-/** Once the wait turns out to be a real one, tells the service manager that the process is up. It could otherwise kill the process, or hold back the snapshot
+/** Tells the service manager that the process is up, once an attempt to join has failed. The manager could otherwise kill the process, or delay the snapshot
  *  process that the join waits for. */
 static void notify_manager(struct lobby *lobby)
 {

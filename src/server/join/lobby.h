@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The state of a process before its membership is settled. It has no segment yet, but listens: peers must be able to reach it, and clients to ask why it does
- *  not serve. */
+/** A minimal server that runs until the process has joined the grid or learned the node count. The process has no segment yet, but must listen, so that peers
+ *  can reach it and clients can ask why it does not serve. */
 #ifndef SERVER_JOIN_LOBBY_H
 #define SERVER_JOIN_LOBBY_H
 

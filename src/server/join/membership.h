@@ -13,7 +13,7 @@
 
 struct restore_gate;
 
-/** The process's place in the grid. Constant after membership_open(). */
+/** Identifies this process within the grid. Constant after membership_open(). */
 struct member {
     const struct config *config; /* borrowed */
     uint32_t node;
@@ -40,11 +40,11 @@ void membership_set_new(bool is_new);
 /** Returns when this added node joined or, on an initial node, when the first node was added. In ns since 1970, or 0 if unknown. */
 uint64_t membership_joined_ns(void);
 
-/** Adopts a node count. On success it is on disk. Does nothing if a count at least as high already is.
+/** Raises the node count to `count`, and stores it on disk. Does nothing if the stored count is already that high.
  *  Errors: UNAVAILABLE during a freeze or a restore; those of added_nodes_load() and count_file_write(). */
 MUST_CHECK enum mcomp_status membership_raise(uint32_t count, struct err *err);
 
-/** Adopts the count that an unsettled process has learned, and settles it. Errors: as membership_raise(). */
+/** Adopts the count that the process has learned from its peers. Afterwards membership_is_settled() returns true. Errors: as membership_raise(). */
 MUST_CHECK enum mcomp_status membership_settle(uint32_t count, uint64_t joined_ns, struct err *err);
 
 /** Stores the current count on disk, to find out before a join whether that works. Errors: those of count_file_write(). */

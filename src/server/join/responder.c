@@ -76,7 +76,7 @@ static enum mcomp_status check_snapshots(const struct config_node *addresses, ui
     return code;
 }
 
-/** Checks that nothing but a failure can keep this process from counting `node`, and from working with it afterwards. */
+/** Checks that this process is ready for `node` to join: it has the node's addresses, reaches its processes, and can store the count. */
 static enum mcomp_status check_ready(uint32_t node, struct err *err)
 {
     const struct member *self = membership_self();

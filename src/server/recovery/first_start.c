@@ -23,7 +23,7 @@ struct snapshot_evidence {
     uint64_t oldest_ns; /* time of the oldest snapshot of the grid in its current shape, or 0 if none */
     uint32_t round;     /* that snapshot's round; 0 if its server is too old to report it */
     uint32_t node;      /* the node that has it */
-    uint32_t node_count; /* the highest that any node reported */
+    uint32_t node_count; /* highest count that any node reported */
     bool is_complete;   /* all nodes responded */
 };
 

@@ -51,7 +51,7 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
 {
     const struct node *node = executor->node;
     Mcomp__V1__NewRegionEpochResult result = MCOMP__V1__NEW_REGION_EPOCH_RESULT__INIT;
-    legacy_guard_stop_direct_reads(node); /* the placeholder may be about to be created */
+    legacy_guard_stop_direct_reads(node); /* a client renews the epoch just before it creates the placeholder */
     restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);

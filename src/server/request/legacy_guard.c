@@ -11,10 +11,10 @@
 /** The state of one check. */
 struct guard {
     const struct executor *executor;
-    uint64_t grid_bytes;                /* of the initial nodes */
+    uint64_t grid_bytes;                /* total size of the initial nodes */
     uint8_t header[REGION_HEADER_BYTES];
     struct region_header directory;     /* all zero if the grid has no valid directory */
-    enum segment_outcome outcome;       /* of the last read */
+    enum segment_outcome outcome;       /* outcome of the last read */
 };
 
 /** The placeholder's address in one version of the directory. A restore may repeat a generation, but changes the epoch. */
@@ -113,7 +113,7 @@ static bool is_access_denied(struct guard *guard, uint64_t placeholder, uint64_t
  *  denied: the slot that it chose for a new region may just have got a protected entry. */
 static bool has_outdated_header(struct guard *guard, const struct wire_txn *txn)
 {
-    if (!read_header(guard)) /* The header must not be older than the entries that were read. */
+    if (!read_header(guard)) /* Reread it, so that it is at least as new as the entries that were read. */
         return false;
     for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count; item++)
         if (item->kind == TXN_ITEM_COMPARE && item->address == region_header_address(guard->grid_bytes) && item->length == sizeof guard->header &&

@@ -112,7 +112,7 @@ static void redact_status(const struct node *node, Mcomp__V1__StatusResult *resu
     result->secure = all.secure;
     result->certificate_end_s = all.certificate_end_s;
     result->partial = true;
-    static _Thread_local struct migration_status mode_only; /* until the thread has encoded the result */
+    static _Thread_local struct migration_status mode_only; /* must live until this thread has encoded the result */
     result->migration = migration_get_status(NULL, node->config, &mode_only);
 }
 

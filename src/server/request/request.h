@@ -39,7 +39,7 @@ struct caller {
     struct traffic *traffic;          /* Counters that the executing thread updates. */
     struct oplog_client client;
     bool hello_done;                  /* The connection's Hello has been answered. */
-    bool supports_growth;             /* Its Hello had supports_growth. */
+    bool supports_growth;             /* The client set Hello.supports_growth. */
     bool may_monitor;                 /* May see the activity of other users. */
     bool may_create;                  /* Set only in a retained OpenPart: the client may write the region. */
     bool is_node;                     /* May act on behalf of any session's owner. */

@@ -186,7 +186,7 @@ enum segment_outcome dict_lookup_report_full(const struct executor *executor, co
     return verdict == SPACE_PENDING ? SEGMENT_MIGRATING : SEGMENT_DONE;
 }
 
-/** Tells the migration thread what freeing space has shown. Returns MIGRATING if the step must wait for it. */
+/** After an attempt to free space, reports a shortage to the migration thread. Returns MIGRATING if the step must wait for more space. */
 static enum segment_outcome report_shortage(struct dict_lookup *lookup, bool is_full_of_live_entries)
 {
     if (lookup->is_out_of_space)
@@ -242,7 +242,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         outcome = long_garbage_evict_owners(lookup, state->compaction.referenced, state->compaction.referenced_count);
     if (outcome == SEGMENT_UNDONE && state->status == DICT_DAMAGED)
         dict_lookup_set_damaged(executor, block_at, lookup->err);
-    if (state->status == DICT_REFUSED && state->skipped_block) /* A worker waits for busy blocks, so it has met a lock. */
+    if (state->status == DICT_REFUSED && state->skipped_block) /* Workers wait for busy blocks, so a worker skips only locked ones. */
         outcome = executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
     lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
     bool was_full = state->compaction.was_full;

@@ -181,7 +181,7 @@ static bool read_block_header(void *arg, uint32_t block, uint8_t header[DICT_BLO
                         lookup->executor->may_sleep) == SEGMENT_DONE;
 }
 
-/** Returns why read_block_header() has failed. A worker waits for busy blocks, so it has met a prepared transaction. */
+/** Returns why read_block_header() has failed. Workers wait for busy blocks, so on a worker the cause is a prepared transaction's lock. */
 static enum segment_outcome unreadable_outcome(const struct dict_lookup *lookup)
 {
     return lookup->executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;

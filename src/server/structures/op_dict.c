@@ -53,7 +53,7 @@ enum mcomp_status check_open_part(const struct node *node, const struct wire_req
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", open->dict->parts, DICT_PARTS_MAX);
     if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
-    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes) /* A legacy client sees extended regions so. */
+    if (open->part && open->part->length == 1 && config_node_count(node->config) > node->config->nodes) /* Legacy clients see extended regions as 1 byte. */
         return err_set(err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     return dict_check_part(node, open->part, err);
 }
@@ -174,7 +174,7 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     struct err err;
     structure.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
-    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth) /* Also if the id differs: after NOT_FOUND, it would advise dropping the region. */
+    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth) /* Even if the id differs: on NOT_FOUND, a legacy client advises a drop. */
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);

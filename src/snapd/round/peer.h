@@ -24,7 +24,7 @@ struct peer_call {
     enum peer_op op;
     uint32_t round;    /* but for PING */
     uint32_t lease_ms; /* FREEZE, MARK */
-    uint32_t node_count; /* FREEZE, MARK */
+    uint32_t node_count; /* FREEZE, MARK: number of nodes that take part */
     uint32_t step;     /* MARK: Mark.Step */
     uint64_t mark, time_ns, shift_ns; /* MARK */
     bool measured;     /* MARK */

@@ -103,7 +103,7 @@ struct layout_mailbox {
     _Atomic uint64_t time_ns;
     _Atomic uint64_t shift_ns;
     _Atomic uint32_t measured;
-    _Atomic uint32_t node_count; /* of the round or mark; 0 from older snapshot processes */
+    _Atomic uint32_t node_count; /* number of nodes in the round or mark; 0 from older snapshot processes */
     _Atomic uint32_t answers; /* futex: the snapshot process sleeps on it */
     _Atomic uint32_t answered; /* sequence of the command that the next three answer; 0: they are being changed */
     _Atomic uint32_t result;   /* enum segment_answer_result */
@@ -117,7 +117,7 @@ struct layout_mailbox {
  *  follow. */
 struct layout_reading {
     _Atomic uint64_t allowed; /* odd: they may; even: the server has to be asked. Grows with each change, and at least at each start of a server */
-    _Atomic uint64_t needs;   /* bits: what they must know of to read at all, else they ask the server. See READING_NEEDS_GROWTH */
+    _Atomic uint64_t needs;   /* feature bits, such as READING_NEEDS_GROWTH; a reader that finds an unknown one must ask the server */
     _Atomic uint32_t server;  /* number of a thread that lives as long as the server, see alive.h: with FUTEX_OWNER_DIED it is dead; 0: nobody can tell */
     uint8_t unused[44];
 };
@@ -189,7 +189,7 @@ struct layout_header {
     _Atomic uint64_t saved_as;     /* the last snapshot that had all bytes: the cut from which on writes are changes to it << 32 | its round; 0: not known */
     _Atomic uint64_t saved_attach; /* attach_count of the last server that kept saved_as right: if another has come since, it is wrong */
     _Atomic uint64_t joined_ns;    /* see segment_found */
-    _Atomic uint32_t node_count;   /* including added nodes; 0 if there are none */
+    _Atomic uint32_t node_count;   /* number of nodes including added ones, or 0 if none was added */
     uint8_t unused_e[20];
     struct layout_copy copy;
     uint8_t unused_f[LAYOUT_HEADER_BYTES - 1600];

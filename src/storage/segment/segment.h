@@ -105,7 +105,7 @@ struct segment_restore {
     uint64_t id;    /* its client's number for it */
     uint64_t file;  /* what tells its file from others */
     uint32_t round; /* of the snapshot */
-    uint32_t node_count; /* the nodes that it was planned for, or 0 for the initial ones; not stored */
+    uint32_t node_count; /* node count that the restore was planned for, or 0 for the initial count; not stored */
 };
 
 /* One thread at a time for the next four, and for segment_restore_write the same that are kept from being served: no other operation runs. */
@@ -137,7 +137,7 @@ struct segment_found {
     uint32_t max_round; /* the highest round that ever froze it */
     uint32_t first_cut; /* round of its first snapshot; 0 if there was none, or it is unknown */
     uint32_t initial_nodes; /* segment_options.nodes */
-    uint32_t node_count;    /* including added nodes; 0 if there are none */
+    uint32_t node_count;    /* number of nodes including added ones, or 0 if none was added */
     uint64_t joined_ns;     /* when this added node joined or, on an initial node, the first node was added; ns since 1970, or 0 if unknown */
 };
 

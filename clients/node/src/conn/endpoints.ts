@@ -59,7 +59,7 @@ export class NodeTable {
         this.recordGrowth(0, config.addedNodes);
     }
 
-    /** Records the node count and the added nodes that a server has reported. Known addresses stay, and nodes without one do not count. */
+    /** Records the node count and the added nodes that a server has reported. Keeps known addresses, and skips nodes without one. */
     recordGrowth(count: number, added: readonly NodeConfig[] = []): void {
         const {listed, config} = this;
         listed.push(...added.slice(listed.length - config.nodes.length).map((node) => new NodeEndpoints(node)));

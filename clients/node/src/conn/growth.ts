@@ -22,7 +22,7 @@ function recordAddedNodes({config, nodes}: Context, {addedNodes}: StatusResult):
     }
 }
 
-/** Asks all nodes for the added ones, and records them. A node serves only after all others have counted it, so the first response is as good as any. */
+/** Queries all nodes for the added nodes, and records the first response. Any will do, since a new node serves only after all others know of it. */
 export async function refreshNodes(context: Context, options: CallOptions, defaultMs: number): Promise<void> {
     const calls = Array.from({length: context.nodes.count}, (_, node) => {
         const call = new PlainCall(context, options, defaultMs, []);

@@ -8,7 +8,7 @@ import {editDistance} from "../base/suggest.js";
 export const PAGE = 4096n, HEADER_BYTES = 40, ENTRY_BYTES = 256, ID_BYTES = 12;
 const MAGIC = "mcompdir", FORMAT = 1, SLOTS_MAX = 1008, DIMENSIONS_MAX = 8;
 const SLOTS_RESERVED = 16; // slots at the end of a full-size directory that only the servers' migrations use
-/** The region at which older clients see all extended entries. */
+/** Name of the region that extended entries point to in the fields that older clients read. */
 export const PLACEHOLDER = "mcomp/placeholder", PLACEHOLDER_BYTES = 64;
 /** Offsets of the fields that an extended entry stores elsewhere. */
 export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72}, EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
@@ -222,7 +222,7 @@ export class Directory {
             nextId).header();
     }
 
-    /** The directory's lowest address. All regions on the initial nodes lie below it. */
+    /** The directory's lowest address. All regions on the initial nodes are below it. */
     get start(): bigint {
         return (this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE * PAGE;
     }

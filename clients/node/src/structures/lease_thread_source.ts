@@ -22,7 +22,7 @@ const ENTRY_BYTES = ${ENTRY_BYTES}, FLAGS_AT = 12, EXTENDED = ${Flag.EXTENDED};
 const PLAIN_FIELDS = ${JSON.stringify(PLAIN_FIELDS)}, EXTENDED_FIELDS = ${JSON.stringify(EXTENDED_FIELDS)};
 const OK = 1n, COMMITTED = 1n;
 const DECIDE = 28, RESOLVE = 29, EXECUTE_STEPS = 62, TRANSACTION = 26, JOB_KEEP = 10, JOB_DONE = 11, JOB_RETRY = 12; // fields in mcomp.proto
-const READ = 9, STATUS = 14, ADDED_NODES = 101n; // likewise
+const READ = 9, STATUS = 14, ADDED_NODES = 101n; // field numbers in mcomp.proto
 const busy = new Set(); // the nodes with renewals in flight
 const tables = [], grids = new Map(), leases = new Map(); // leases holds copies of slots, plus the thread's own state
 

@@ -27,7 +27,7 @@ export interface Opened {
 
 /** What to do in an attempt to open a structure. */
 export interface OpenRequest {
-    /** Have the nodes count the contents. */
+    /** Ask the nodes to count the entries. */
     readonly count: boolean;
     /** Hashes whose parts must be opened even if the dictionary is split, since they may be missing. */
     readonly suspects: readonly number[];
@@ -82,7 +82,7 @@ export class Opener {
         return {locations, results};
     }
 
-    /** Opens as few parts as possible. The id of one gives those of all. */
+    /** Opens as few parts as possible. The ids of all parts can be computed from any one. */
     private async openSplit(): Promise<Opened> {
         const {count, suspects, checkKind} = this.request, parts = listSplitParts(this.spec.region, this.entries), opened = new Map<Entry, OpenPartResult>();
         const needed = suspects.length > 0 ? suspects : [0];
@@ -98,7 +98,7 @@ export class Opener {
             results: [...opened.values()] as Opened["results"]};
     }
 
-    /** Returns a part's entry, creating the region if there is none. That of a later part is missing if the dictionary's creator has not got to it. */
+    /** Returns a part's entry, creating the region if there is none. A later part has none until the dictionary's creator finishes. */
     private async findRegion(part: number): Promise<Entry> {
         const {access, spec} = this, name = regionOfPart(spec.region, part);
         let entry = this.entries.find((item) => item.name === name);
@@ -122,7 +122,7 @@ export class Opener {
         return found;
     }
 
-    /** If the node of a dictionary's first part has lost its memory, the other parts still belong to the dictionary, so it gets their seed and count. */
+    /** Creates the first part. If its node has lost its memory, the other parts still belong to the dictionary, so it inherits their seed and count. */
     private async createFirst(): Promise<OpenPartResult> {
         const {first, spec: {options: {dict}}} = this;
         if (!dict)

@@ -78,7 +78,7 @@ export async function createRegion(access: GridAccess, spec: StructureSpec, part
     throw noSpace;
 }
 
-/** Asks the node of a structure to give it this length. Returns when the caller should look at the directory again, also if the node does not migrate. */
+/** Asks the node of a structure to give it this length. Returns when the caller should reread the directory, and also if the node does not migrate. */
 async function requestMigration(access: GridAccess, entry: Entry, length: bigint, options: CallOptions): Promise<void> {
     try {
         await sendOpen(access, entry, 0n, {minBytes: length}, options).catch(ignoreStatus("NOT_FOUND", "OUT_OF_RANGE"));

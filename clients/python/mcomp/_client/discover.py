@@ -41,7 +41,7 @@ class SeedConfig(Config):
 class _Discovery(PlainOp):
     """Requests the status of all known nodes, then gets the other nodes' addresses from the first that responds."""
 
-    nodes = 0  # including added ones
+    nodes = 0  # node count, including added nodes
     initial_nodes = 0
 
     def __init__(self, engine: Engine, timeout: float) -> None:

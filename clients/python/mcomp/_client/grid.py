@@ -154,7 +154,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         return self._run(growth.refresh_nodes(), timeout)
 
     def _try_refresh_nodes(self, timeout: float | None) -> None:
-        """Refreshes the nodes if a server responds soon. Snapshot processes also work while all servers are down."""
+        """Refreshes the node list with a short timeout and ignores errors, since snapshot operations must work while all servers are down."""
         with contextlib.suppress(Error):
             self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 
@@ -397,8 +397,8 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
     def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
-        """Make it ``length`` bytes long, if those behind it are free. Of an array, the first dimension grows. Otherwise the servers move a dictionary, queue or
-        log to where it fits. Raises :class:`ResourceExhausted`."""
+        """Extend the region to ``length`` bytes. An array grows along its first dimension. If the bytes after the region are not free, the servers move a
+        dictionary, queue or log to where it fits. Raises :class:`ResourceExhausted` if there is no space."""
         return Region(self, self._steps(grow_region(self, name, length), timeout))
 
     def drop_region(self, name: str, *, timeout: float | None = None) -> None:

@@ -20,7 +20,7 @@ def _parse_node(added: Any) -> NodeConfig:
 
 
 class _RefreshOp(PlainOp):
-    """Asks all nodes for the added ones. A node serves only after all others have counted it, so the first response is as good as any."""
+    """Queries all nodes for the added nodes, and uses the first response. Any will do, since a new node serves only after all others know of it."""
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         super().__init__(engine, timeout)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Where the parts of a structure are, and which one has a key. See "Dictionaries on several nodes" and "Split dictionaries" in docs/reference/protocol.md."""
+"""Locates the parts of a structure, and maps keys to them. See "Dictionaries on several nodes" and "Split dictionaries" in docs/reference/protocol.md."""
 from __future__ import annotations
 
 import bisect

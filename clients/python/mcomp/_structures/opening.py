@@ -35,9 +35,9 @@ class Opener:
 
     def __init__(self, structure: Structure, count: bool, suspects: set[int]) -> None:
         self.structure, self.grid, self.count, self.suspects = structure, structure.grid, count, suspects
-        self.seen = dict(self.grid._options.region_epochs)  # from before the directory is read
+        self.seen = dict(self.grid._options.region_epochs)  # the nodes' epochs, copied before the directory is read
         self.regions: dict[str, RegionInfo] = {}
-        self.expected_bytes: dict[str, int] = {}  # for the regions that this attempt has created
+        self.expected_bytes: dict[str, int] = {}  # OpenPart.expected_bytes for the regions that this attempt has created
 
     def open(self) -> Steps[tuple[Layout, Any] | None]:
         """Returns the layout and the state, or None if a region has changed meanwhile."""
@@ -60,7 +60,7 @@ class Opener:
         return Layout(parts), state
 
     def _open_split(self) -> Steps[tuple[Layout, Any]]:
-        """Opens as few parts as possible. The id of one gives those of all."""
+        """Opens as few parts as possible. The ids of all parts can be computed from any one."""
         parts = list_split_parts(self.structure.region, self.regions.values())
         unopened = Layout([PartLocation(info, 0) for info in parts])
         ids, states = {}, []
@@ -76,7 +76,7 @@ class Opener:
         return Layout([PartLocation(info, ids.get(info.name, toggle_id(seed, info))) for info in parts]), states[0]
 
     def _find_region(self, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
-        """Returns a part's region, creating it if there is none. That of a later part is missing if the dictionary's creator has not got to it."""
+        """Returns a part's region, creating it if there is none. A later part has none until the dictionary's creator finishes."""
         if name not in self.regions:
             try:
                 self.regions[name], self.expected_bytes[name] = yield from create_region(self.structure, name, number, parent)

@@ -47,7 +47,7 @@ static enum mcomp_status make_config(struct serve *serve, const char *path, cons
     enum mcomp_status code = write_config(out, path, header, first);
     if (fclose(out) != 0 || code != MCOMP_OK)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a configuration");
-    code = config_parse_client(&serve->config, path, serve->text, bytes, err); /* only clients know folders */
+    code = config_parse_client(&serve->config, path, serve->text, bytes, err); /* only the client parser accepts addresses of the form DIRECTORY:PORT */
     if (code == MCOMP_OK)
         config_raise_node_count(&serve->config, header->nodes);
     return code;
