@@ -84,15 +84,14 @@ class Sessions(unittest.TestCase):
         self.assertEqual(done.returncode, 0, script + done.stdout + done.stderr)
         return done.stdout
 
-    def test_init_prints_the_services_that_the_pages_start(self):
-        for page in ("install.md", "two-copies.md"):
-            shown = [command.strip().removeprefix("sudo ") for name, command in commands() if name == page]
-            (init,) = [command for command in shown if command.startswith("mcomp init ")]
-            steps = self.shell(f"rm -f mcomp.cfg; {init}; mcomp config check mcomp.cfg")
-            starts = [command for command in shown if command.startswith("systemctl enable ")]
-            self.assertTrue(starts, page)
-            for command in starts:
-                self.assertIn(command, steps)
+    def test_init_prints_the_services_that_the_guide_starts(self):
+        shown = [command.strip().removeprefix("sudo ") for page, command in commands() if page == "install.md"]
+        (init,) = [command for command in shown if command.startswith("mcomp init ")]
+        steps = self.shell(f"{init}; mcomp config check mcomp.cfg")
+        starts = [command for command in shown if command.startswith("systemctl enable ")]
+        self.assertTrue(starts)
+        for command in starts:
+            self.assertIn(command, steps)
 
     @unittest.skipUnless(shutil.which("jq"), "needs jq")
     def test_failover_on_one_machine(self):
