@@ -10,8 +10,8 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/priority.h"
+#include "base/test_defects.h"
 #include "core/snapshot/freeze.h"
-#include "server/join/test_bugs.h"
 #include "server/journal/writer.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/feed.h"
@@ -85,7 +85,7 @@ static void check_capture(struct snapshot_agent *agent)
 /** Returns true if the command's round or mark leaves out an added node. Call it after restore_gate_freeze_begin(), which keeps the count from rising. */
 static bool omits_node(const struct snapshot_agent *agent, const struct segment_command *command)
 {
-    return command->node_count < segment_node_count(agent->node->segment) && !JOIN_BUG("old_round");
+    return command->node_count < segment_node_count(agent->node->segment) && !DEFECT(ROUND_OMITS_NODE);
 }
 
 /* ---- marks ---- */

@@ -42,14 +42,6 @@ target_link_libraries(council_steps PRIVATE mcomp_server mcomp_flags)
 add_executable(join_user growth/join_user.c)
 target_link_libraries(join_user PRIVATE mcomp_client mcomp_flags)
 
-if(NOT MCOMP_SANITIZE) # mcompd with the bugs of src/server/join/test_bugs.h. These objects take the place of those in the library.
-  set(join_bug_sources main.c join/joiner.c join/membership.c recovery/restore_gate.c snapshot_agent.c)
-  list(TRANSFORM join_bug_sources PREPEND ${PROJECT_SOURCE_DIR}/src/server/)
-  add_executable(mcompd_join_bugs ${join_bug_sources})
-  target_compile_definitions(mcompd_join_bugs PRIVATE JOIN_TEST_BUGS)
-  target_link_libraries(mcompd_join_bugs PRIVATE mcomp_server mcomp_flags)
-endif()
-
 # These are preloaded into daemons before any sanitizer runtime, so they are never instrumented.
 foreach(preloaded clock_shift weak_disk)
   add_library(${preloaded} MODULE ../lib/${preloaded}.c)

@@ -13,9 +13,9 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/signals.h"
+#include "base/test_defects.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
-#include "server/join/test_bugs.h"
 #include "storage/snapshot/file.h"
 
 #define RETRY_MIN_MS 20
@@ -169,12 +169,12 @@ static enum mcomp_status join_grid(struct err *err)
     bool has_begun = checked.node_count > self->node;
     if (checked.node_count && !has_begun)
         membership_set_new(true);
-    if (!has_begun && checked.failures > 0 && !(JOIN_BUG("no_ask") && checked.successes > 0))
+    if (!has_begun && checked.failures > 0 && !(DEFECT(JOIN_AFTER_ONE_CHECK) && checked.successes > 0))
         return report_failure(&checked, err);
     if (!has_begun && check_machine(self, err) != MCOMP_OK)
         return err->code;
     ask_nodes(&committed, COMMIT, 0, self->node);
-    if (committed.failures > 0 && !(JOIN_BUG("one") && committed.successes > 0))
+    if (committed.failures > 0 && !(DEFECT(JOIN_AFTER_ONE_COMMIT) && committed.successes > 0))
         return report_failure(&committed, err);
     return membership_settle(committed.node_count, membership_is_new() ? clock_utc_ns() : 0, err);
 }

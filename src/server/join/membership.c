@@ -8,11 +8,11 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "base/text.h"
 #include "net/daemon/added_nodes.h"
 #include "net/daemon/rights.h"
 #include "server/join/count_file.h"
-#include "server/join/test_bugs.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/state_file.h"
 #include "storage/segment/node_count.h"
@@ -81,7 +81,7 @@ enum mcomp_status membership_open(const struct member *member, struct err *err)
     state.was_reset = state_file_was_reset(config, state_number);
     bool has_served = state_file_read(config->state, config->grid, state_number, &memory, &ignored) == STATE_FILE_VALID;
     bool knows_count = found.exists || file_status == COUNT_FILE_VALID || (has_served && file_status == COUNT_FILE_NONE) ||
-                       config_listed_nodes(config) == config->nodes || JOIN_BUG("blank");
+                       config_listed_nodes(config) == config->nodes || DEFECT(COUNT_NOT_LEARNED);
     state.is_settled = knows_count && member->node < config_node_count(config);
     if (config_node_count(config) > config->nodes && membership_check_disk(err) != MCOMP_OK) /* the last server may have died before it wrote the file */
         log_err(LOG_WARN, "join", "store", "", err);
@@ -166,7 +166,7 @@ enum mcomp_status membership_check_disk(struct err *err)
 static enum mcomp_status publish_count(uint32_t count, struct err *err)
 {
     LOCK_GUARD(&state.gate_lock);
-    struct restore_gate *gate = JOIN_BUG("in_freeze") ? NULL : state.gate;
+    struct restore_gate *gate = DEFECT(COUNT_RISES_IN_RESTORE) ? NULL : state.gate;
     if (gate && !restore_gate_lock_idle(gate))
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " is busy with a snapshot or a restore", state.self.node);
     enum mcomp_status code = segment_raise_node_count(state.self.config->grid, segment_number(), count, state.joined_ns, err);
@@ -188,7 +188,7 @@ static enum mcomp_status raise_locked(uint32_t count, struct err *err)
         (void)rights_reload(); /* "all" now includes the new nodes */
         log_line(LOG_INFO, "join", "count", "", "the grid has %" PRIu32 " nodes now", count);
     }
-    return count > config->nodes && !JOIN_BUG("answer_first") ? store_locked(config_node_count(config), err) : MCOMP_OK;
+    return count > config->nodes && !DEFECT(COUNT_NOT_STORED) ? store_locked(config_node_count(config), err) : MCOMP_OK;
 }
 
 enum mcomp_status membership_raise(uint32_t count, struct err *err)

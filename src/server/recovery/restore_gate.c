@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "server/join/test_bugs.h"
+#include "base/test_defects.h"
 #include "storage/segment/futex.h"
 #include "storage/segment/gate.h"
 #include "storage/segment/node_count.h"
@@ -176,7 +176,7 @@ static enum mcomp_status check_begin_locked(const struct restore_gate *gate, con
     enum segment_restore_state state = segment_restore_get(gate->segment, &last);
     if (!is_claimed_locked(gate, params->id))
         return err_set(err, MCOMP_UNAVAILABLE, "the client disconnected");
-    if (params->node_count < segment_node_count(gate->segment) && !JOIN_BUG("old_restore"))
+    if (params->node_count < segment_node_count(gate->segment) && !DEFECT(RESTORE_OMITS_NODE))
         return err_set(err, MCOMP_FAILED_PRECONDITION, "the grid has grown to %" PRIu32 " nodes, and this restore would leave some out: run it again, with a "
                        "version of mcomp that knows added nodes", segment_node_count(gate->segment));
     if (lost && state == SEGMENT_RESTORE_NONE)

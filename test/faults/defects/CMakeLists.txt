@@ -88,3 +88,12 @@ integration_test_finds(IGNORES_LOST_SEAL ${migration} test_a_stalled_cutover_blo
 integration_test_finds(EXPIRED_ENTRIES_COUNT ${migration} test_expiring_keys_do_not_make_a_dictionary_grow)
 integration_test_finds(IGNORES_RAW_DATA ${migration} test_a_node_with_raw_data_is_no_target)
 integration_test_finds(IGNORES_RIGHTS ${migration} test_a_target_has_the_same_rights)
+
+set(join growth/test_join.py)
+integration_test_finds(JOIN_AFTER_ONE_CHECK ${join} test_no_count_rises_until_every_node_has_the_file)
+integration_test_finds(JOIN_AFTER_ONE_COMMIT ${join} test_the_node_waits_until_all_have_counted_it)
+integration_test_finds(COUNT_RISES_IN_RESTORE ${join} test_the_node_waits_until_all_have_counted_it)
+integration_test_finds(COUNT_NOT_STORED ${join} test_the_count_survives_a_reboot)
+integration_test_finds(COUNT_NOT_LEARNED ${join} test_a_replaced_machine_learns_the_count)
+integration_test_finds(ROUND_OMITS_NODE ${join} test_a_round_or_mark_that_omits_a_node_is_refused)
+integration_test_finds(RESTORE_OMITS_NODE ${join} test_a_restore_that_omits_a_node_is_refused)

@@ -1,13 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Nodes join a running grid: despite kills, late files, wrong addresses, power cuts and replaced machines, and never behind the back of a snapshot or restore.
-
-MCOMP_JOIN_BUG=NAME runs the tests against a server with one of the bugs of src/server/join/test_bugs.h."""
+"""Nodes join a running grid despite kills, late files, wrong addresses, power cuts and replaced machines. No snapshot or restore omits them."""
 import os
 import random
 import signal
 import subprocess
-import sys
 import unittest
 
 from lib import case, snapshots
@@ -23,8 +20,6 @@ from lib.waiting import wait_until
 from lib.wire import Connection, frame, varint
 
 PROGRAMS["join_user"] = "test/integration/join_user"
-if os.environ.get("MCOMP_JOIN_BUG"):
-    PROGRAMS["mcompd"] = "test/integration/mcompd_join_bugs"
 HOLD, RELEASE = 1, 3  # Mark.step
 
 
@@ -470,19 +465,6 @@ class Clients(unittest.TestCase):
             for name, expected in ("all", "OK"), ("old", "PERMISSION_DENIED"):
                 with Connection(grid.port(2), tls=True, environment=who[name]) as connection:
                     self.assertEqual(connection.call("read", address=2 * K, length=1)["status"], expected)
-
-
-@unittest.skipIf(os.environ.get("MCOMP_JOIN_BUG") or os.environ.get("MCOMP_SANITIZE"), "only the release build has the server with bugs")
-class InjectedBugs(unittest.TestCase):
-    def test_each_bug_fails_its_test(self):
-        for bug, test in (("one", "waits_until_all_have_counted"), ("no_ask", "until_every_node_has_the_file"), ("answer_first", "survives_a_reboot"),
-                          ("old_round", "round_or_mark_that_omits"), ("old_restore", "restore_that_omits"), ("blank", "replaced_machine_learns"),
-                          ("in_freeze", "waits_until_all_have_counted")):
-            with self.subTest(bug=bug):
-                done = subprocess.run([sys.executable, __file__, "-k", test], env={**os.environ, "MCOMP_JOIN_BUG": bug}, capture_output=True, text=True,
-                                      check=False)
-                self.assertIn("FAILED (failures=1)", done.stderr)
-                self.assertNotIn("did not come about", done.stderr)
 
 
 if __name__ == "__main__":
