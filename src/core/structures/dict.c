@@ -128,18 +128,26 @@ static enum mcomp_status parse_log_header(const struct stored_header *found, uin
     return dict->used <= dict->blocks ? MCOMP_OK : err_set(err, MCOMP_NOT_FOUND, REGION_GREW_TEXT);
 }
 
-enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+/** Parses a header that is neither a dictionary's nor a job queue's. Not inlined, to keep dict_parse_header() short for those two. */
+static __attribute__((noinline)) enum mcomp_status parse_other_header(const uint8_t *header, uint64_t bytes, struct dict *dict, struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     struct stored_header found;
     memcpy(&found, header, sizeof found);
-    if (memcmp(header, zeros, sizeof zeros) == 0)
-        return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
-    bool is_queue = memcmp(found.magic, QUEUE_MAGIC, sizeof found.magic) == 0;
     if (memcmp(found.magic, LOG_MAGIC, sizeof found.magic) == 0)
         return parse_log_header(&found, bytes, dict, err);
+    if (memcmp(header, zeros, sizeof zeros) == 0)
+        return err_set(err, MCOMP_NOT_FOUND, "nothing is there yet: open it first");
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something other than a dictionary, a job queue or a log: choose another name");
+}
+
+enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uint64_t bytes, struct dict *dict, struct err *err)
+{
+    struct stored_header found;
+    memcpy(&found, header, sizeof found);
+    bool is_queue = memcmp(found.magic, QUEUE_MAGIC, sizeof found.magic) == 0;
     if (!is_queue && memcmp(found.magic, MAGIC, sizeof found.magic) != 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION, "the region holds something other than a dictionary, a job queue or a log: choose another name");
+        return parse_other_header(header, bytes, dict, err);
     struct hash_range range = {0};
     bool has_foreign_keys = false;
     if (!is_queue && found.needs & DICT_NEEDS_RANGE) { /* Take out the range, so that the checks below apply to both kinds of header. */

@@ -222,9 +222,13 @@ static unsigned run_key_requests(struct conn *conn, const struct request *reques
     reply.at = io->out + io->out_used;
     reply.limit = io->out + IO_OUT_BYTES;
     unsigned done = dict_fast_path_execute(&io->executor, requests, keys, count, &reply);
+    if (done == 0)
+        return 0;
     time_slice_charge(io, (uint64_t)done * TIME_SLICE_REQUEST_BYTES);
+    if (reply.position != UINT64_MAX)
+        conn_set_reply_position(conn, (size_t)(reply.at - io->out) - io->out_used, reply.position);
     io->out_used = (size_t)(reply.at - io->out);
-    conn->has_sessions |= done > 0;
+    conn->has_sessions = true;
     return done;
 }
 

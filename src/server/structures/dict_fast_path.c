@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "server/journal/writer.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
 #include "server/structures/structure_clock.h"
@@ -32,6 +33,7 @@ struct key_location {
     uint64_t hash;
     const uint8_t *block;            /* NULL if the lookup failed. */
     uint64_t offset;                 /* Offset of the block in the segment. */
+    uint64_t slot_offset;            /* Offset of the key's hash table slot in the segment. Not set for a log. */
     const uint8_t *region;
     struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header and the hash table slot. */
 };
@@ -110,7 +112,7 @@ static void locate_key(struct batch *batch, const struct wire_key_request *key, 
     location->hash = dict_hash(dict, key->key, key->key_bytes);
     location->seq_check = target->seq_check;
     uint32_t slot = dict_slot(dict, location->hash);
-    uint64_t word = target->structure.offset + dict_slot_offset(slot);
+    uint64_t word = location->slot_offset = target->structure.offset + dict_slot_offset(slot);
     if (word / DICT_BLOCK_BYTES != target->structure.offset / DICT_BLOCK_BYTES && !segment_look(segment, &location->seq_check, word, DICT_WORD_BYTES))
         return;
     uint32_t block = dict_block_of_slot(dict, slot, le32_get(target->region + dict_slot_offset(slot)));
@@ -281,6 +283,27 @@ static void update_stats(const struct batch *batch)
     }
 }
 
+/** Returns the number of leading requests that may run on a node with a journal: the gets, unless the journal is failing. */
+static unsigned count_journaled_requests(const struct node *node, const struct wire_key_request *keys, unsigned count)
+{
+    unsigned gets = 0;
+    while (gets < count && keys[gets].kind == WIRE_STEP_GET)
+        gets++;
+    return gets > 0 && journal_writer_refuses_changes(node->journal) ? 0 : gets;
+}
+
+/** Returns the journal position of the last change to the headers, slots and blocks that `count` gets have read. Call it after the gets. */
+static __attribute__((noinline)) uint64_t journal_position(const struct node *node, const struct wire_key_request *keys, const struct key_location *locations,
+                                                           unsigned count)
+{
+    uint64_t position = 0;
+    for (unsigned i = 0; i < count; i++) {
+        uint64_t seen = dict_lookup_journal_position(node->segment, keys[i].part.address - node->base, locations[i].slot_offset, locations[i].offset);
+        position = seen > position ? seen : position;
+    }
+    return position;
+}
+
 unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
                                 struct reply *reply)
 {
@@ -292,8 +315,10 @@ unsigned dict_fast_path_execute(const struct executor *executor, const struct re
         return 0;
     MC_ASSERT(count <= DICT_FAST_PATH_MAX);
     count = prefetch_batch(&batch, requests, keys, count, locations);
-    if (node->journal || node->oplog) /* With a journal or an operation log, the fast path only prefetches. */
+    if (node->oplog) /* With an operation log, the fast path only prefetches. */
         count = 0;
+    else if (node->journal)
+        count = count_journaled_requests(node, keys, count);
     uint8_t *out = reply->at;
     unsigned done = 0;
     for (; done < count && locations[done].block && (size_t)(reply->limit - out) >= REPLY_BYTES_MAX; done++) {
@@ -302,6 +327,7 @@ unsigned dict_fast_path_execute(const struct executor *executor, const struct re
             break;
     }
     reply->at = out;
+    reply->position = node->journal && done > 0 ? journal_position(node, keys, locations, done) : UINT64_MAX;
     restore_gate_leave(node->gate, executor->writer, ticket);
     update_stats(&batch);
     return done;

@@ -15,7 +15,8 @@
 #define DICT_FAST_PATH_MAX 32u
 
 /** Executes as many leading requests as the fast path can handle, and returns their number. `count` is at most DICT_FAST_PATH_MAX. keys[i] is valid if
- *  requests[i].has_key, which must hold for the first. The client must have sent Hello, and its rights must be current. Advances reply->at past the replies. */
+ *  requests[i].has_key, which must hold for the first. The client must have sent Hello, and its rights must be current. Advances reply->at past the replies,
+ *  and sets reply->position to the journal position that they must wait for, or to UINT64_MAX for all records so far. */
 unsigned dict_fast_path_execute(const struct executor *executor, const struct request *requests, const struct wire_key_request *keys, unsigned count,
                                 struct reply *reply);
 

@@ -7,6 +7,7 @@
 #include "server/structures/cache_reads.h"
 #include "server/structures/step.h"
 #include "server/structures/structure_seal.h"
+#include "storage/segment/changes/journaled.h"
 
 /** State of a structure_source that copies bytes out of a region of the segment. */
 struct copy_source {
@@ -90,6 +91,17 @@ static inline void dict_lookup_mark_read(const struct dict_lookup *lookup, const
                                                                                                                                          lookup->block));
     if (reads)
         dict_reads_mark(reads, block, key);
+}
+
+/** Returns the journal position of the last change to what a get has read: the header, the key's slot and its block, at these offsets in the segment.
+ *  Call it after the get. */
+static inline uint64_t dict_lookup_journal_position(const struct segment *segment, uint64_t header_offset, uint64_t slot_offset, uint64_t block_offset)
+{
+    uint64_t header = segment_journal_required_position(segment, header_offset, DICT_HEADER_BYTES);
+    uint64_t slot = segment_journal_required_position(segment, slot_offset, DICT_WORD_BYTES);
+    uint64_t block = segment_journal_required_position(segment, block_offset, DICT_BLOCK_BYTES);
+    uint64_t last = header > slot ? header : slot;
+    return block > last ? block : last;
 }
 
 /** Fills in the ranges that a step must lock: the key's hash table slot and its block. Returns their number. */

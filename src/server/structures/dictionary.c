@@ -11,7 +11,6 @@
 #include "server/structures/step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
-#include "storage/segment/changes/journaled.h"
 
 #define US_PER_MS 1000u
 #define RUN_SLOTS_MAX 1024u
@@ -222,12 +221,9 @@ static void init_segment_step(struct segment_step *step, struct key_context *con
 static uint64_t journal_position(const struct key_context *context)
 {
     const struct dict_lookup *lookup = &context->lookup;
-    struct segment *segment = lookup->executor->node->segment;
-    uint64_t region = lookup->structure->offset, header = segment_journal_required_position(segment, region, DICT_HEADER_BYTES);
-    uint64_t word = segment_journal_required_position(segment, region + dict_slot_offset(lookup->slot), DICT_WORD_BYTES);
-    uint64_t block = segment_journal_required_position(segment, region + dict_block_offset(&lookup->dict, lookup->block), DICT_BLOCK_BYTES);
-    uint64_t last = header > word ? header : word;
-    return block > last ? block : last;
+    uint64_t region = lookup->structure->offset;
+    return dict_lookup_journal_position(lookup->executor->node->segment, region, region + dict_slot_offset(lookup->slot),
+                                        region + dict_block_offset(&lookup->dict, lookup->block));
 }
 
 enum segment_outcome dictionary_get(const struct executor *executor, const struct structure_ref *structure, const void *key, uint32_t key_bytes,

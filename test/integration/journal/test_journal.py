@@ -16,16 +16,16 @@ import subprocess
 import unittest
 import urllib.request
 
-from lib import case
+from lib import case, txn
 from lib.accounts import balances, operation_count, prepared_transactions
-from lib.grid import Port, program, sanitized
+from lib.grid import SHARED_MEMORY, Port, program, sanitized
 from lib.hammer import LANE_BYTES, NEVER, Hammer
 from lib.journaled import Journaled
 from lib.lock_holder import LockHolder
 from lib.metrics import CONDITIONAL_METRICS
 from lib.snapshots import take
 from lib.waiting import idle, wait_until, with_growing_time_outs
-from lib.wire import Closed, Connection
+from lib.wire import Closed, Connection, request
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1, 1 << 40))
 ROUNDS = case.scale(12, least=3)
@@ -120,6 +120,35 @@ class OtherState(unittest.TestCase):
             self.assertEqual(grid.mcomp("dict", "get", "seen", "visits").stdout.split(), [b"3"])
             self.assertEqual(grid.mcomp("dict", "get", "seen", "page").stdout.split(), [b"3" * 50000])
             self.assertEqual(json.loads(grid.mcomp("--json", "jobs", "status", "mails").stdout)["waiting"], 3)
+
+    def test_a_get_does_not_reveal_an_unsynced_put(self) -> None:
+        with Journaled(segment_size="2MiB") as grid, Connection(grid.port()) as writer, Connection(grid.port()) as reader:
+            part = {"address": 0, "length": 1 << 20}
+            part["id"] = writer.call("open_part", part=part, dict={"parts": 1})["open_part"]["id"]
+            session = txn.Session(writer)
+
+            def put(sequence: int, value: bytes) -> dict:
+                return {"id": session.id(sequence), "items": {"steps": [{"part": part, "dict_put": {"key": b"key", "value": {"data": value}}}]}}
+
+            def is_applied() -> bool:
+                with open(f"{SHARED_MEMORY}/mcomp.{grid.name}.0", "rb") as file:
+                    return b"unsynced" in file.read()
+
+            def count_gets() -> int:
+                operations = json.loads(grid.mcomp("--json", "stats").stdout)[0]["operations"]
+                return sum(one["count"] for one in operations if one["operation"] == "dict-get")
+
+            writer.call("execute_steps", **put(1, b"synced"))
+            self.assertEqual(reader.call("dict_get", part=part, key=b"key")["dict_get"]["entry"]["value"], {"data": b"synced"})
+            with open(f"{grid.disk}/stuck", "wb"):
+                pass
+            writer.raw(request("execute_steps", 100, **put(2, b"unsynced")))
+            wait_until(is_applied)
+            reader.send("dict_get", 101, part=part, key=b"key")
+            wait_until(lambda: count_gets() == 2)
+            grid.kill(0, signal.SIGKILL)
+            self.assertEqual([response for response in reader.until_closed() if response["status"] == "OK"], [])
+            os.unlink(f"{grid.disk}/stuck")
 
     def test_snapshots_and_restores_are_journaled(self) -> None:
         with Journaled(nodes=2, snapd=True, longer_ms=100) as grid:  # slow syncs expose a response that does not wait for the disk
