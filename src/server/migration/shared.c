@@ -31,6 +31,7 @@ struct migration_shared {
     pthread_cond_t changed;
     bool is_stopping;
     struct demand_record *taken;
+    uint64_t restored_ns; /* verdicts on demands that were taken before this time are void */
     uint64_t seal, sealed_ns, seal_expiry_ns; /* `seal` is 0 if there is none */
     struct migration_status status;
     struct demand_record record[DEMANDS_MAX];
@@ -79,6 +80,11 @@ static struct demand_record *find_record_locked(struct migration_shared *shared,
     return spare;
 }
 
+static bool has_verdict_locked(const struct migration_shared *shared, const struct demand_record *record)
+{
+    return record->state == RECORD_ANSWERED && record->taken_ns >= shared->restored_ns;
+}
+
 /** Accepts a verdict that the thread started on after `taken_since_ns` and gave after `answered_since_ns`. */
 static enum space_verdict demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t taken_since_ns,
                                        uint64_t answered_since_ns, struct err *err)
@@ -92,7 +98,7 @@ static enum space_verdict demand_space(struct migration_shared *shared, const st
     pthread_mutex_lock(&shared->lock);
     struct demand_record *record = find_record_locked(shared, demand);
     bool is_answered = record && record->state == RECORD_ANSWERED;
-    if (is_answered && record->taken_ns >= taken_since_ns && record->answered_ns >= answered_since_ns)
+    if (record && has_verdict_locked(shared, record) && record->taken_ns >= taken_since_ns && record->answered_ns >= answered_since_ns)
         verdict = record->verdict;
     if (verdict == SPACE_REFUSED && err)
         (void)err_set(err, MCOMP_FAILED_PRECONDITION, "%s", record->problem);
@@ -123,10 +129,19 @@ bool migration_has_grown(struct migration_shared *shared, const struct space_dem
         return false;
     pthread_mutex_lock(&shared->lock);
     for (const struct demand_record *record = shared->record; record < shared->record + DEMANDS_MAX && !has_grown; record++)
-        has_grown = record->state == RECORD_ANSWERED && is_same_demand(&record->demand, demand) && record->verdict == SPACE_CHANGED &&
+        has_grown = has_verdict_locked(shared, record) && is_same_demand(&record->demand, demand) && record->verdict == SPACE_CHANGED &&
                     clock_mono_ns() - record->answered_ns < VERDICT_VALID_NS;
     pthread_mutex_unlock(&shared->lock);
     return has_grown;
+}
+
+void migration_forget_verdicts(struct migration_shared *shared)
+{
+    if (!shared)
+        return;
+    pthread_mutex_lock(&shared->lock);
+    shared->restored_ns = clock_mono_ns();
+    pthread_mutex_unlock(&shared->lock);
 }
 
 /** Returns the record to work on now, or NULL. Lowers *wake_ns to when the next one is due. */

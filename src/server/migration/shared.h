@@ -48,6 +48,10 @@ enum space_verdict migration_demand_space_cached(struct migration_shared *shared
 /** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);
 
+/** Voids all verdicts, including one that the thread is working on. A restore can bring a part back to the address and length that a verdict
+ *  refers to. Accepts NULL. */
+void migration_forget_verdicts(struct migration_shared *shared);
+
 /** Waits until `until_ns` for a demand, and takes the most urgent. Returns false if there is none, or if the thread must stop. */
 bool migration_take_demand(struct migration_shared *shared, uint64_t until_ns, struct space_demand *demand);
 

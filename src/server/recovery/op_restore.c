@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "core/snapshot/number.h"
 #include "server/journal/writer.h"
+#include "server/migration/shared.h"
 #include "server/recovery/lost_memory.h"
 #include "server/request/execute.h"
 #include "server/request/feed.h"
@@ -88,6 +89,7 @@ static enum mcomp_status start_serving(const struct node *node, uint32_t writer,
         if (journal_code != MCOMP_OK)
             return journal_code;
         lock_service_revoke_all(node->locks, writer);
+        migration_forget_verdicts(node->migration);
         raise_round(node, restore.round);
     }
     enum mcomp_status code = restore_gate_serve(node->gate, id, &manual, &restore, err);
