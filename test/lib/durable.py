@@ -43,13 +43,11 @@ class DurableGrid(ReplicatedGrid):
     def journal(self, node: int, side: int) -> str:
         return f"{self.controls(self.machine_of(node, side))}/journal/{self.name}.{node}{'.second' if side == SECOND else ''}.mcjournal"
 
-    def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
-        super().write_config(name, segment_size, **options)
+    def config_files(self, text: str) -> dict[str, str]:
+        files = super().config_files(text)
         for machine, path in [(0, self.config), *((machine, self.disk(machine, "mcomp.cfg")) for machine in range(self.nodes))]:
-            with open(path, encoding="utf-8") as file:
-                rest = file.read()
-            with open(path, "w", encoding="utf-8") as file:
-                file.write(f'{self.root}\njournal_directory = "{self.controls(machine)}/journal"\n{rest}')
+            files[path] = f'{self.root}\njournal_directory = "{self.controls(machine)}/journal"\n{files[path]}'
+        return files
 
     def environment_of(self, node: int, side: int) -> dict[str, str]:
         return {**(self.environment or {}), "LD_PRELOAD": program("weak_disk"), "MCOMP_TEST_DISK": self.controls(self.machine_of(node, side)),

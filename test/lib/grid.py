@@ -16,6 +16,8 @@ import socket
 import subprocess
 import sys
 import tempfile
+import traceback
+import unittest
 
 from lib.certificates import Authority
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
@@ -214,8 +216,10 @@ class Grid:
             raise
         return self
 
-    def __exit__(self, kind, *_):
+    def __exit__(self, kind, error=None, trace=None):
         failed = kind is not None
+        if error and not isinstance(error, unittest.SkipTest):  # It is printed again after the logs, so it survives if either end of the output is cut off.
+            traceback.print_exception(kind, error, trace)
         faults = []
         try:
             faults = self._end_all()
@@ -277,9 +281,20 @@ class Grid:
         return "127.0.0.1"
 
     def write_config(self, name=None, segment_size=None, **options):
-        """Write mcomp.cfg, with other values than the grid's own where given."""
+        """Write mcomp.cfg, with other values than the grid's own where given. Each file is replaced atomically, since running processes may read it."""
         if name:
             self.names.add(name)
+        for path, text in self.config_files(self.config_text(name, segment_size, **options)).items():
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            with open(f"{path}.next", "w", encoding="utf-8") as file:
+                file.write(text)
+            os.replace(file.name, path)
+
+    def config_files(self, text):
+        """Returns {path: contents} for all copies of mcomp.cfg."""
+        return {self.config: text}
+
+    def config_text(self, name, segment_size, **options):
         options = {**self.options, **options}
         if self.tls:
             options.setdefault("security", self.security(name or self.name))
@@ -289,8 +304,7 @@ class Grid:
             snapshot = f'  snapshot_address = "{self.snapshot_host(i)}:{self.snapshot_port(i)}"' if self.snapd else ""
             lines.append(f'{"node" if i < self.initial_nodes else "added_node"} {i} {{ address = "127.0.0.1:{self.port(i)}"{snapshot} }}')
         lines += [f"{section} {{ {text} }}" for section, text in options.items() if text]
-        with open(self.config, "w", encoding="utf-8") as file:
-            file.write("\n".join(lines) + "\n")
+        return "\n".join(lines) + "\n"
 
     def security(self, name):
         """The inside of the section for a grid of that name, whose certificates are made the first time."""

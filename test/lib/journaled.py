@@ -81,12 +81,8 @@ class Journaled(Grid):
         clock = self.clocks[node].environment if self.clocks else {}
         return super().launch_snapd(node, arguments, launcher, pass_fds, {**clock, **(environment or {})})
 
-    def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
-        super().write_config(name, segment_size, **options)
-        with open(self.config, encoding="utf-8") as file:
-            rest = file.read()
-        with open(self.config, "w", encoding="utf-8") as file:
-            file.write(f'{self.root}\njournal_directory = "{self.disk}/journal"\n{rest}')
+    def config_files(self, text: str) -> dict[str, str]:
+        return {self.config: f'{self.root}\njournal_directory = "{self.disk}/journal"\n{text}'}
 
     def journal(self, node: int = 0) -> str:
         return f"{self.disk}/journal/{self.name}.{node}.mcjournal"

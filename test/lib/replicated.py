@@ -43,23 +43,18 @@ class ReplicatedGrid(Grid):
     def all_processes(self) -> list[tuple[int, int]]:
         return [(node, side) for node in range(self.nodes) for side in (HOME, SECOND)]
 
-    def write_config(self, name: str | None = None, segment_size: str | None = None, **options: str) -> None:
-        super().write_config(name, segment_size, **options)
+    def config_files(self, text: str) -> dict[str, str]:
         while len(self.second_ports) < self.nodes:
             self.second_ports.append(Port())
             self.second_snapshot_ports += [Port()] if self.snapd else []
-        with open(self.config, encoding="utf-8") as file:
-            text = file.read()
         for node in range(self.nodes):
             host, number = self.address(node, SECOND)
             second = f'second_address = "{host}:{number}"  '
             if self.snapd:
                 second += f'second_snapshot_address = "{host}:{self.second_snapshot_ports[node].number}"  '
             text = text.replace(f"node {node} {{ ", f"node {node} {{ {second}")
-        for path in [self.config, *(self.disk(machine, "mcomp.cfg") for machine in range(self.nodes if self.own_disks else 0))]:
-            os.makedirs(os.path.dirname(path), exist_ok=True)
-            with open(path, "w", encoding="utf-8") as file:
-                file.write(f"copies = 2\n{text}")
+        paths = [self.config, *(self.disk(machine, "mcomp.cfg") for machine in range(self.nodes if self.own_disks else 0))]
+        return dict.fromkeys(paths, f"copies = 2\n{text}")
 
     # ---- machines ----
 

@@ -243,7 +243,7 @@ def judge(checker, campaign, seed, summary):
     print(f"history: {summary} {said.strip()}", flush=True)
     if code != 0:
         shutil.copytree(campaign.logs, os.path.join(kept, "logs"))
-        raise AssertionError(f"the grid is not one memory; the history is kept in {kept}")
+        raise AssertionError(f"the grid is not one memory; the history is kept in {kept}: {summary}\n{said.strip()}")
 
 
 def make_grid(nodes, copies, journal, seed):
