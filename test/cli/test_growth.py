@@ -68,7 +68,7 @@ class AddedNodes(unittest.TestCase):
             for config in (new_config, shared_config):
                 wait_until(lambda config=config: re.search(f"node 2 has not joined: {reason}", run("status", config=config).stdout), what="the reason")
             self.assertEqual([node["state"] for node in grid.json("status")], ["up", "up", "joining"])
-            self.assertRegex(grid.findings("added nodes")[0][1], reason)
+            wait_until(lambda: re.search(reason, grid.findings("added nodes")[0][1]), what="the finding")  # A late response is a reason, too.
             self.assertEqual(run("status", "--node", 2, config=new_config).returncode, 1)
             wait_until(lambda: grid.metrics()["mcomp_join_blocked"] == 1, what="the metric")
 

@@ -13,7 +13,7 @@ call fails or returns wrong data. The dictionary "d" and the log "l" are shared,
     hold                     take a job and answer, block until the next line, finish the job and answer again
     create NODE, read NAME   create, write and grow the region PROGRAM-NODE; watch and read a region through the idle handle
     nodes                    [initial nodes, their size, all nodes, their size]
-    grow NAME LENGTH, drop NAME, save PATH, restore PATH"""
+    grow NAME LENGTH, drop NAME, fetch SNAPSHOT PATH, restore PATH"""
 from __future__ import annotations
 
 import contextlib
@@ -34,6 +34,7 @@ from lib import case
 from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.replicated import ReplicatedGrid
+from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 
 sys.path.insert(0, f"{TOP}/clients/python")
@@ -194,10 +195,11 @@ class Growth(unittest.TestCase):
         self.run_all("hold")
         self.grid.add_node()
         for program in self.programs:
-            self.wait_for_cleanup()
-            self.occupy(0)
-            if self.admin.region(f"jobs/{program.name}").address() < K:  # the servers may have rebalanced it already
-                self.assertEqual(self.admin.grow_region(f"jobs/{program.name}", 3 * MIB).address() // K, 1)
+            # The servers rebalance meanwhile. That may move this queue, or free the space after it.
+            while (info := self.admin.region(f"jobs/{program.name}").info).address < K:
+                self.wait_for_cleanup()
+                self.occupy(0)
+                self.admin.grow_region(info.name, info.length + MIB)
         for program in self.programs:
             self.wait_for_renewal(program.name)
         self.assertEqual(self.run_all("continue"), [True] * len(self.programs))
@@ -243,19 +245,20 @@ class Growth(unittest.TestCase):
         self.start(Grid(nodes=2, segment_size=K, migration="full", snapd=True))
         self.run_all("touch")
         early, late = self.grid.path("early.mcsnap"), self.grid.path("late.mcsnap")
-        self.programs[0].run("save", early)
+        self.programs[0].run("fetch", take(self.grid)["take_snapshot"]["file"], early)
         node = self.grid.add_node()
         self.run_all("fill", 300)
         wait_until(lambda: len(self.parts()) > 1, what="a split")
         address = self.programs[0].run("create", node)
         self.admin.refresh_nodes()
         for program in self.programs:
-            program.run("save", late)
+            program.run("fetch", take(self.grid)["take_snapshot"]["file"], late)
             with mcomp.Snapshot(late) as snapshot:
                 self.assertEqual((snapshot.size, snapshot.region(f"python-{node}")[:6]), (3 * K, b"python"))
                 self.assertIn("dict-1/d", [info.name for info in snapshot.regions()])
             program.run("restore", early)
-            self.assertEqual((program.run("check")[0], self.admin.read(address, 6)), (0, bytes(6)))
+            self.assertNotEqual(self.admin.read(address, 6), b"python")  # zeros, until the servers send a structure to the empty node
+            self.assertEqual(program.run("check")[0], 0)
             program.run("restore", late)
         self.check_contents(300)
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from lib.grid import PROGRAMS, Grid, program
+from lib.waiting import wait_until
 from lib.wire import Connection
 
 PROGRAMS["grower"] = "test/integration/grower"
@@ -92,6 +93,13 @@ def parts_of(grid: SplittingGrid, name: str) -> list[Entry]:
 
 def is_migrating(grid: SplittingGrid) -> bool:
     return any(entry.name.startswith("migration/") for entry in read_directory(grid))
+
+
+def stop_migrations(grid: SplittingGrid) -> None:
+    """Restarts the servers, which makes them forget the demands of earlier puts. Without added nodes, no part then moves until the next put."""
+    grid.stop()
+    grid.start()
+    wait_until(lambda: not is_migrating(grid), what="the drop of unfinished migrations")
 
 
 class Grower:

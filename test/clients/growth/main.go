@@ -224,8 +224,8 @@ func run(command string, words []string) any {
 		return must(grid.GrowRegion(ctx, words[0], uint64(number(1)))).Address
 	case "drop":
 		check(grid.DropRegion(ctx, words[0]))
-	case "save":
-		check(grid.FetchSnapshot(ctx, must(grid.TakeSnapshot(ctx)).Name, words[0]))
+	case "fetch":
+		check(grid.FetchSnapshot(ctx, words[0], words[1]))
 	case "restore":
 		snapshot := must(mcomp.OpenSnapshot(words[0]))
 		defer snapshot.Close()

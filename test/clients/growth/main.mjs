@@ -115,7 +115,7 @@ const commands = {
     nodes: () => grid.refreshNodes().then(() => [grid.config.nodes.length, Number(grid.size), grid.totalNodes, Number(grid.totalSize)]),
     grow: async (regionName, length) => Number((await grid.growRegion(regionName, Number(length))).address()),
     drop: (regionName) => grid.dropRegion(regionName),
-    save: async (path) => void await grid.fetchSnapshot(await grid.takeSnapshot(), path),
+    fetch: async (name, path) => void await grid.fetchSnapshot(name, path),
     restore: async (path) => void await grid.restoreSnapshot(path),
 };
 

@@ -148,8 +148,8 @@ class Commands:
     async def drop(self, name):
         await call(self.grid.drop_region, name)
 
-    async def save(self, path):
-        await call(self.grid.fetch_snapshot, await call(self.grid.take_snapshot), path)
+    async def fetch(self, name, path):
+        await call(self.grid.fetch_snapshot, name, path)
 
     async def restore(self, path):
         await call(self.grid.restore_snapshot, path)

@@ -20,13 +20,12 @@ from lib.splitting import (
     find_entry,
     grow,
     header_address,
-    is_migrating,
     parts_of,
     read_bytes,
     read_directory,
     slot_address,
+    stop_migrations,
 )
-from lib.waiting import wait_until
 from lib.wire import Connection
 
 K = 8 * MIB
@@ -158,7 +157,7 @@ class AddedRegions(unittest.TestCase):
     def test_legacy_clients_and_a_split_dictionary(self):
         grid = self.grid
         grow(grid, "split", keys=800)
-        wait_until(lambda: not is_migrating(grid), what="the end of the split")
+        stop_migrations(grid)
         parts = parts_of(grid, "split")
         self.assertGreater(len(parts), 1)
         for part in parts:

@@ -149,6 +149,7 @@ class Joining(unittest.TestCase):
             with hold_in_restore(grid, 1):
                 grid.start_added(grid.list_node())
                 wait_for_reason(grid, 3, "node 1 is busy with a snapshot or a restore")
+                wait_until(lambda: counts(grid, 3)[::2] == [4, 4], what="the others to count the node")
                 self.assertEqual(counts(grid, 3), [4, 3, 4])
             wait_until_served(grid)
 
@@ -332,8 +333,9 @@ class Machines(unittest.TestCase):
     def test_a_journal_alone_brings_back_the_count_and_the_data(self):
         with Journaled(nodes=1, snapd=True) as grid:
             grid.add_node()
+            joined_ms = status(grid, 1)["uptime_ms"]
             write(grid, 1, "added")
-            wait_until(lambda: status(grid, 1)["journal_unmarked_ms"] + 500 < status(grid, 1)["uptime_ms"], what="a mark with the added node")
+            wait_until(lambda: (now := status(grid, 1))["uptime_ms"] - now["journal_unmarked_ms"] > joined_ms + 500, what="a mark with the added node")
             grid.cut_power(0, 1)
             for name in os.listdir(grid.path("state")):
                 os.unlink(grid.path(f"state/{name}"))

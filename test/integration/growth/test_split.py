@@ -14,7 +14,21 @@ from unittest import mock
 from lib import case, snapshots
 from lib.grid import neighbours, program
 from lib.memory_loss import lose_memory
-from lib.splitting import GIB, IN_USE, MIB, SplittingGrid, find_entry, grow, growing, is_migrating, parts_of, read_bytes, read_directory, slot_address
+from lib.splitting import (
+    GIB,
+    IN_USE,
+    MIB,
+    SplittingGrid,
+    find_entry,
+    grow,
+    growing,
+    is_migrating,
+    parts_of,
+    read_bytes,
+    read_directory,
+    slot_address,
+    stop_migrations,
+)
 from lib.waiting import wait_until
 from lib.wire import Connection
 
@@ -93,11 +107,11 @@ class Splitting(SplitTestCase):
 
     def test_growth_to_three_nodes_under_counters_and_scans(self):
         grid = self.open(16 * MIB)
-        across_splits = 0
-        while across_splits < 3:  # On a loaded machine, few scans may meet a split.
+        across_splits, used_all_nodes = 0, False
+        while across_splits < 3 or not used_all_nodes:  # On a loaded machine, few scans may meet a split, and a node that responds late is skipped.
             result = grow(grid, "busy", keys=5000, long=20, rate=4000, check=1)
             self.assertEqual((result["entries"], result["is_full"]), (5000 + 64, False))
-            self.assertEqual({node_of(grid, part) for part in parts_of(grid, "busy")}, {0, 1, 2})
+            used_all_nodes |= {node_of(grid, part) for part in parts_of(grid, "busy")} == {0, 1, 2}
             across_splits += result["scans_across_splits"]
             grid.mcomp("region", "drop", "dict/busy")
             self.assertEqual(parts_of(grid, "busy"), [])
@@ -171,6 +185,7 @@ class Splitting(SplitTestCase):
     def test_a_part_whose_node_lost_its_memory_starts_empty(self):
         grid = self.open(16 * MIB)
         grow(grid, "lossy", keys=4000)
+        stop_migrations(grid)
         wait_until_compacted(grid, "lossy")
         lost = [part.hashes for part in parts_of(grid, "lossy") if node_of(grid, part) == 0]
         self.assertTrue(lost)
@@ -203,6 +218,7 @@ class Splitting(SplitTestCase):
     def test_doctor_reports_a_hole_in_the_ranges_with_a_remedy(self):
         grid = self.open(16 * MIB, snapd=True)
         grow(grid, "holed", keys=1500)
+        stop_migrations(grid)
         wait_until_compacted(grid, "holed")
         self.assertEqual(snapshots.take(grid)["status"], "OK")
         last = parts_of(grid, "holed")[-1]
@@ -217,6 +233,7 @@ class Splitting(SplitTestCase):
     def test_split_parts_keep_their_names_when_the_directory_starts_empty_by_itself(self):
         grid = self.open(16 * MIB)
         grow(grid, "lossy", keys=4000)
+        stop_migrations(grid)
         wait_until_compacted(grid, "lossy")
         lost = [part.hashes for part in parts_of(grid, "lossy") if node_of(grid, part) == 2]
         lose_memory(grid, 2)
@@ -246,6 +263,7 @@ class Splitting(SplitTestCase):
     def test_snapshots_of_a_split_dictionary(self):
         grid = self.open(16 * MIB, snapd=True)
         grow(grid, "saved", keys=3000, long=20)
+        stop_migrations(grid)
         keys = keys_of(grid, "saved")
         self.assertEqual(snapshots.take(grid)["status"], "OK")
         file = os.path.join(snapshots.directory(grid), snapshots.files(snapshots.directory(grid))[0][-1])

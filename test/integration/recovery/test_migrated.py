@@ -68,6 +68,7 @@ class RecoveryTestCase(unittest.TestCase):
         for obstacle in taken:
             self.client.drop_region(obstacle)
         self.assertEqual(self.part(name).address // K, node)
+        wait_until(lambda: not splitting.is_migrating(self.grid), what="the drop of the old region")
 
 
 class OneStructure(RecoveryTestCase):
@@ -229,7 +230,7 @@ class SplitDictionary(RecoveryTestCase):
         wait_until(lambda: not splitting.is_migrating(self.grid), what="the end of the migrations")
         before = self.client.read(F * K - 4096, 40)
         node_of = self.placement()
-        is_quiet = before == self.client.read(F * K - 4096, 40)
+        is_quiet = not splitting.is_migrating(self.grid) and before == self.client.read(F * K - 4096, 40)
         self.lose(*lost)
         return node_of if is_quiet and cutovers == len(growth.cutovers(self.grid)) else None
 
@@ -269,7 +270,8 @@ class SplitDictionary(RecoveryTestCase):
             wait_until(lambda: any(part.address // K == F for part in splitting.parts_of(self.grid, "values")), what="a part on the added node")
             lost = subsets[number]
             node_of = self.lose_at_a_known_placement(lost)
-            with self.subTest(lost=lost, known=bool(node_of)):
+            print(f"lost={lost} placement={'known' if node_of else 'unknown'}", flush=True)
+            with self.subTest(lost=lost):
                 self.assertEqual(self.recover(), "")
                 self.check_contents(values, old_keys, all_keys, lambda key, node_of=node_of, lost=lost: node_of and node_of(key) not in lost)
                 self.fill(values, range(all_keys - 100, all_keys + 100))
