@@ -116,10 +116,10 @@ enum space_verdict migration_demand_space(struct migration_shared *shared, const
     return demand_space(shared, demand, since_ns, 0, err);
 }
 
-enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand)
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand, uint64_t received_ns)
 {
-    uint64_t now_ns = clock_mono_ns();
-    return demand_space(shared, demand, 0, now_ns > VERDICT_VALID_NS ? now_ns - VERDICT_VALID_NS : 0, NULL);
+    uint64_t since_ns = received_ns ? received_ns : clock_mono_ns();
+    return demand_space(shared, demand, 0, since_ns > VERDICT_VALID_NS ? since_ns - VERDICT_VALID_NS : 0, NULL);
 }
 
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand)

@@ -42,8 +42,9 @@ enum space_verdict {
  *  is off. */
 enum space_verdict migration_demand_space(struct migration_shared *shared, const struct space_demand *demand, uint64_t since_ns, struct err *err);
 
-/** Like migration_demand_space(), but accepts a verdict from the last second, so that a full part does not keep the thread busy. */
-enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand);
+/** Like migration_demand_space(), but accepts a verdict from up to a second before the request arrived, so that a full part does not keep the thread busy.
+ *  A request that is slow to retry thus still finds the verdict that it waited for. A `received_ns` of 0 means now. */
+enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand, uint64_t received_ns);
 
 /** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);

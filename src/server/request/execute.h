@@ -18,6 +18,7 @@ struct executor {
     struct arena *arena; /* Allocations for the current request. */
     struct stats *stats;
     bool may_sleep;      /* True on workers, which may block on semaphores and run slow operations. */
+    uint64_t received_ns; /* When the request arrived, if it may have waited since. Otherwise 0. */
 };
 
 /** Validates and executes a request. Updates the statistics if it completes. */

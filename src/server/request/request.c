@@ -48,9 +48,12 @@ static void check_deadline_and_rights(struct retained_request *retained)
 }
 
 /** Executes a retained request on a worker. */
-static void run_request(struct task *task, const struct executor *executor)
+static void run_request(struct task *task, const struct executor *worker)
 {
     struct retained_request *retained = (struct retained_request *)task;
+    struct executor own = *worker;
+    own.received_ns = retained->received_ns;
+    const struct executor *executor = &own;
     struct wire_request message;
     struct reply reply = {.caller = &retained->caller, .grow = grow_reply, .retained = retained, .wait = retained->waiter.wait, .position = UINT64_MAX};
     enum execute_result executed = EXECUTED_DONE;

@@ -175,7 +175,7 @@ static enum segment_outcome find_garbage(struct compaction_state *state)
 static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, enum space_need need)
 {
     const struct space_demand demand = {.id = dict->id, .offset = structure->offset, .length = structure->length, .need = need};
-    return dict->cache ? SPACE_REFUSED : migration_demand_space_cached(executor->node->migration, &demand);
+    return dict->cache ? SPACE_REFUSED : migration_demand_space_cached(executor->node->migration, &demand, executor->received_ns);
 }
 
 enum segment_outcome dict_lookup_report_full(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict)
