@@ -14,13 +14,13 @@ from lib import case
 from lib.grid import Grid
 from lib.pairs import Pairs
 from lib.replicated import ReplicatedGrid
-from lib.waiting import idle, wait_until
+from lib.waiting import PATIENCE, idle, wait_until, with_growing_time_outs
 
 MADV_COLLAPSE = 25  # of Linux 6.1
 
 
 class Doctor(unittest.TestCase):
-    def findings(self, grid, config=None, time_out="20s"):
+    def findings(self, grid, config=None, time_out=PATIENCE):
         """(exit code, {check: [(state, text), …]})"""
         done = run("--json", "--timeout", time_out, "doctor", config=config or grid.config)
         found = {}
@@ -30,7 +30,7 @@ class Doctor(unittest.TestCase):
 
     def test_a_sound_grid(self):
         with Grid(nodes=2, snapd=True) as grid:
-            self.assertEqual(run("snapshot", "now", config=grid.config).returncode, 0)
+            grid.mcomp("snapshot", "now")
             code, found = self.findings(grid)
             self.assertEqual(code, 0, found)
             for check in ("servers", "configuration", "clocks", "network", "snapshots"):
@@ -61,22 +61,27 @@ class Doctor(unittest.TestCase):
             self.assertEqual((code, [state for state, _ in found["configuration"]]), (1, ["bad"]))
             self.assertIn("node 1 runs with a different mcomp.cfg, or with an older version of it", found["configuration"][0][1])
             grid.kill(1)
-            code, found = self.findings(grid, time_out="5s")
-            self.assertEqual(found["clocks"], [("ok", "synchronized")])
-            self.assertEqual((code, found["servers"][0][0]), (1, "bad"))
-            self.assertNotIn("network", found)
+
+            def check(time_out):
+                code, found = self.findings(grid, time_out=time_out)
+                self.assertEqual(found.get("clocks"), [("ok", "synchronized")])
+                self.assertEqual((code, found["servers"][0][0]), (1, "bad"))
+                self.assertNotIn("network", found)
+            with_growing_time_outs(check)
 
     def test_one_cause_makes_one_finding(self) -> None:
         with Grid(nodes=6, launcher=("prlimit", "--nofile=100:100")) as grid:
+            def assert_one_finding(time_out, check, pattern):
+                found = self.findings(grid, time_out=time_out)[1]
+                self.assertEqual([name for name, findings in found.items() for state, _ in findings if state == "bad"], ["servers"], found)
+                self.assertEqual(len(found.get(check, ())), 1, found)
+                self.assertRegex(found[check][0][1], pattern)
+
             grid.kill(2)
-            found = self.findings(grid, time_out="5s")[1]
-            self.assertEqual([check for check, findings in found.items() for state, _ in findings if state == "bad"], ["servers"], found)
-            (_, text), = found["open files"]
-            self.assertRegex(text, r"^node 0: the limit .*; likewise for nodes 1, 3-5$")
+            with_growing_time_outs(lambda time_out: assert_one_finding(time_out, "open files", r"^node 0: the limit .*; likewise for nodes 1, 3-5$"))
             grid.kill(4)
             grid.kill(5)
-            (_, text), = self.findings(grid, time_out="5s")[1]["servers"]
-            self.assertRegex(text, r"node 2.*; likewise for nodes 4, 5$")
+            with_growing_time_outs(lambda time_out: assert_one_finding(time_out, "servers", r"node 2.*; likewise for nodes 4, 5$"))
 
     def test_copies_that_were_switched_off(self) -> None:
         with Pairs(nodes=3) as grid:
@@ -106,7 +111,8 @@ class Doctor(unittest.TestCase):
     def test_memory_of_an_unreachable_node_is_not_called_intact(self):
         with Grid(nodes=2) as grid:
             grid.kill(1)
-            self.assertEqual(self.findings(grid, time_out="5s")[1]["memory"], [("ok", "no node that answers has lost its own")])
+            expected = [("ok", "no node that answers has lost its own")]
+            with_growing_time_outs(lambda time_out: self.assertEqual(self.findings(grid, time_out=time_out)[1].get("memory"), expected))
 
     def test_nothing_is_said_of_what_nobody_has_answered(self):
         with Grid(nodes=2, start=False) as grid:
@@ -116,7 +122,7 @@ class Doctor(unittest.TestCase):
     def test_snapshots_that_cannot_be_written(self):
         with Grid(nodes=1, snapd=True) as grid:
             grid.kill_snapd(0)
-            code, found = self.findings(grid, time_out="5s")
+            code, found = self.findings(grid, time_out="1s")
             self.assertEqual((code, [state for state, _ in found["snapshots"]]), (1, ["bad"]))
             self.assertIn("start mcomp-snapd there", found["snapshots"][0][1])
             grid.start_snapd(0)
@@ -131,7 +137,7 @@ class Doctor(unittest.TestCase):
 
     def test_a_newest_snapshot_that_is_damaged(self):
         with Grid(nodes=1, snapd=True) as grid:
-            self.assertEqual(run("snapshot", "now", config=grid.config).returncode, 0)
+            grid.mcomp("snapshot", "now")
             (name,) = os.listdir(grid.path("snapshots"))
             os.truncate(grid.path(f"snapshots/{name}"), 100)
             (state, text), = self.findings(grid)[1]["snapshots"]
@@ -141,7 +147,7 @@ class Doctor(unittest.TestCase):
     def test_a_snapshot_of_before_the_process_started(self):
         with Grid(nodes=1, snapd=True) as grid:
             self.assertIn("has none", self.findings(grid)[1]["snapshots"][0][1])
-            self.assertEqual(run("snapshot", "now", config=grid.config).returncode, 0)
+            grid.mcomp("snapshot", "now")
             grid.kill_snapd(0)
             grid.start_snapd(0)
             (state, text), = self.findings(grid)[1]["snapshots"]

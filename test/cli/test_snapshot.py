@@ -332,7 +332,7 @@ class OnAGrid(unittest.TestCase):
         grid.kill_snapd()
         starter = threading.Timer(0.3, grid.start_snapd)
         starter.start()
-        done = run("snapshot", "now", config=grid.config)
+        done = self.ask(grid, "now")
         starter.join()
         self.assertEqual(done.returncode, 0, done.stderr)
 

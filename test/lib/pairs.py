@@ -9,7 +9,7 @@ import threading
 
 from lib.grid import Daemon, Grid, Port
 from lib.waiting import idle, wait_until
-from lib.wire import SCHEMA, Closed, Connection
+from lib.wire import SCHEMA, Closed, Connection, Malformed
 
 os.environ["MCOMP_FEW_NODES"] = "1"
 
@@ -89,7 +89,7 @@ class Pairs(Grid):
         try:
             with Connection(self.second_port(node) if second else self.port(node), hello=False, tls=self.tls) as connection:
                 return connection.call("status")["node_status"]
-        except (Closed, OSError):
+        except (Closed, OSError, Malformed):  # Malformed: a farewell
             return {}
 
     def serves(self, node: int = 0, *, second: bool = False) -> bool:

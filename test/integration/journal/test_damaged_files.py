@@ -228,18 +228,19 @@ class Journals(unittest.TestCase):
 
     def test_deleted_journal_blocks_changes_without_losing_data(self):
         def findings():
-            return [finding["text"] for finding in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if finding["check"] == "journal"]
+            """A slow disk adds a hint of its own."""
+            return " ".join(one["text"] for one in json.loads(grid.mcomp("--json", "doctor", check=False).stdout) if one["check"] == "journal")
 
         with Journaled() as grid:
             count(grid, 3)
             os.rename(grid.journal(), f"{grid.disk}/away")
-            wait_until(lambda: "deleted, moved or replaced" in findings()[0])
+            wait_until(lambda: "deleted, moved or replaced" in findings())
             with_growing_time_outs(lambda limit: self.assertIn(b"cannot write its journal", grid.mcomp("add", 8, 1, "--timeout", limit, check=False).stderr))
             os.rename(f"{grid.disk}/away", grid.journal())
-            wait_until(lambda: "deleted" not in "".join(findings()))
+            wait_until(lambda: "deleted" not in findings())
             count(grid, 1)
             os.unlink(grid.journal())
-            wait_until(lambda: "--salvage-journal" in findings()[0])
+            wait_until(lambda: "--salvage-journal" in findings())
             grid.stop()
             self.assertIn("no data", self.salvage(grid))
             grid.start()

@@ -19,7 +19,7 @@ from lib import case
 from lib.grid import Grid, program
 from lib.journaled import Journaled
 from lib.snapshots import CHUNK, Exchange, take
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 HAS_CLIENT = bool(importlib.util.find_spec("google") and importlib.util.find_spec("google.protobuf"))
 if HAS_CLIENT:
@@ -101,7 +101,7 @@ class Cost(unittest.TestCase):
 class RecreatedRegion(unittest.TestCase):
     def setUp(self) -> None:
         self.grid = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
-        self.client = self.enterContext(mcomp.Grid(self.grid.config))
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
 
     def snapshot_and_drop(self, *regions: str) -> None:
         self.assertEqual(take(self.grid)["status"], "OK")

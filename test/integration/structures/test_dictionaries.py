@@ -22,7 +22,8 @@ class Steps(DictionaryTestCase):
         self.commit("dict_add", b"number", integer=1)
         self.get(b"key")
         self.scan()
-        found = json.loads(self.grid.mcomp("--json", "clients").stdout)[0]["total"]
+        address = f"127.0.0.1:{self.connection.socket.getsockname()[1]}"
+        found, = [client["total"] for client in json.loads(self.grid.mcomp("--json", "clients").stdout) if client["address"] == address]
         self.assertEqual((found["writes"], found["written_bytes"], found["reads"]), (2, 1011, 2))
         self.assertGreater(found["read_bytes"], 2000)
 

@@ -160,11 +160,8 @@ class Steps(JobQueueTestCase):
     def test_many_jobs_keep_their_order(self) -> None:
         self.open()
         count = 2500
-        for number in range(count):
-            self.connection.send("execute_steps", **self.request("job_put", value={"data": b"%d" % number + bytes(number % 400)}))
-        for _ in range(count):
-            result = self.result(self.connection.receive())
-            self.assertEqual(result["outcome"], COMMITTED, result)
+        for number in range(count):  # one at a time, since requests in flight have no order
+            self.commit("job_put", value={"data": b"%d" % number + bytes(number % 400)})
         self.assertEqual([job["number"] for job in self.scan()], list(range(1, count + 1)))
         for number in range(1, count + 1):
             job = self.take()

@@ -44,10 +44,13 @@ class EventLogTestCase(unittest.TestCase):
         number: int = result["steps"][0]["number"]
         return number
 
-    def append_many(self, values: list[dict[str, Any]]) -> list[int]:
-        for value in values:
-            self.connection.send("execute_steps", **self.request(value))
-        return sorted(self.result(self.connection.receive())["steps"][0]["number"] for _ in values)
+    def append_many(self, values: list[dict[str, Any]]) -> dict[int, dict[str, Any]]:
+        """Appends the values concurrently, and so in any order. Returns them by their numbers, in ascending order."""
+        sent = {self.connection.send("execute_steps", **self.request(value)): value for value in values}
+        responses = [self.connection.receive() for _ in values]
+        appended = {self.result(response)["steps"][0]["number"]: sent[response["id"]] for response in responses}
+        self.assertEqual(len(appended), len(values))
+        return dict(sorted(appended.items()))
 
     def read(self, after: int = 0, **fields: Any) -> list[tuple[int, dict[str, Any]]]:
         return [(entry["number"], entry["value"]) for entry in self.call_ok("log_read", part=self.part, after=after, **fields)["entries"]]
@@ -97,16 +100,16 @@ class Entries(EventLogTestCase):
 
     def test_oldest_entries_are_overwritten(self) -> None:
         self.open()
-        count, seen = 30000, 0
+        count, seen, appended = 30000, 0, {}
         for first in range(0, count, 1000):
-            numbers = self.append_many([{"data": b"%d" % number + bytes(number % 97)} for number in range(first, first + 1000)])
-            self.assertEqual(numbers, list(range(first + 1, first + 1001)))
+            appended |= self.append_many([{"data": b"%d" % number + bytes(number % 97)} for number in range(first, first + 1000)])
+        self.assertEqual(list(appended), list(range(1, count + 1)))
         found = self.read_all()
         oldest = found[0][0]
         self.assertTrue(1 < oldest < count / 2, oldest)
         self.assertEqual([number for number, _ in found], list(range(oldest, count + 1)))
         for number, value in found:
-            self.assertEqual(value["data"].rstrip(b"\0"), b"%d" % (number - 1))
+            self.assertEqual(value, appended[number])
         self.assertEqual((self.state()["first"], self.state()["next"]), (oldest, count + 1))
         for after in (oldest - 1, oldest, count // 2, count - 1):
             self.assertEqual(self.read(after, most=1)[0][0], after + 1)
@@ -170,7 +173,7 @@ class Entries(EventLogTestCase):
         self.open()
         first = self.append_many([{"data": bytes(50000)}] * 15)  # the log is now full
         self.part = {**self.part, "length": 2 * MIB}
-        numbers = first + self.append_many([{"data": bytes(50000)}] * 16)
+        numbers = [*first, *self.append_many([{"data": bytes(50000)}] * 16)]
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.append({"data": bytes(50000)})
         self.assertEqual([number for number, _ in self.read_all()], list(range(2, 33)))
@@ -219,17 +222,19 @@ class Waiting(EventLogTestCase):
     def test_slow_readers_see_complete_entries_in_order(self) -> None:
         """Most entries are being overwritten when the readers request them."""
         self.open()
-        count, failures, gaps = case.scale(3000, 600), [], []
+        count, failures, gaps, appended, received = case.scale(3000, 600), [], [], {}, set()
 
         def append(first: int) -> None:
-            self.append_many([{"data": b"%d" % (first + i) + bytes(50000)} for i in range(20)])
+            values = self.append_many([{"data": b"%d" % (first + i) + bytes(50000)} for i in range(20)])
+            appended.update({number: value["data"].strip(b"\0") for number, value in values.items()})
 
         def follow(reader: wire.Connection) -> None:
             after = 0
             while after < count:
                 for entry in self.result(reader.call("log_read", part=self.part, after=after, wait_ms=LONG_MS))["entries"]:
                     gaps.extend([after] * (entry["number"] != after + 1))
-                    if entry["number"] <= after or entry["value"]["data"].strip(b"\0") != b"%d" % entry["number"]:
+                    received.add((entry["number"], entry["value"]["data"].strip(b"\0")))
+                    if entry["number"] <= after:
                         failures.append((after, entry["number"]))
                     after = entry["number"]
         append(1)  # already more than the log holds
@@ -241,6 +246,7 @@ class Waiting(EventLogTestCase):
         for thread in threads:
             thread.join()
         self.assertEqual(failures, [])
+        self.assertEqual(received - appended.items(), set())
         self.assertTrue(gaps)
 
     def test_a_reader_is_told_when_the_region_is_dropped(self) -> None:
@@ -275,7 +281,7 @@ class ServerKills(EventLogTestCase):
         self.part = {"address": 64 * KIB, "length": MIB}
         self.connection = self.connect()
         self.part["id"] = self.call_ok("open_part", part=self.part, log={})["id"]
-        numbers = self.append_many([{"data": bytes(5000)} for _ in range(60)])
+        numbers = list(self.append_many([{"data": bytes(5000)} for _ in range(60)]))
         self.assertEqual([number for number, _ in self.read_all()], numbers)
         self.grid.cut_power(0)
         self.grid.restart_with_power_cuts(0)

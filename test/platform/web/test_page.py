@@ -119,7 +119,7 @@ class Page(unittest.TestCase):
         self.assertCountEqual(page.run("[...document.querySelectorAll('#body td:first-child')].map((cell) => cell.innerText)"), ["a b", "a  b"])
 
     def test_a_failed_job_is_read_and_retried_through_a_proxy(self):
-        with mcomp.Grid(self.grid.config) as grid:
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
             mails = grid.jobs("mails", attempts=1)
             mails.put(f"to ana {'word ' * 1000}{MARKUP}")
             mails.take(wait=PATIENCE_S).retry()
@@ -314,7 +314,7 @@ class Page(unittest.TestCase):
         self.assertIn("mcomp web --write", page.run("document.getElementById('take').title"))
 
     def test_locks_with_holders_and_waiters(self):
-        with mcomp.Grid(self.grid.config) as grid, mcomp.Grid(self.grid.config) as other:
+        with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid, mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as other:
             with grid.lock("billing", name=MARKUP):
                 taker = threading.Thread(target=lambda: other.lock("billing").__exit__(None, None, None))
                 taker.start()
