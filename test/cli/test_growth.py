@@ -176,6 +176,33 @@ class Migrations(unittest.TestCase):
                     watch.kill()
             wait_until(lambda: grid.metrics()["mcomp_migrations_total"] == 1, what="the metric")
 
+    def save_during(self, grid, action):
+        """Saves the whole grid into a pipe that stays full while `action` runs. Returns the exit status and the messages."""
+        with start("save", 0, "all", "-", config=grid.config) as save:
+            try:
+                self.assertTrue(save.stdout.read(1))
+                action()
+                messages = save.communicate(timeout=PATIENCE_S)[1]
+            finally:
+                save.kill()
+        return save.returncode, messages.decode()
+
+    def test_save_fails_only_if_a_structure_migrates_meanwhile(self):
+        def change_other_regions():
+            grid.mcomp("region", "drop", "replaced")
+            grid.mcomp("region", "create", "replaced", "2MiB")
+            grid.mcomp("dict", "put", "new", "a", "1")
+
+        with GrowingGrid("compatible", segment_size="16MiB") as grid:
+            grid.mcomp("dict", "put", "moves", "a", "1")
+            region = grid.json("region", "show", "dict/moves")
+            grid.mcomp("region", "create", "neighbour", "4KiB", "--at", region["address"] + region["length"])
+            grid.mcomp("region", "create", "replaced", "4KiB")
+            self.assertEqual(self.save_during(grid, change_other_regions), (0, ""))
+            code, messages = self.save_during(grid, lambda: grid.mcomp("region", "grow", "dict/moves", "3MiB"))
+            self.assertEqual(code, 1)
+            self.assertIn("dict/moves has migrated meanwhile", messages)
+
     def test_doctor_warns_before_the_grid_is_full(self):
         with GrowingGrid("full", segment_size="16MiB") as grid:
             grid.mcomp("dict", "put", "one", "a", "1")

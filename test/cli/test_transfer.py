@@ -88,7 +88,7 @@ class Refusals(unittest.TestCase):
                 self.assertIn(text, done.stderr)
 
     def test_failed_save_leaves_the_older_file(self):
-        with Grid(nodes=2) as grid:
+        with Grid(nodes=3) as grid:
             fill(grid.path("out"), 10)
             before, files = sha256(grid.path("out")), set(os.listdir(grid.directory))
             grid.kill(1)
@@ -159,7 +159,7 @@ class Interrupted(unittest.TestCase):
         wait_until(attempt, what="an interrupt when the first MiB was answered")
 
     def test_save_removes_its_temporary_file(self):
-        with Grid(nodes=2) as grid:
+        with Grid(nodes=3) as grid:
             files = set(os.listdir(grid.directory))
             grid.servers[1].process.send_signal(signal.SIGSTOP)
             try:
@@ -177,7 +177,7 @@ class Interrupted(unittest.TestCase):
                 grid.servers[1].process.send_signal(signal.SIGCONT)
 
     def test_temporary_file_goes_although_nobody_reads_our_messages(self):
-        with Grid(nodes=2) as grid:
+        with Grid(nodes=3) as grid:
             files = set(os.listdir(grid.directory))
             grid.kill(1)
             reader, writer = os.pipe()

@@ -41,6 +41,7 @@ struct saver {
     uint8_t directory_header[REGION_HEADER_BYTES]; /* the header before the first piece was read */
     uint64_t address; /* grid address of the next piece */
     struct mcomp_region *structure; /* owned; the saved region if it can migrate, else NULL */
+    struct region_directory regions; /* owned; the directory before the first piece was read, if the range is exactly the initial nodes */
 };
 
 static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, struct err *err)
@@ -54,18 +55,49 @@ static enum mcomp_status take_bytes(void *self, uint8_t *bytes, size_t *length, 
     return reason == 0 ? MCOMP_OK : err_sys(err, reason, "cannot write to %s", saver->name);
 }
 
+static enum mcomp_status report_migration(const char *name, struct mcomp_error *error)
+{
+    *error = (struct mcomp_error){.status = MCOMP_ABORTED, .node = MCOMP_NO_NODE};
+    snprintf(error->text, sizeof error->text, "%s has migrated meanwhile: run the same command again", name);
+    return MCOMP_ABORTED;
+}
+
 /** Fails the transfer if the structure has left its region, which is then zeroed. */
 static void check_structure_stayed(const struct cli *cli, struct mcomp *grid, const struct saver *saver, struct transfer_result *result)
 {
     const struct mcomp_region_info *before = mcomp_region_info(saver->structure);
     struct mcomp_region *now = NULL;
     enum mcomp_status status = mcomp_region_open(grid, before->name, &now, cli_timeout_ms(cli), &result->error);
-    if (status == MCOMP_OK && mcomp_region_info(now)->address != before->address) {
-        result->error = (struct mcomp_error){.status = status = MCOMP_ABORTED, .node = MCOMP_NO_NODE};
-        snprintf(result->error.text, sizeof result->error.text, "%s has migrated meanwhile: run the same command again", before->name);
-    }
+    if (status == MCOMP_OK && mcomp_region_info(now)->address != before->address)
+        status = report_migration(before->name, &result->error);
     result->end = status == MCOMP_OK ? result->end : TRANSFER_GRID_FAILED;
     mcomp_region_close(now);
+}
+
+/** Reads the region directory. Yields an empty one if the grid has none that is valid, since such a grid can be saved, and nothing migrates in it. */
+static enum mcomp_status load_regions(const struct cli *cli, struct mcomp *grid, struct region_directory *regions, struct mcomp_error *error)
+{
+    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = error};
+    enum mcomp_status status = region_load_directory(&call, regions);
+    if (status != MCOMP_OK)
+        *regions = (struct region_directory){0};
+    return status == MCOMP_NOT_FOUND || status == MCOMP_DATA_LOSS || status == MCOMP_FAILED_PRECONDITION ? MCOMP_OK : status;
+}
+
+/** Fails the transfer if a part has migrated or was split. That can happen after all writers have stopped, and the file would then have the part's new
+ *  entry, but not its data. Regions that were created, grown in place or dropped do not count. */
+static void check_parts_stayed(const struct cli *cli, struct mcomp *grid, const struct saver *saver, struct transfer_result *result)
+{
+    struct region_directory regions;
+    enum mcomp_status status = load_regions(cli, grid, &regions, &result->error);
+    for (size_t i = 0; i < saver->regions.count && status == MCOMP_OK; i++) {
+        const struct region_entry *before = &saver->regions.entries[i], *now = region_find(&regions, before->info.name);
+        if (now && now->info.id == before->info.id && region_is_structure_name(now->info.name) &&
+            (now->info.address != before->info.address || !hash_range_equals(now->range, before->range)))
+            status = report_migration(now->info.name, &result->error);
+    }
+    result->end = status == MCOMP_OK ? result->end : TRANSFER_GRID_FAILED;
+    region_directory_free(&regions);
 }
 
 /** Fails the transfer if the directory has changed. Servers migrate parts to added nodes even if no client writes, and the file could lack such a part. */
@@ -89,6 +121,8 @@ static enum cli_exit fill_file(const struct cli *cli, struct mcomp *grid, const 
     enum mcomp_status status = transfer_run(cli, grid, plan, &result);
     if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->structure)
         check_structure_stayed(cli, grid, saver, &result);
+    if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->regions.count > 0)
+        check_parts_stayed(cli, grid, saver, &result);
     if (status == MCOMP_OK && result.end == TRANSFER_DONE && saver->has_directory)
         check_directory_stayed(cli, grid, saver, &result);
     if (status == MCOMP_OK && result.end == TRANSFER_DONE) {
@@ -178,7 +212,10 @@ static enum cli_exit save_grid(const struct cli *cli, struct mcomp *grid, const 
         .move = take_bytes,
         .self = saver,
     };
+    struct mcomp_error error;
     struct err err;
+    if (plan.address == 0 && plan.length == mcomp_size(grid) && load_regions(cli, grid, &saver->regions, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
     if (interrupt_open(&interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     bool is_grown_grid = plan.address == 0 && plan.length == mcomp_total_size(grid) && plan.length > mcomp_size(grid);
@@ -205,6 +242,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return CLI_FAILED;
     enum cli_exit code = save_grid(cli, grid, settings, &saver);
     mcomp_region_close(saver.structure);
+    region_directory_free(&saver.regions);
     mcomp_close(grid);
     return code;
 }
