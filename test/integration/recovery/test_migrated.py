@@ -68,7 +68,7 @@ class RecoveryTestCase(unittest.TestCase):
         for obstacle in taken:
             self.client.drop_region(obstacle)
         self.assertEqual(self.part(name).address // K, node)
-        wait_until(lambda: not splitting.is_migrating(self.grid), what="the drop of the old region")
+        wait_until(lambda: not any(info.name.startswith("migration/") for info in self.client.regions()), what="the drop of the old region")
 
 
 class OneStructure(RecoveryTestCase):
