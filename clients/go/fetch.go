@@ -104,7 +104,7 @@ func writeSnapshot(path, name string, header *SnapshotHeader, fill func(w *snaps
 }
 
 // pullChunks downloads chunks from a node until its file ends or an error occurs. next is the address at which to resume. It also returns,
-// without an error, if the node has to reconstruct a past state first.
+// without an error, if the node has to reconstruct a past state first, or has reconstructed that of another moment.
 func (g *Grid) pullChunks(ctx context.Context, number int, w *snapshotWriter, name string, from uint64) (next uint64, complete bool, fail *Error) {
 	x, fail := g.openSnapd(ctx, number, 0)
 	if fail != nil {
@@ -117,7 +117,8 @@ func (g *Grid) pullChunks(ctx context.Context, number int, w *snapshotWriter, na
 			return next, false, fail
 		}
 		part := response.GetPull()
-		if part.GetMadePercent() != 0 && strings.HasPrefix(name, "@") {
+		otherMoment := part.GetHeader() != nil && part.Header.CutUtcNs != w.header.CutUtcNs
+		if strings.HasPrefix(name, "@") && (part.GetMadePercent() != 0 || otherMoment) {
 			return next, false, nil
 		}
 		if fail = x.checkResponse(response, part != nil && (part.Complete || part.NextOffset > next)); fail != nil {

@@ -1505,7 +1505,7 @@ type snapPullResult struct {
 	Chunk          []*snapChunk `protobuf:"bytes,2,rep,name=chunk,proto3" json:"chunk,omitempty"`                                          // COMPRESSION_NONE or, where the configuration says so, ZSTD
 	Complete       bool         `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`                                   // all pages are captured and the capture was valid to its end
 	PagesPreserved uint64       `protobuf:"varint,4,opt,name=pages_preserved,json=pagesPreserved,proto3" json:"pages_preserved,omitempty"` // so far
-	Header         *snapHeader  `protobuf:"bytes,5,opt,name=header,proto3" json:"header,omitempty"`                                        // of a file, without padding, if PullFile asks for it; then there are no chunks
+	Header         *snapHeader  `protobuf:"bytes,5,opt,name=header,proto3" json:"header,omitempty"`                                        // of a file, without padding, if PullFile asks for it; then there are no chunks. With chunks of a time: only cut_utc_ns
 	MadePercent    uint32       `protobuf:"varint,6,opt,name=made_percent,json=madePercent,proto3" json:"made_percent,omitempty"`          // the data of the time that PullFile names is still being made: nothing else is there, ask again. 1 to 99
 }
 

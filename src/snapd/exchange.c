@@ -199,7 +199,7 @@ enum mcomp_status exchange_check_greeting(uint32_t node, const struct exchange_r
 /* ---- PullResult, written: [head] ([room for the chunk's head][pages])… [tail], each part at the end of its room ---- */
 
 #define HEAD_BYTES 64u /* prefix of the frame, Response and PullResult up to the first chunk */
-#define TAIL_BYTES 16u
+#define TAIL_BYTES 32u
 #define CHUNK_BYTES (FORMAT_CHUNK_HEAD_BYTES_MAX + SNAPSHOT_CHUNK_BYTES)
 
 enum { /* number << 3 | wire type */
@@ -208,7 +208,9 @@ enum { /* number << 3 | wire type */
     TAG_PULL = 11 << 3 | 2,
     TAG_NEXT_OFFSET = 1 << 3,
     TAG_COMPLETE = 3 << 3,
-    TAG_PRESERVED = 4 << 3
+    TAG_PRESERVED = 4 << 3,
+    TAG_HEADER = 5 << 3 | 2,
+    TAG_CUT = 8 << 3
 };
 
 static uint8_t *put_number(uint8_t *out, uint8_t tag, uint64_t value)
@@ -260,6 +262,10 @@ void exchange_pull_end(struct outgoing *out, uint64_t id, const struct exchange_
     uint8_t *tail = next_room(out);
     uint8_t *end = put_number(tail, TAG_COMPLETE, pull->complete);
     end = put_number(end, TAG_PRESERVED, pull->pages_preserved);
+    if (pull->cut_utc_ns) {
+        end = put_number(end, TAG_HEADER, 1 + varint_size(pull->cut_utc_ns)); /* its length */
+        end = put_number(end, TAG_CUT, pull->cut_utc_ns);
+    }
     outgoing_add(out, tail, (size_t)(end - tail));
 
     uint8_t offset[1 + VARINT_BYTES_MAX], fields[HEAD_BYTES], head[HEAD_BYTES];

@@ -484,6 +484,15 @@ class Moments(unittest.TestCase):
             done = run("snapshot", "read", "@1000000000", 0, 4, config=actors.config)
         self.assertEqual((done.returncode, done.stdout, done.stderr), (0, "\0" * 4, ""))
 
+    def test_fetch_starts_over_if_a_rebuild_reaches_another_moment(self):
+        early, late = ({"grid": "demo", "nodes": 1, "segment_size": K, "page_bytes": PAGE, "chunk_bytes": 256 << 10, "cut_utc_ns": 10 ** 18 + seconds * 10 ** 9}
+                       for seconds in (0, 30))
+        rest = {"header": {"cut_utc_ns": late["cut_utc_ns"]}, "next_offset": K, "complete": True}
+        answers = iter(({"header": early}, rest, {"header": late}, rest))
+        with Actors(lambda _: {"pull": next(answers)}) as actors:
+            done = run("snapshot", "read", "@1000000030", 0, 4, config=actors.config)
+        self.assertEqual((done.returncode, done.stderr, list(answers)), (0, "", []))
+
     def test_data_that_is_much_older_than_requested_gets_a_warning(self):
         header = {"grid": "demo", "nodes": 1, "segment_size": K, "page_bytes": PAGE, "chunk_bytes": 256 << 10, "cut_utc_ns": 10 ** 18}
         with Actors(lambda _: {"pull": {"header": header, "next_offset": K, "complete": True}}) as actors:

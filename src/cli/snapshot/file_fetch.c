@@ -22,7 +22,7 @@
 /* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none has offered the file. */
 #define PROBE_TIMEOUT_NS 2000000000u
 #define NODES_TEXT_BYTES 160u
-#define TIME_RETRIES 2u /* Retries after a lost connection while fetching a point in time. */
+#define TIME_RETRIES 2u /* Retries of a point in time after a lost connection, or a rebuild that has reached another moment. */
 #define MARK_INTERVAL_NS UINT64_C(1000000000) /* Journal marks are at least this far apart. */
 #define STALE_NS UINT64_C(3000000000) /* Warn if the data is this much older than requested. */
 
@@ -443,7 +443,10 @@ static enum mcomp_status pull_batch(struct fetcher *fetcher, uint32_t number, bo
     }
     *complete = response->pull->complete;
     /* Each node caches only one rebuilt point in time. If another client has replaced ours, the node rebuilds it and the caller retries. */
-    if (!fetcher->is_time || !response->pull->made_percent)
+    const Mcomp__Snapshot__V1__Header *header = response->pull->header;
+    if (fetcher->is_time && header && header->cut_utc_ns != first_header(fetcher)->cut_utc_ns)
+        status = err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " now gives another moment for this time: try again", number);
+    else if (!fetcher->is_time || !response->pull->made_percent)
         status = store_chunks(fetcher, response->pull, err);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
     return status;
@@ -559,7 +562,7 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
         shown_ns = first_header(fetcher)->cut_utc_ns;
         snapshot_name(fetcher->file->name, fetcher->config->grid, 0, shown_ns);
         status = fetch_ranges(fetcher, part, err);
-        if (status == MCOMP_UNAVAILABLE && !fetcher->failed && retries++ < TIME_RETRIES) { /* a node may have moved to its other process */
+        if (status == MCOMP_UNAVAILABLE && !fetcher->failed && retries++ < TIME_RETRIES) { /* a node may have changed process, or moment */
             node_query_close(fetcher->node, config_node_count(fetcher->config));
             node_query_close(fetcher->other, config_node_count(fetcher->config));
             status = MCOMP_OK;

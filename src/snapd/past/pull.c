@@ -103,8 +103,9 @@ static void put_window(struct past_cache *cache, const uint8_t *window, uint64_t
     }
 }
 
+/** Builds a reply with the next chunks. It names their time, because a rebuild since the client's last request may have found a later mark. */
 static struct outgoing *build_data_reply(struct past_cache *cache, const struct window_store *store, const struct snapshot_ranges *ranges, uint64_t address,
-                                         uint64_t id)
+                                         uint64_t time_ns, uint64_t id)
 {
     struct outgoing *reply = exchange_pull_begin(EXCHANGE_PULL_CHUNKS);
     uint64_t size = cache->snapd->config->segment_size, base = size * cache->snapd->node, offset = address > base ? address - base : 0;
@@ -120,7 +121,9 @@ static struct outgoing *build_data_reply(struct past_cache *cache, const struct 
     /* otherwise the rebuild covers other ranges, because another client started it */
     if (snapshot_ranges_contain_all(ranges, rebuild_ranges(cache->rebuild)))
         cache->fully_read = complete;
-    exchange_pull_end(reply, id, &(struct exchange_pull){.next_offset = base + (complete ? size : offset), .complete = complete});
+    const struct exchange_pull pull = {.next_offset = base + (complete ? size : offset), .complete = complete,
+                                       .cut_utc_ns = rebuild_time_ns(cache->rebuild, time_ns)};
+    exchange_pull_end(reply, id, &pull);
     return reply;
 }
 
@@ -131,7 +134,8 @@ static void reply_with_result(struct past_cache *cache, struct task *task, uint6
     const struct window_store *store;
     struct err err;
     if (rebuild_result(cache->rebuild, &store, &err) == MCOMP_OK) {
-        task->reply = params->header ? build_header_reply(cache, time_ns, task->id) : build_data_reply(cache, store, ranges, params->address, task->id);
+        task->reply = params->header ? build_header_reply(cache, time_ns, task->id)
+                                     : build_data_reply(cache, store, ranges, params->address, time_ns, task->id);
     } else {
         task_answer(task, err.code, err.text);
         drop_cache(cache); /* do not cache a failure */

@@ -17,7 +17,7 @@ from lib import case
 from lib.accounts import ACCOUNTS, LINE
 from lib.grid import neighbours, program
 from lib.journaled import Journaled
-from lib.snapshots import File, take
+from lib.snapshots import Exchange, File, take
 from lib.waiting import wait_for_end, wait_until
 from lib.wire import Closed, Connection
 
@@ -136,6 +136,15 @@ class Past(unittest.TestCase):
             file = self.fetch(grid, time.time_ns(), check=False)
             return file.header["cut_utc_ns"] if file and file.header["cut_utc_ns"] > after else 0
         return wait_until(poll)
+
+    def test_chunks_name_their_moment(self) -> None:
+        """Clients rely on this to notice that a node has rebuilt another moment during their download."""
+        with Journaled(snapd=True) as grid, Exchange(grid) as exchange:
+            grid.mcomp("write", 0, "--text", "data")
+            name = f"@{time.time_ns()}"
+            header = wait_until(lambda: exchange.call("pull_file", name=name, header=True).get("pull", {}).get("header"), what="the rebuild")
+            part = wait_until(lambda: (one := exchange.call("pull_file", name=name)["pull"]).get("chunk") and one, what="the data")
+            self.assertEqual(part["header"]["cut_utc_ns"], header["cut_utc_ns"])
 
     def test_several_nodes_show_one_instant(self) -> None:
         """At every past time, the balances sum to zero, and the chain's counters are in order."""

@@ -244,18 +244,18 @@ export class Snapshots {
         for (let address: bigint | undefined = BigInt(node) * BigInt(this.context.config.segmentSize); address !== undefined;) {
             if ((await this.rebuildPast(conn, name)).cutUtcNs !== cutNs)
                 throw new McompError({status: "UNAVAILABLE", node, text: `the journal of node ${node} now gives another moment for this time: try again`});
-            address = await this.pull(conn, name, address, writer, [node]);
+            address = await this.pull(conn, name, address, writer, [node], cutNs);
         }
     }
 
     /** Copies chunks from a node. Returns undefined at the end of the file. Returns the address to resume at if the node has to rebuild a past state first,
-     *  or if it fails, which also removes it from `nodes`. */
-    private async pull(conn: SnapdConnection, name: string, from: bigint, writer: SnapshotWriter, nodes: number[]): Promise<bigint | undefined> {
+     *  or has rebuilt another one than that of `cutNs`, or if it fails, which also removes it from `nodes`. */
+    private async pull(conn: SnapdConnection, name: string, from: bigint, writer: SnapshotWriter, nodes: number[], cutNs?: bigint): Promise<bigint | undefined> {
         for (let address = from; ;) {
             let part: PullResult;
             try {
                 part = await conn.request({case: "pullFile", value: {name, address}}, "pull");
-                if (part.madePercent && name.startsWith("@"))
+                if (cutNs !== undefined && (part.madePercent || (part.header && part.header.cutUtcNs !== cutNs)))
                     return address;
                 if (part.nextOffset <= address && !part.complete)
                     throw new McompError({status: "INTERNAL", node: conn.node, text: `node ${conn.node} answered something other than was asked for`});

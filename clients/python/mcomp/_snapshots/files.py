@@ -143,10 +143,10 @@ async def _find_copies(options: Options, name: str, seconds: float | None) -> tu
 async def _pull(conn: DaemonConnection, writer: SnapshotWriter, name: str, address: int, seconds: float | None) -> tuple[int, bool]:
     """Copies the next part of a file to the writer. Returns the next address, and whether the file is complete.
 
-    The address does not advance if the node has to rebuild a past state first.
+    The address does not advance if the node has to rebuild a past state first, or has rebuilt that of another moment.
     """
     part = await conn.call("pull_file", "pull", seconds, name=name, address=address)
-    if part.made_percent and name.startswith("@"):
+    if name.startswith("@") and (part.made_percent or (part.HasField("header") and part.header.cut_utc_ns != writer.header.cut_utc_ns)):
         return address, False
     if part.next_offset <= address and not part.complete:
         raise ProtocolError(f"node {conn.node} answered with something other than what was requested", node=conn.node)
