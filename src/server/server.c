@@ -41,7 +41,6 @@
 #define STUCK_NS UINT64_C(30000000000) /* far above what a busy machine costs a thread */
 #define ID_TAG 0x08 /* of Request.id, with which every encoder begins */
 #define WAITING_SHARE 2u /* of max_buffers, one part in so many is for requests that wait */
-#define GIVEN_UP_LSNS (UINT64_C(1) << 52) /* 4 PiB: more records than a primary writes while it is alone */
 #define PRESERVE_KEEP_S 120u /* for the next snapshot, if it comes that soon. Two of the usual intervals: one of them may fail */
 
 /** Threads that write to the segment: I/O threads first, then workers. */
@@ -118,10 +117,6 @@ static enum mcomp_status accept_stale_copy(struct server *server, struct err *er
         return err->code;
     if (!DEFECT(STALE_COPY_KEEPS_SESSIONS))
         segment_renew_identity(server->node.segment, id);
-    /* If the disk that was given up returns, its journal must count as behind this one. So keep the history, and skip all LSNs that it can have. */
-    server->journal.stamp.lsn += GIVEN_UP_LSNS;
-    if (server->journal.stamp.lsn > INT64_MAX) /* start a new history long before LSNs wrap */
-        server->journal.stamp = (struct journal_stamp){0};
     server->has_stale_copy = true;
     log_line(LOG_WARN, "recover", "done", "", "as chosen, the node continues with the copy of this process: what it acknowledged without it is lost");
     return MCOMP_OK;
@@ -263,6 +258,7 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
         if (file && !node_state_started_with_file(&server->node.lost->state, file)) /* the journal's data is to be replaced anyway */
             server->node.lost->journal.end = JOURNAL_RECOVERY_ALL;
         server->journal.is_only_copy = server->copies_ended;
+        server->journal.has_backup = server->row.has_backup;
         code = node_journal_prepare(&server->journal, &server->config, &options, &server->node.lost->state, &server->node.lost->journal, err);
     }
     if (code == MCOMP_OK)

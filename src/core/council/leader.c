@@ -18,8 +18,8 @@ struct process_state {
     uint64_t generation;
     enum council_kind proposal;
     uint64_t seen_entry, start_id; /* Sent with the proposal; see struct council_poll_request. */
-    uint64_t lsn;
-    bool replayed;
+    uint64_t lsn, history, predecessor;
+    bool replayed, stopping;
     uint64_t loading;              /* council_poll_request.loading of its last poll. */
     uint32_t wait_ticks;           /* Remaining ticks for which a partner that has replayed its journal waits for this process. */
 };
@@ -107,7 +107,10 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
     process->has_copy = poll->has_copy;
     process->generation = poll->generation;
     process->lsn = poll->lsn;
+    process->history = poll->history;
+    process->predecessor = poll->predecessor;
     process->replayed = poll->replayed;
+    process->stopping = poll->stopping;
     process->seen_entry = poll->seen_entry;
     process->start_id = poll->start_id;
     bool has_started = poll->proposal == COUNCIL_START && table->row[poll->node].start_id[poll->side] == poll->start_id;
@@ -127,6 +130,8 @@ void council_leader_tick(struct council_leader *leader)
         for (struct process_state *process = state->process; process < state->process + 2; process++) {
             process->idle_ticks += !is_unresponsive(leader, process);
             process->wait_ticks -= process->wait_ticks > 0;
+            if (process->stopping && is_unresponsive(leader, process)) /* it has exited, and its START must not count against its successor */
+                process->proposal = COUNCIL_NOTHING;
         }
         state->waited++;
     }
@@ -154,14 +159,42 @@ static bool is_awaited(const struct node_state *state, const struct council_row 
     return state->process[side].wait_ticks > 0 && partner->replayed && is_starting(partner, row, other_side(side));
 }
 
-/** Returns true if `side` is to keep or get the node, because both in-sync processes are starting and its journal is the longer one. Its START must then
- *  wait for its partner's, since the first START costs a process the node. If the journals are equal, the primary stays. */
+/** Returns true if the process's history is known to have replaced its partner's. */
+static bool has_replaced(const struct process_state *process, const struct process_state *partner)
+{
+    return partner->history != 0 && process->predecessor == partner->history;
+}
+
+/** Returns true if the leader has to choose between two copies, and cannot tell which is newer. One of them then comes from an old disk. */
+static bool has_unrelated_copies(const struct node_state *state, const struct council_row *row)
+{
+    const struct process_state *home = &state->process[COUNCIL_HOME], *second = &state->process[COUNCIL_SECOND];
+    bool must_choose = row->primary_epoch == 0 ? home->generation != COUNCIL_GENERATION_ONLY : row->has_backup && is_starting(second, row, COUNCIL_SECOND);
+    if (!must_choose || !is_starting(home, row, COUNCIL_HOME) || !home->has_copy || !second->has_copy || DEFECT(HISTORY_IGNORED))
+        return false;
+    return home->history != 0 && second->history != 0 && home->history != second->history && !has_replaced(home, second) && !has_replaced(second, home);
+}
+
+enum council_obstacle council_leader_get_obstacle(const struct council_leader *leader, uint32_t node, const struct council_row *row)
+{
+    const struct node_state *state = &leader->state[node];
+    if (row->has_backup && state->process[COUNCIL_HOME].stopping && state->process[COUNCIL_SECOND].stopping)
+        return COUNCIL_BOTH_STOPPING;
+    return has_unrelated_copies(state, row) ? COUNCIL_UNRELATED_COPIES : COUNCIL_NO_OBSTACLE;
+}
+
+/** Returns true if `side` is to keep or get the node, because both in-sync processes are starting and its copy is the newer one. Its START must then
+ *  wait for its partner's, since the first START costs a process the node. If the copies are equal, the primary stays. */
 static bool starts_last(const struct council_leader *leader, const struct node_state *state, const struct council_row *row, enum council_side side)
 {
     const struct process_state *process = &state->process[side], *partner = &state->process[other_side(side)];
     if (!row->has_backup || !is_starting(process, row, side) || !is_starting(partner, row, other_side(side)) || !process->has_copy ||
         is_unresponsive(leader, process))
         return false;
+    if (has_replaced(process, partner) || has_replaced(partner, process))
+        return has_replaced(process, partner);
+    if (process->history != partner->history && process->replayed != partner->replayed) /* surviving memory needs no journal to be current */
+        return partner->replayed;
     return process->lsn == partner->lsn || DEFECT(LSN_IGNORED) ? side == row->side : process->lsn > partner->lsn;
 }
 
@@ -186,7 +219,7 @@ static bool can_take_over(const struct council_leader *leader, const struct node
 {
     const struct process_state *process = &state->process[side];
     return process->last_token >= state->process[other_side(side)].required_token && !is_unresponsive(leader, process) &&
-           (process->has_copy || !is_starting(process, row, side));
+           (!process->stopping || DEFECT(STOPPING_TAKES_OVER)) && (process->has_copy || !is_starting(process, row, side));
 }
 
 static enum council_kind decide_for_side(const struct council_leader *leader, struct node_state *state, const struct council_row *row, enum council_side side)
@@ -220,6 +253,8 @@ static enum council_kind choose_first_primary(const struct council_leader *leade
         return COUNCIL_NOTHING;
     }
     *side = second->generation > home->generation ? COUNCIL_SECOND : COUNCIL_HOME;
+    if (home->has_copy && second->has_copy && (has_replaced(home, second) || has_replaced(second, home)))
+        *side = has_replaced(home, second) ? COUNCIL_HOME : COUNCIL_SECOND;
     if (state->newer_since == 0 || state->newer != *side)
         state->newer_since = leader->token_count + 1;
     state->newer = *side;
@@ -245,7 +280,7 @@ static bool decide_for_node(const struct council_leader *leader, struct node_sta
     if (state->entry != row->entry || (state->in_flight && (state->last != row->last || state->waited > leader->timeout_ticks)))
         clear_pending(state);
     state->entry = row->entry;
-    if (state->in_flight)
+    if (state->in_flight || has_unrelated_copies(state, row))
         return false;
     enum council_side backup = other_side(row->side);
     enum council_kind backup_kind = decide_for_side(leader, state, row, backup), primary_kind = decide_for_side(leader, state, row, row->side);

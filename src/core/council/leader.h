@@ -26,10 +26,20 @@ struct council_poll_request {
     bool has_copy;            /* For START: the process's memory exists and is not lost. */
     uint64_t generation;      /* Current generation of its memory. Of two copies, the one with the higher generation is newer. */
     uint64_t lsn;             /* For START: log sequence number at the end of its journal, or 0 if it has none. */
+    uint64_t history;         /* For START: random ID of the sequence of changes to which `lsn` belongs, or 0. */
+    uint64_t predecessor;     /* For START: the history that this one has replaced, or 0 if that is unknown. */
     bool replayed;            /* For START: its memory was rebuilt from its journal. */
+    bool stopping;            /* The process is shutting down, so it must not get the node or be left alone with it. */
     /* Nonzero while the process is still loading its journal, and growing as the replay advances. Such a poll is no sign of life and has no proposal. */
     uint64_t loading;
     uint64_t token;           /* Token from the last reply that the process got from any voter, or 0. */
+};
+
+/** A reason why the leader leaves a node's row unchanged. The values are those of AskResult.obstacle. */
+enum council_obstacle {
+    COUNCIL_NO_OBSTACLE = 0,
+    COUNCIL_UNRELATED_COPIES = 1, /* Either process could get the node, but their histories cannot be ordered. An operator must reset one. */
+    COUNCIL_BOTH_STOPPING = 2     /* Both processes are shutting down, and stay in sync. */
 };
 
 struct council_leader;
@@ -53,6 +63,9 @@ bool council_leader_record_poll(struct council_leader *leader, const struct coun
 
 /** Returns true if a decision is waiting for this process's next poll. Any reply that is being held back for it should be sent now. */
 bool council_leader_is_waiting_for(const struct council_leader *leader, uint32_t node, enum council_side side);
+
+/** Returns the reason why the node's processes should not expect a new row, if there is one. */
+enum council_obstacle council_leader_get_obstacle(const struct council_leader *leader, uint32_t node, const struct council_row *row);
 
 /** Advances the timeouts by one tick. */
 void council_leader_tick(struct council_leader *leader);

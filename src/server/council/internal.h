@@ -29,7 +29,7 @@ struct council_poll {
     /** Fills in the next poll request, except for its token. */
     void (*fill)(void *arg, struct council_poll_request *request);
     /** Called with this node's row of the council's table, as sent by the leader. */
-    void (*row)(void *arg, const struct council_row *row);
+    void (*row)(void *arg, const struct council_row *row, enum council_obstacle obstacle);
     void *arg;
     /* Private. */
     struct dialler dialler;

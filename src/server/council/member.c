@@ -10,6 +10,7 @@
 
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
 #include "server/council/internal.h"
@@ -17,6 +18,10 @@
 
 #define NO_LEADER_WARN_TICKS 30u /* Ticks without a leader before a warning is logged. */
 #define STALE_LEADER_TICKS 50u /* Ticks of outdated table rows before we assume that a new council has formed. A partitioned leader steps down sooner. */
+
+#define UNRELATED_TEXT                                                                                                                                   \
+    "the node's two processes have unrelated data, perhaps because one of them runs on an old disk: stop the process whose data is to be given up, run " \
+    "'mcompd --reset' for it, and start it again"
 
 /** A connection queued for the member's thread. */
 struct pending_conn {
@@ -47,6 +52,8 @@ struct council_member {
     struct council_row row; /* Newest version of this node's row in the council's table. */
     bool got_leader_row;          /* The leader has sent a row since the last tick. */
     bool leader_is_stale;     /* The leader's last row was older than `row`. */
+    enum council_obstacle obstacle; /* From the leader's last reply. */
+    bool stop_announced;     /* See council_member_announce_stop(). */
     bool is_loading;         /* The process must not propose START yet (council_member_options.loading). */
     bool has_started;        /* The council has applied this process's START proposal. */
     enum council_kind proposal;
@@ -100,9 +107,14 @@ static void record_row(struct council_member *member, const struct council_row *
     member->has_started = member->has_started || has_own_start_locked(member);
 }
 
-static void on_leader_row(void *arg, const struct council_row *row)
+static void on_leader_row(void *arg, const struct council_row *row, enum council_obstacle obstacle)
 {
-    record_row(arg, row, true);
+    struct council_member *member = arg;
+    record_row(member, row, true);
+    LOCK_GUARD(&member->lock);
+    if (obstacle == COUNCIL_UNRELATED_COPIES && member->obstacle != obstacle)
+        log_line(LOG_ERROR, "copies", "council", "", UNRELATED_TEXT);
+    member->obstacle = obstacle;
 }
 
 /** Detects that all voters lost their directories and formed a new council, whose table is older than ours. Rejoins as a newly started
@@ -118,6 +130,7 @@ static void detect_new_council(struct council_member *member)
     member->stale_ticks = 0;
     member->row = (struct council_row){0};
     member->options.copy.exists = member->generation != COUNCIL_GENERATION_NONE; /* a resync may have completed or started since the process started */
+    member->options.copy.history = member->options.copy.predecessor = 0;
     renew_start_id_locked(member);
     log_line(LOG_WARN, "copies", "council", "",
              "the council was reset, and no longer knows which process of each node has the newest data: this process rejoins");
@@ -136,7 +149,10 @@ static void fill_poll(void *arg, struct council_poll_request *request)
         .has_copy = member->options.copy.exists,
         .generation = member->generation,
         .lsn = member->options.copy.lsn,
+        .history = member->options.copy.history,
+        .predecessor = member->options.copy.predecessor,
         .replayed = member->options.copy.replayed,
+        .stopping = member->stop_announced,
     };
     if (member->is_loading)
         request->loading = 1 + (member->options.loading ? atomic_load(member->options.loading) : 0);
@@ -177,6 +193,19 @@ void council_member_propose(struct council_member *member, enum council_kind pro
     ev_async_send(member->loop, &member->wake);
 }
 
+void council_member_announce_stop(struct council_member *member)
+{
+    LOCK_GUARD(&member->lock);
+    member->stop_announced = true;
+    ev_async_send(member->loop, &member->wake);
+}
+
+bool council_member_partner_is_stopping(struct council_member *member)
+{
+    LOCK_GUARD(&member->lock);
+    return member->obstacle == COUNCIL_BOTH_STOPPING;
+}
+
 /* ---- the loop ---- */
 
 /** Runs the leader's duties: records this process's own poll and proposes log entries. Repeats once if a decision is waiting for a newer poll. */
@@ -215,10 +244,13 @@ static void process_changes(struct council_member *member)
     bool leads = council_voter_leader(voter);
     council_poll_set_paused(&member->poll, leads || is_replaced(member));
     council_poll_suggest_leader(&member->poll, member->service.leader);
-    if (leads)
+    if (leads && !(DEFECT(LOADING_STOPS_COUNCIL) && member->is_loading))
         run_leader(member);
     const struct council_row row = council_voter_row(voter, member->options.node);
-    record_row(member, &row, leads);
+    if (leads)
+        on_leader_row(member, &row, council_leader_get_obstacle(council_voter_leader(voter), member->options.node, &row));
+    else
+        record_row(member, &row, false);
     council_service_send_replies(&member->service, leads != led || member->service.leader != before);
 }
 
@@ -242,6 +274,8 @@ static void update_status(struct council_member *member)
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);
+    if (has_leader && member->obstacle == COUNCIL_UNRELATED_COPIES)
+        snprintf(waits, sizeof waits, UNRELATED_TEXT);
     bool changed = strcmp(member->wait_reason, waits) != 0;
     memcpy(member->wait_reason, waits, sizeof waits);
     pthread_mutex_unlock(&member->lock);

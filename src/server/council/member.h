@@ -20,6 +20,7 @@ struct council_copy {
     bool exists;   /* Its memory exists and is not lost. */
     bool replayed; /* The memory was just rebuilt from the journal. */
     uint64_t lsn;  /* Log sequence number at the end of its journal, or 0. */
+    uint64_t history, predecessor; /* As in struct journal_stamp. */
 };
 
 struct council_member_options {
@@ -49,6 +50,12 @@ bool council_member_row(struct council_member *member, struct council_row *row, 
 /** Proposes a change of this node's roles to the council: BACKUP, SWITCH, or OUT for the partner. It is resent until the node's table row changes.
  *  NOTHING withdraws a proposal unless the leader has already acted on it. `entry` is the log entry of the row that it is based on. Thread-safe. */
 void council_member_propose(struct council_member *member, enum council_kind proposal, uint64_t entry);
+
+/** Tells the leader that this process is shutting down, so that it neither gets the node nor is left alone with it. Thread-safe. */
+void council_member_announce_stop(struct council_member *member);
+
+/** Returns true if the leader has reported that the partner is in sync, and has announced its shutdown too. Thread-safe. */
+bool council_member_partner_is_stopping(struct council_member *member);
 
 /** Takes ownership of a connection whose first frame is an `ask` or `join` Request (proto/copies.proto). `bytes` is all input received so
  *  far, including that frame. Thread-safe. */

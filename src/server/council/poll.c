@@ -37,7 +37,10 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     ask.has_copy = fields.has_copy;
     ask.generation = fields.generation;
     ask.lsn = fields.lsn;
+    ask.history = fields.history;
+    ask.predecessor = fields.predecessor;
     ask.replayed = fields.replayed;
+    ask.stopping = fields.stopping;
     ask.loading = fields.loading;
     ask.word = poll->token;
     request.id = id;
@@ -131,7 +134,7 @@ static void handle_row(struct council_poll *poll, uint32_t voter, const Result *
     poll->leader = voter;
     poll->token = result->word;
     poll->wait_reason[0] = '\0';
-    poll->row(poll->arg, &row);
+    poll->row(poll->arg, &row, (enum council_obstacle)result->obstacle);
     if (poll->voter[voter].id == 0 && !poll->paused)
         send_poll(poll, voter);
 }

@@ -62,6 +62,7 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         row.second_start = from.start_id[COUNCIL_SECOND];
         result.row = &row;
         result.word = council_leader_next_token(leader);
+        result.obstacle = (Mcomp__Copies__V1__AskResult__Obstacle)council_leader_get_obstacle(leader, request->node, &from);
     } else {
         if (service->voter && service->leader == UINT32_MAX)
             council_voter_explain_no_leader(service->voter, waits);
@@ -124,7 +125,10 @@ static void handle_poll(struct council_poller *poller, uint64_t id, const Mcomp_
         .has_copy = from->has_copy,
         .generation = from->generation,
         .lsn = from->lsn,
+        .history = from->history,
+        .predecessor = from->predecessor,
         .replayed = from->replayed,
+        .stopping = from->stopping,
         .loading = from->loading,
         .token = from->word,
     };

@@ -126,6 +126,8 @@ void writer_manage_bases(struct journal_writer *writer)
         return;
     uint64_t request = atomic_load(&writer->checkpoint_request) ? atomic_exchange(&writer->checkpoint_request, 0) : 0;
     uint32_t first_stripe;
+    if (DEFECT(CHECKPOINT_STARTS_OVER))
+        journal_checkpoint_clear(journal);
     if (journal_checkpoint_get(journal, &writer->begin, &first_stripe)) {
         log_line(LOG_INFO, "journal", "base", "", "an interrupted checkpoint is resumed at stripe %" PRIu32, first_stripe);
     } else if (is_base_due(writer, request)) {

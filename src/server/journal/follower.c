@@ -91,7 +91,7 @@ static void set_stamp(struct journal_writer *writer, uint64_t end)
 {
     struct journal *journal = writer->options.journal;
     const struct journal_stamp last = journal_get_stamp(journal);
-    struct journal_stamp stamp = {.history = writer->follower.history, .lsn = journal_writer_lsn_at(writer, end),
+    struct journal_stamp stamp = {.history = writer->follower.history, .predecessor = writer->follower.predecessor, .lsn = journal_writer_lsn_at(writer, end),
                                   .committed = atomic_load_explicit(&writer->follower.committed, memory_order_relaxed)};
     if (last.history == stamp.history && last.committed > stamp.committed)
         stamp.committed = last.committed;
@@ -200,7 +200,7 @@ static enum mcomp_status reset_journal(struct journal_writer *writer, struct err
     atomic_store(&writer->follower.is_full, false);
     atomic_store(&writer->damaged, false);
     atomic_store(&writer->receiver.consumed, position);
-    log_line(LOG_INFO, "journal", "resync", "", "the journal has no checkpoint, or no space for another one: it gets all data of the node");
+    log_line(LOG_INFO, "journal", "resync", "", "the journal has no checkpoint of this data, or no space for another one: it gets all data of the node");
     return MCOMP_OK;
 }
 
@@ -243,8 +243,12 @@ static enum mcomp_status end_journal(struct journal_writer *writer, struct err *
     return MCOMP_OK;
 }
 
+/** Returns true if the journal must be emptied. Data of another history is dropped at once, because the primary may replace it only at its first contact. */
 static bool needs_full_resync(const struct journal_writer *writer)
 {
+    uint64_t history = journal_get_stamp(writer->options.journal).history;
+    if (history && history != writer->follower.next.history)
+        return true;
     return !writer_has_usable_base(writer) || journal_follower_is_full(writer) || !writer_has_space_for(writer, RESERVED_BASES - 1);
 }
 
@@ -254,6 +258,7 @@ static bool attach(struct journal_writer *writer, enum journal_follower_start ho
     enum mcomp_status code = MCOMP_OK;
     struct err err;
     follower->history = follower->next.history;
+    follower->predecessor = follower->next.predecessor;
     writer->lsn_offset = follower->next.lsn - segment_changes_end(writer->options.segment);
     atomic_store(&writer->io_started_ns, clock_mono_ns());
     if (how == JOURNAL_FOLLOWER_END)

@@ -8,12 +8,14 @@
 #include "storage/segment/changes/changes.h"
 
 #define FINISH_POLL_NS UINT64_C(1000000) /* interval for checking whether the jobs have finished */
+#define FORK_WAIT_NS UINT64_C(1000000000) /* longest time for which a stalled disk delays a resync */
 
 /* ---- flags ---- */
 
 static uint32_t flags_of(const struct journal_info *info)
 {
-    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) | (info->grown ? JOURNAL_FLAG_GROWN : 0u);
+    return (info->replicated ? JOURNAL_FLAG_REPLICATED : 0u) | (info->stale ? JOURNAL_FLAG_STALE : 0u) | (info->grown ? JOURNAL_FLAG_GROWN : 0u) |
+           (info->fork.history ? JOURNAL_FLAG_FORKED : 0u);
 }
 
 void writer_init_flags(struct journal_writer *writer)
@@ -33,6 +35,8 @@ void writer_store_flags(struct journal_writer *writer)
     info.replicated = flags & JOURNAL_FLAG_REPLICATED;
     info.stale = flags & JOURNAL_FLAG_STALE;
     info.grown = flags & JOURNAL_FLAG_GROWN;
+    if (!(flags & JOURNAL_FLAG_FORKED))
+        info.fork = (struct journal_fork){0};
     if (writer_write_header(writer, &info, &err) == MCOMP_OK)
         atomic_store(&writer->stored_flags, flags);
 }
@@ -74,6 +78,26 @@ uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t pos
 uint64_t journal_writer_committed(const struct journal_writer *writer)
 {
     return journal_writer_lsn_at(writer, feed_confirmed_position(writer->options.feed, atomic_load(&writer->receiver.stored)));
+}
+
+/* ---- the fork ---- */
+
+struct journal_fork journal_writer_get_fork(const struct journal_writer *writer)
+{
+    struct journal_fork fork = writer->fork;
+    fork.supersedes &= (atomic_load(&writer->wanted_flags) & JOURNAL_FLAG_FORKED) != 0;
+    return fork;
+}
+
+bool journal_writer_clear_fork(struct journal_writer *writer)
+{
+    return journal_writer_set_flag(writer, JOURNAL_FLAG_FORKED, false) || journal_writer_refuses_changes(writer) ||
+           journal_writer_busy_ns(writer) >= FORK_WAIT_NS;
+}
+
+uint64_t journal_writer_committed_for_partner(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->stored_flags) & JOURNAL_FLAG_FORKED ? writer->fork.lsn : journal_writer_committed(writer);
 }
 
 /* ---- checkpoints ---- */

@@ -11,7 +11,8 @@
 enum journal_flag {
     JOURNAL_FLAG_REPLICATED = 1, /* journal_info.replicated */
     JOURNAL_FLAG_STALE = 2,      /* journal_info.stale */
-    JOURNAL_FLAG_GROWN = 4       /* journal_info.grown */
+    JOURNAL_FLAG_GROWN = 4,      /* journal_info.grown */
+    JOURNAL_FLAG_FORKED = 8      /* journal_info.fork is set; this flag can only be cleared */
 };
 
 /** Has the writer store a flag. Returns true once that value is on disk; poll until then. */
@@ -30,6 +31,16 @@ uint64_t journal_writer_lsn_at(const struct journal_writer *writer, uint64_t pos
 
 /** Returns the LSN up to which changes may have been acknowledged. Every in-sync journal has them. */
 uint64_t journal_writer_committed(const struct journal_writer *writer);
+
+/** Returns the header's fork as it was when this primary started. `supersedes` is false after journal_writer_clear_fork(). */
+struct journal_fork journal_writer_get_fork(const struct journal_writer *writer);
+
+/** Has the writer clear the fork, because the partner's journal now follows this one. Returns true once that is on disk, or if the disk fails or
+ *  stalls; poll until then. */
+bool journal_writer_clear_fork(struct journal_writer *writer);
+
+/** Like journal_writer_committed(), but stays at the fork while the disk has one. After a restart, the partner would otherwise seem to be ahead. */
+uint64_t journal_writer_committed_for_partner(const struct journal_writer *writer);
 
 /** Starts a checkpoint for a partner that wanted one when it had the records before `position`. Does nothing if one is running, or ended after that
  *  position; the partner will ask again if it still needs one. */

@@ -14,6 +14,7 @@
 #include "server/journal/replicated.h"
 #include "server/recovery/node_state.h"
 #include "server/request/feed.h"
+#include "storage/journal/checkpoint.h"
 #include "storage/journal/filesystem.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/changes/changes.h"
@@ -341,7 +342,11 @@ static enum mcomp_status open_without_memory(struct node_journal *self, const st
     if (code == MCOMP_OK)
         code = replay(self, config, options, end == JOURNAL_RECOVERY_MARK ? &mark : NULL, err);
     self->was_replayed = code == MCOMP_OK;
-    return code == MCOMP_OK ? resume_journal(self, config, options, journal_synced_offset(self->file), err) : code;
+    if (code == MCOMP_OK)
+        code = resume_journal(self, config, options, journal_synced_offset(self->file), err);
+    if (DEFECT(REPLAY_FORGETS_CHECKPOINT))
+        journal_checkpoint_clear(self->file);
+    return code;
 }
 
 static enum mcomp_status check_directory(const struct config *config, struct err *err)
@@ -442,6 +447,7 @@ enum mcomp_status node_journal_load(struct node_journal *self, const struct conf
     if (code == MCOMP_OK) {
         struct journal_info info = *journal_get_info(self->file);
         info.replicated = true;
+        info.fork.supersedes &= !self->was_replayed; /* the disk may have been away while the node got yet another history */
         code = journal_write_info(self->file, &info, err);
     }
     node_journal_close(self);
@@ -451,6 +457,26 @@ enum mcomp_status node_journal_load(struct node_journal *self, const struct conf
 }
 
 /* ---- opening and closing ---- */
+
+/** Starts a new history if the primary's data does not continue the journal's, and notes in info->fork where it may diverge from its partner's. */
+static enum mcomp_status choose_history(struct node_journal *self, const struct segment *segment, struct journal_info *info, struct err *err)
+{
+    struct journal_stamp *stamp = &self->stamp;
+    struct journal_fork *fork = &info->fork;
+    if (!stamp->history || info->stale) {
+        /* Memory that has survived without a journal is current. Empty memory is not, and a replay may come from an old disk. */
+        bool is_current = !stamp->history && !segment_info(segment).created && !self->is_loaded;
+        *stamp = (struct journal_stamp){.predecessor = stamp->history ? stamp->history : fork->history};
+        *fork = (struct journal_fork){.supersedes = is_current};
+        if (journal_generate_id(&stamp->history, err) != MCOMP_OK)
+            return err->code;
+    }
+    if (fork->history != stamp->history || fork->lsn > stamp->lsn || DEFECT(FORK_FORGOTTEN))
+        fork->lsn = stamp->lsn;
+    fork->history = stamp->history;
+    fork->supersedes |= segment_lost_s(segment) != 0; /* it is recovered only if the partner has no copy, or an operator gives that up */
+    return MCOMP_OK;
+}
 
 enum mcomp_status node_journal_open(struct node_journal *self, const struct config *config, struct segment *segment, struct feed *feed,
                                     struct persistent_state *state, struct err *err)
@@ -466,10 +492,14 @@ enum mcomp_status node_journal_open(struct node_journal *self, const struct conf
                                              .follows = self->follows,
                                              .state = state};
     bool is_primary = config->copies > 1 && !self->follows;
-    if (is_primary && !self->stamp.history && journal_generate_id(&self->stamp.history, err) != MCOMP_OK)
+    if (is_primary && choose_history(self, segment, &info, err) != MCOMP_OK)
         return err->code;
     if (is_primary)
         options.start = self->stamp;
+    if (self->follows || self->has_backup)
+        info.fork = (struct journal_fork){0};
+    else if (config->copies == 1 && self->stamp.history) /* blocks get no stamps now, so this is the next history's only link to its predecessor */
+        info.fork = (struct journal_fork){.history = self->stamp.history, .lsn = self->stamp.lsn};
     if (self->is_new) {
         segment_get_shape(segment, info.segment);
         info.redo_bytes = config->server.max_message < config->segment_size ? config->server.max_message : config->segment_size;

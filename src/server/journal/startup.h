@@ -22,10 +22,12 @@ struct journal_replay_progress {
     _Atomic bool is_cancelled;
 };
 
-/** A process's journal. All zero if it has none. The caller may set the first three fields before node_journal_prepare(). */
+/** A process's journal. All zero if it has none. The caller may set the first five fields before node_journal_prepare(). */
 struct node_journal {
     bool follows;                  /* the process follows the node's primary (follower.h) */
     bool is_only_copy;             /* two copies were switched off while this process ran */
+    bool has_backup;               /* the process starts as a primary whose partner is in sync */
+    bool is_loaded;                /* node_journal_load() has rebuilt the memory from the journal, earlier in this process */
     struct journal_replay_progress *replay; /* borrowed; may be NULL */
     struct journal_stamp stamp;    /* stamp of the journal when it was opened or closed; a primary starts a new history if it is zero */
     struct journal *file;          /* owned until it is passed to the writer */

@@ -446,6 +446,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     atomic_store(&writer->checkpoint_from, options->is_new ? 0 : UINT64_MAX);
     writer->job = options->is_new || options->follows ? JOURNAL_JOB_NONE : JOURNAL_JOB_GAP;
     writer->follower.state.in_gap = !options->is_new;
+    writer->fork = journal_get_info(options->journal)->fork;
     writer->lsn_offset = options->start.lsn - journal_next_location(options->journal)->position;
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();

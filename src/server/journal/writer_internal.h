@@ -25,7 +25,7 @@ struct follower_state {
 
 struct follower {
     struct follower_state state;
-    uint64_t history;
+    uint64_t history, predecessor;
     /* Shared with the thread that applies records. */
     _Atomic uint32_t request;  /* enum journal_follower_start of a pending journal_follower_attach(), or 0 */
     struct journal_stamp next; /* its argument */
@@ -45,6 +45,7 @@ struct journal_writer {
     enum journal_job job;      /* current job of the base thread */
     struct journal_location begin; /* where the base in progress starts */
     uint64_t last_base_end;    /* position after the last base that this writer has completed, or 0 */
+    struct journal_fork fork;  /* the header's fork when the writer was opened; constant */
     uint64_t lsn_offset;       /* LSN minus position; constant, and readable by any thread, for a primary */
     struct follower follower;
     bool paused;               /* the node is not serving clients, as during a restore */

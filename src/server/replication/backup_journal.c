@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "server/journal/follower.h"
 #include "server/monitor/metrics.h"
 #include "server/request/feed.h"
@@ -77,7 +78,7 @@ static bool is_broken(const struct backup_journal *self)
 /** Continues the journal with the primary's record at `position`. If the primary has no journal, ours would be incomplete, so it ends. */
 static void attach(struct backup_journal *self, enum journal_follower_start how, uint64_t epoch, uint64_t position)
 {
-    const struct journal_stamp stamp = {.history = self->start.history, .lsn = self->start.lsn + position};
+    const struct journal_stamp stamp = {.history = self->start.history, .predecessor = self->start.predecessor, .lsn = self->start.lsn + position};
     self->starts_in_sync = false;
     self->epoch = epoch;
     journal_follower_attach(self->node.writer, stamp.history ? how : JOURNAL_FOLLOWER_END, &stamp);
@@ -106,7 +107,8 @@ enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcom
                        self->probation.length_ns / 1000000000u);
     if (journal_follower_is_attaching(self->node.writer))
         return err_set(err, MCOMP_UNAVAILABLE, "it is still preparing its journal");
-    self->start = start ? (struct journal_stamp){.history = start->history, .lsn = start->start_lsn} : (struct journal_stamp){0};
+    self->start = start ? (struct journal_stamp){.history = start->history, .predecessor = start->predecessor, .lsn = start->start_lsn}
+                        : (struct journal_stamp){0};
     if (self->starts_in_sync && segment_applied_position(self->segment, &epoch) == 0 && epoch == handshake->reign)
         attach(self, JOURNAL_FOLLOWER_IN_SYNC, epoch, 0);
     return MCOMP_OK;
@@ -154,9 +156,11 @@ Mcomp__Copies__V1__JournalReport *backup_journal_report(const struct backup_jour
     const struct journal_follower_status status = journal_follower_get_status(self->node.writer);
     *report = (Mcomp__Copies__V1__JournalReport)MCOMP__COPIES__V1__JOURNAL_REPORT__INIT;
     report->synced = self->epoch && status.unsynced_bytes < applied ? applied - status.unsynced_bytes : 0;
+    if (DEFECT(GAP_HOLDS_RING) && segment_is_resyncing(self->segment))
+        report->synced = 0;
     report->has_checkpoint = status.has_checkpoint;
     report->wants_checkpoint = status.wants_checkpoint;
-    if (for_handshake) {
+    if (for_handshake && !segment_lost_s(self->segment)) { /* a placeholder for lost memory has nothing to protect */
         const struct journal_stamp stamp = journal_writer_get_stamp(self->node.writer);
         report->history = stamp.history;
         report->committed = stamp.committed;

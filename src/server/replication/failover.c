@@ -28,6 +28,8 @@
 #define RESTORE_POLL_S .05 /* Interval for checking whether a restore that delays a failback has finished. */
 #define SWITCH_TIMEOUT_S 3. /* Timeout for the council to swap primary and backup. */
 #define ALLOCATE_RETRY_S 5.     /* Interval between attempts to allocate the copy. */
+#define STOP_GRACE_S .5 /* Time between SIGTERM and leaving the pair, in which the partner may get the signal too. */
+#define STOP_POLL_S .02 /* Interval at which a backup checks whether its stopping primary has disconnected. */
 #define EXIT_DELAY_S .2 /* Delay before exit, so that others learn the new row even if we lead the council. */
 
 #define SWITCHING_TEXT "the node's two processes are switching roles: try again"
@@ -47,7 +49,7 @@ struct failover {
     struct changes_ring ring; /* owned; reused by each role */
     struct journal_loader loader; /* While it is started, the process has no role. */
     ev_async loader_changed;
-    uint64_t lsn;            /* End of the journal when it was last closed. */
+    struct journal_stamp stamp; /* End of the journal when it was last closed. */
     struct council_row row;  /* Last row of the council's table that was acted on. Its entry is 0 if there is none. */
     uint64_t served_epoch;   /* Last epoch in which this process was the primary. */
     bool is_equal;           /* Both copies were identical when this process stopped serving. */
@@ -60,6 +62,7 @@ struct failover {
     ev_async resign;         /* The server's disk fails, or has recovered. */
     ev_async hand_over;      /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_timer failback_timer, switch_timer;
+    ev_timer stop_timer;     /* Runs while a stopping process still keeps its role. */
     ev_timer retry;          /* Runs while the copy cannot be allocated. */
     bool logged_error;     /* The allocation failure has been logged. */
     enum mcomp_status code;  /* Exit status. */
@@ -79,6 +82,7 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     ev_async_stop(failover->loop, &failover->hand_over);
     ev_timer_stop(failover->loop, &failover->failback_timer);
     ev_timer_stop(failover->loop, &failover->switch_timer);
+    ev_timer_stop(failover->loop, &failover->stop_timer);
     ev_timer_stop(failover->loop, &failover->retry);
     ev_break(failover->loop, EVBREAK_ALL);
 }
@@ -106,7 +110,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
         (void)rights_reload();
     *server = (struct server){.config = *options->config, .side = options->side, .row = *row, .council = failover->council, .ring = &failover->ring,
                               .listen_at = options->listen_at, .restore_path = options->restore_path, .copies_ended = failover->copies_ended,
-                              .resign = wake_cb, .resign_arg = &failover->resign};
+                              .resign = wake_cb, .resign_arg = &failover->resign, .journal.is_loaded = failover->loader.result.was_replayed};
     server->node = (struct node){.number = options->node, .unix_socket = failover->listeners.unix_socket, .unix_key = failover->listeners.unix_key,
                                  .lost = &failover->lost,
                                  .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL, .fail_back_arg = &failover->failback_now};
@@ -137,7 +141,7 @@ static void stop_serving(struct failover *failover)
     server_stop(failover->server);
     failover->is_equal = failover->server->primary_partner_is_identical;
     failover->copies_ended = failover->server->copies_ended;
-    failover->lsn = failover->server->journal.stamp.lsn;
+    failover->stamp = failover->server->journal.stamp;
     free(failover->server);
     failover->server = NULL;
     snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
@@ -146,13 +150,18 @@ static void stop_serving(struct failover *failover)
 
 /* ---- the council ---- */
 
+static struct council_copy copy_at(struct journal_stamp stamp, bool exists, bool replayed)
+{
+    return (struct council_copy){.exists = exists, .replayed = replayed, .lsn = stamp.lsn, .history = stamp.history, .predecessor = stamp.predecessor};
+}
+
 /** Describes this process's data for a START proposal. No server may be running. */
 static struct council_copy describe_copy(struct failover *failover)
 {
     const struct backup *backup = &failover->backup;
     if (backup->journal.node.writer)
-        failover->lsn = journal_writer_get_stamp(backup->journal.node.writer).lsn;
-    return (struct council_copy){.exists = !backup->segment || backup_is_complete(backup), .lsn = failover->lsn};
+        failover->stamp = journal_writer_get_stamp(backup->journal.node.writer);
+    return copy_at(failover->stamp, !backup->segment || backup_is_complete(backup), false);
 }
 
 /** Rejoins the council as if after a restart, because its table does not match the state of our memory. */
@@ -360,7 +369,9 @@ static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events
     struct failover *failover = watcher->data;
     if (!failover->server || !feed_is_deposed(failover->server->node.feed)) /* that server has stopped already */
         return;
-    council_member_restart(failover->council, (struct council_copy){.exists = !DEFECT(RESIGNS_WITHOUT_COPY)});
+    struct journal_stamp stamp = failover->server->journal.stamp;
+    stamp.lsn = 0; /* if the partner starts too, it has the better disk */
+    council_member_restart(failover->council, copy_at(stamp, !DEFECT(RESIGNS_WITHOUT_COPY), false));
     atomic_store(&failover->server->is_deposed, true);
     stop_serving(failover);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
@@ -392,18 +403,48 @@ static void switch_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, in
     rejoin_council(failover);
 }
 
+/** Leaves the node to the partner, if that is in sync, and then exits. */
+static void leave_pair(struct failover *failover)
+{
+    if (failover->server && failover->row.has_backup)
+        switch_over(failover);
+    else if (failover->backup.segment && failover->row.has_backup && !failover->switching)
+        start_exit(failover);
+    else if (!failover->switching)
+        exit_loop(failover, MCOMP_OK);
+}
+
+/** Ends the grace period of a shutdown. If the partner is stopping too, the row stays as it is, so that either disk can restart the node. The backup
+ *  then exits last, because the primary's responses wait for it. */
+static void stop_timer_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    if (!council_member_partner_is_stopping(failover->council)) {
+        leave_pair(failover);
+    } else if (!failover->backup.partner) {
+        log_line(LOG_INFO, "copies", "stop", "", "the node's other process stops too, so both stay in sync");
+        exit_loop(failover, MCOMP_OK);
+    } else {
+        if (!ev_is_active(&failover->switch_timer))
+            start_timer(failover, &failover->switch_timer, SWITCH_TIMEOUT_S);
+        start_timer(failover, &failover->stop_timer, STOP_POLL_S);
+    }
+}
+
 /** Handles a termination signal. A second one stops the process immediately. */
 static void stop_cb(void *arg)
 {
     struct failover *failover = arg;
     bool repeated = failover->stopping;
     failover->stopping = true;
-    if (!repeated && failover->server && failover->row.has_backup)
-        switch_over(failover);
-    else if (!repeated && failover->backup.segment && failover->row.has_backup && !failover->switching)
-        start_exit(failover);
-    else if (repeated || !failover->switching)
+    if (repeated) {
         exit_loop(failover, MCOMP_OK);
+    } else if (failover->options.config->journal.mode != CONFIG_JOURNAL_OFF && failover->row.has_backup) {
+        council_member_announce_stop(failover->council);
+        start_timer(failover, &failover->stop_timer, STOP_GRACE_S);
+    } else {
+        leave_pair(failover);
+    }
 }
 
 /* ---- connections ---- */
@@ -453,11 +494,11 @@ static void loader_changed_cb(struct ev_loop *loop, ev_async *watcher, int event
         return;
     }
     journal_loader_stop(&failover->loader);
-    failover->lsn = result->stamp.lsn;
+    failover->stamp = result->stamp;
     signals_block(&before);
     enum mcomp_status code = find_memory(failover, &found, failover->err);
     if (code == MCOMP_OK) {
-        council_member_restart(failover->council, (struct council_copy){.exists = found.whole, .replayed = result->was_replayed, .lsn = failover->lsn});
+        council_member_restart(failover->council, copy_at(failover->stamp, found.whole, result->was_replayed));
         code = serve_if_unmarked(failover, &found, failover->err);
     }
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -531,8 +572,9 @@ static void init_watchers(struct failover *failover)
 {
     ev_timer_init(&failover->failback_timer, failback_cb, 0., 0.);
     ev_timer_init(&failover->switch_timer, switch_timeout_cb, 0., 0.);
+    ev_timer_init(&failover->stop_timer, stop_timer_cb, 0., 0.);
     ev_timer_init(&failover->retry, retry_cb, 0., ALLOCATE_RETRY_S);
-    failover->failback_timer.data = failover->switch_timer.data = failover->retry.data = failover;
+    failover->failback_timer.data = failover->switch_timer.data = failover->stop_timer.data = failover->retry.data = failover;
     start_async(failover, &failover->row_changed, row_changed_cb);
     start_async(failover, &failover->failback_now, failback_now_cb);
     start_async(failover, &failover->loader_changed, loader_changed_cb);

@@ -60,7 +60,7 @@ struct primary {
     enum { WARNED_NOTHING, WARNED_COPY, WARNED_WAITING } last_warning;
     bool recording;             /* Changes are being recorded. */
     bool has_exited;            /* The thread has exited, so the ring may no longer have the records to send. */
-    bool has_checked_partner;   /* The partner was found not to be ahead of this epoch's start, or is its backup. */
+    bool has_checked_partner;   /* The partner was found not to be ahead of the fork, or is its backup. */
     uint64_t subscribed_at;     /* Position of the first record that the partner got in this resync. */
     uint64_t hold_at;           /* HOLDING: the partner can become the backup once it reaches this position. */
     uint64_t entry;             /* Log entry of the last council row that was acted on. */
@@ -315,8 +315,11 @@ static void check_partner_journal(struct primary *primary)
     const struct partner_report *partner = &primary->sender.partner;
     if (partner->wants_checkpoint)
         journal_writer_request_checkpoint(primary->options.journal, partner->synced);
-    if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING && atomic_exchange(&primary->awaits_checkpoint, false))
+    if (partner->has_checkpoint && atomic_load(&primary->mode) == PARTNER_RESYNCING && atomic_load(&primary->awaits_checkpoint) &&
+        journal_writer_clear_fork(primary->options.journal)) {
+        atomic_store(&primary->awaits_checkpoint, false);
         resync_begin(primary->resync);
+    }
 }
 
 /** Advances the state machine after the resync or the partner has made progress. */
@@ -430,15 +433,18 @@ static enum mcomp_status resume_stream(struct primary *primary, struct err *err)
     return MCOMP_OK;
 }
 
-/** Returns true if a resync would overwrite acknowledged changes that only the partner has. That takes a disk that has lost synced data. Only the first
- *  contact counts, because from then on the partner's journal has records of this epoch. */
+/** Returns true if a resync would overwrite acknowledged changes that only the partner has. That takes an old disk, or one that has lost synced data.
+ *  LSNs are compared only at the first contact, because from then on the partner's journal has records of this epoch. */
 static bool is_behind_partner(struct primary *primary)
 {
     const struct partner_report *partner = &primary->sender.partner;
-    if ((primary->has_checked_partner && !DEFECT(FALSELY_BEHIND)) || !partner->has_journal || DEFECT(NEWER_COPY_OVERWRITTEN))
+    if (!partner->has_journal || !partner->history || DEFECT(NEWER_COPY_OVERWRITTEN))
         return false;
     const struct journal_stamp start = journal_writer_start_stamp(primary->options.journal);
-    return partner->history == start.history && partner->committed > start.lsn;
+    const struct journal_fork fork = journal_writer_get_fork(primary->options.journal);
+    if (partner->history != start.history)
+        return partner->history != start.predecessor && !fork.supersedes && !DEFECT(HISTORY_OVERWRITTEN);
+    return (!primary->has_checked_partner || DEFECT(FALSELY_BEHIND)) && partner->committed > fork.lsn;
 }
 
 static enum mcomp_status start_resync(struct primary *primary, struct err *err)
@@ -510,7 +516,7 @@ static void ack_cb(void *arg, uint64_t confirmation)
 static void differing_stripes_cb(void *arg, const uint32_t *stripes, size_t count)
 {
     struct primary *primary = arg;
-    resync_mark_differing(primary->resync, stripes, count);
+    resync_mark_differing(primary->resync, stripes, DEFECT(RESYNC_ENDS_WITH_CHECKPOINT) ? 0 : count);
 }
 
 static void connection_lost_cb(void *arg, const struct err *err)
@@ -591,7 +597,7 @@ static void check_disks(struct primary *primary, uint64_t moved)
     enum disk_verdict verdict = disk_watch_check(&primary->disks, &sample);
     primary->partner_disk_hangs = verdict == DISK_OF_PARTNER_HANGS;
     bool has_successor = mode == PARTNER_PAIRED && partner->has_journal && primary->handshake_done && !primary->removal_proposed;
-    bool steps_down = has_successor && verdict == DISK_OF_PRIMARY_FAILS;
+    bool steps_down = (has_successor || DEFECT(RESIGNS_AGAIN)) && verdict == DISK_OF_PRIMARY_FAILS;
     if (is_deposed(primary) || atomic_load(&primary->stopping) || !(steps_down || (mode == PARTNER_ALONE && journal_writer_needs_restart(journal))))
         return;
     log_line(LOG_WARN, "copies", "resign", "", "%s", steps_down ? "the disk of this process fails or hangs: the node's other process takes over"

@@ -73,8 +73,8 @@ enum primary_mode primary_mode(const struct primary *primary);
 /** Returns true if the partner is not resynced because its journal has acknowledged changes that this process lacks. Thread-safe. */
 bool primary_is_behind_partner(const struct primary *primary);
 #define PRIMARY_BEHIND_TEXT                                                                                                                              \
-    "the node's other process has acknowledged changes that this one lacks, perhaps because it runs on an old disk image: stop the process whose data " \
-    "is to be given up, and run 'mcompd --reset' for it"
+    "the node's other process has acknowledged changes that this one lacks, perhaps because one of them runs on an old disk: stop the process whose " \
+    "data is to be given up, and run 'mcompd --reset' for it"
 
 /** What the primary knows about its partner, for status output. */
 struct primary_partner_status {

@@ -39,6 +39,7 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
     records.reign = sender->epoch;
     if (sender->journal) {
         journal.history = journal_writer_start_stamp(sender->journal).history;
+        journal.predecessor = journal_writer_start_stamp(sender->journal).predecessor;
         journal.start_lsn = DEFECT(WRONG_START_LSN) ? 0 : journal_writer_lsn_at(sender->journal, sender->origin);
         records.journal = &journal;
     }
@@ -64,7 +65,7 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
     }
     if (bytes > 0 && sender->journal) {
         *in++ = 7 << 3; /* Records.committed */
-        in = varint_put(in, journal_writer_committed(sender->journal));
+        in = varint_put(in, journal_writer_committed_for_partner(sender->journal));
     }
     if (bytes > 0) {
         *in++ = 4 << 3 | 2; /* Records.records */

@@ -66,7 +66,10 @@ struct journal_header {
     uint64_t synced_ns;         /* when the record before synced_position was written; used only in error messages */
     uint64_t generation;
     uint32_t stale;
-    uint8_t unused[356];
+    uint32_t fork_supersedes;
+    uint64_t fork_history;
+    uint64_t fork_lsn;
+    uint8_t unused[336];
     struct journal_stored_location unfinished; /* first block of the checkpoint in progress, or all zero */
     uint8_t segment[JOURNAL_SEGMENT_BYTES];
     struct journal_stored_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* all zero in files from development versions */
@@ -94,7 +97,7 @@ struct journal_block_header {
     uint32_t paused;            /* 1 if the node was not serving clients, as during a restore */
     uint32_t stamp_bytes;       /* length of the struct journal_stamp after the records, or 0; earlier versions take it for padding */
 };
-_Static_assert(sizeof(struct journal_block_header) == 128 && sizeof(struct journal_stamp) == 24, "format");
+_Static_assert(sizeof(struct journal_block_header) == 128 && sizeof(struct journal_stamp) == 32, "format");
 
 #define JOURNAL_FLAGS_KNOWN (JOURNAL_GAP_BEGIN | JOURNAL_GAP_END | JOURNAL_WRAP)
 #define JOURNAL_CHECKED_FROM 12u /* offset of the first checksummed byte, in the header and in a block */

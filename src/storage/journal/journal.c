@@ -128,6 +128,9 @@ static void encode_header(struct journal_header *header, const struct journal_in
     header->required_features = (info->replicated ? JOURNAL_NEEDS_COUNCIL : 0) | (info->grown ? JOURNAL_NEEDS_GROWTH : 0);
     header->stale = info->stale;
     header->generation = info->generation;
+    header->fork_history = info->fork.history;
+    header->fork_lsn = info->fork.lsn;
+    header->fork_supersedes = info->fork.supersedes;
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_checkpoint *start = &info->checkpoints[i];
         header->checkpoints[i] = (struct journal_stored_checkpoint){.offset = start->base.offset,
@@ -155,7 +158,8 @@ static void decode_header(struct journal *journal)
                                     .replicated = header->required_features & JOURNAL_NEEDS_COUNCIL,
                                     .grown = header->required_features & JOURNAL_NEEDS_GROWTH,
                                     .stale = header->stale != 0,
-                                    .generation = header->generation};
+                                    .generation = header->generation,
+                                    .fork = {header->fork_history, header->fork_lsn, header->fork_supersedes != 0}};
     for (uint32_t i = 0; i < JOURNAL_CHECKPOINTS; i++) {
         const struct journal_stored_checkpoint *start = &header->checkpoints[i];
         info->checkpoints[i] = (struct journal_checkpoint){.base = {start->offset, start->position, start->previous_checksum},
@@ -297,7 +301,7 @@ enum mcomp_status journal_generate_id(uint64_t *id, struct err *err)
 
 enum mcomp_status journal_reset(struct journal *journal, uint64_t position, struct err *err)
 {
-    struct journal_info info = {.redo_bytes = journal->info.redo_bytes, .replicated = journal->info.replicated};
+    struct journal_info info = {.redo_bytes = journal->info.redo_bytes, .replicated = journal->info.replicated, .fork = journal->info.fork};
     memcpy(info.segment, journal->info.segment, sizeof info.segment);
     enum mcomp_status code = journal_generate_id(&info.id, err);
     if (code != MCOMP_OK)

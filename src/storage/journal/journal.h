@@ -61,6 +61,14 @@ struct journal_stamp {
     uint64_t history;   /* random, nonzero id of the sequence of changes; only LSNs of the same history can be compared */
     uint64_t lsn;       /* log sequence number: a position in the records that is the same in both copies' journals */
     uint64_t committed; /* LSN up to which changes may have been acknowledged */
+    uint64_t predecessor; /* the history that this one has replaced, or 0 if that is unknown */
+};
+
+/** The point from which a process has served the node without its partner. All zero once a resync of the partner has started. */
+struct journal_fork {
+    uint64_t history;
+    uint64_t lsn;    /* if the partner has acknowledged changes after this LSN, this process lacks them */
+    bool supersedes; /* the data replaces the partner's, whichever history that has */
 };
 
 /** The decoded contents of the file's header. */
@@ -76,6 +84,7 @@ struct journal_info {
     bool replicated;              /* the node's other process may have newer data, so only the council may let a replay be served */
     bool stale;                   /* an operator has accepted this data although it lacks acknowledged changes */
     uint64_t generation;          /* generation of the segment if its primary writes the journal, otherwise 0 */
+    struct journal_fork fork;
     struct journal_checkpoint checkpoints[JOURNAL_CHECKPOINTS]; /* recent checkpoints, newest first, for reading past data; older ones may be overwritten */
     uint8_t segment[JOURNAL_SEGMENT_BYTES]; /* fixed part of the segment's header, needed to interpret offsets in records */
 };

@@ -80,8 +80,9 @@ static enum mcomp_status load_block(struct journal *journal, uint64_t offset, co
 struct journal_stamp journal_block_stamp(const struct journal_block_header *block)
 {
     struct journal_stamp stamp = {0};
-    if (block->stamp_bytes >= sizeof stamp && block->length - sizeof *block - block->bytes >= sizeof stamp)
-        memcpy(&stamp, (const uint8_t *)(block + 1) + block->bytes, sizeof stamp);
+    size_t bytes = block->stamp_bytes < sizeof stamp ? block->stamp_bytes : sizeof stamp;
+    if (block->length - sizeof *block - block->bytes >= bytes)
+        memcpy(&stamp, (const uint8_t *)(block + 1) + block->bytes, bytes);
     return stamp;
 }
 

@@ -39,6 +39,7 @@ follower_test_finds(DIRTY_NOT_SENT stripe_that_only_the_memory_has_is_sent_again
 follower_test_finds(WRITE_CLEANS stripe_that_only_the_memory_has_is_sent_again)
 follower_test_finds(NEW_JOURNAL_CLEAN new_journal_lacks_all_that_the_memory_has)
 follower_test_finds(RESYNC_WITHOUT_GAP old_data_stays_replayable_until_the_resync_ends)
+follower_test_finds(GAP_HOLDS_RING old_data_stays_replayable_until_the_resync_ends)
 follower_test_finds(CHECKPOINT_WITHOUT_START checkpoint_without_its_start_is_not_used)
 follower_test_finds(CHECKPOINT_IN_GAP checkpoint_inside_a_gap_waits_for_its_end)
 follower_test_finds(RESUME_SKIPS_STRIPE resumed_checkpoint_is_used_if_no_stripe_is_missing)
@@ -60,9 +61,19 @@ integration_test_finds(FALSELY_BEHIND ${pair} test_both_journals_have_the_same_l
 integration_test_finds(START_BEFORE_REPLAY ${pair} test_process_without_its_disk_keeps_its_claim_and_its_vote)
 integration_test_finds(LSN_IGNORED ${pair} test_longer_journal_gets_the_node)
 integration_test_finds(NEWER_COPY_OVERWRITTEN ${pair} test_old_disk_image_does_not_overwrite_newer_data)
+integration_test_finds(FORK_FORGOTTEN ${pair} test_old_disk_image_does_not_overwrite_newer_data)
+integration_test_finds(HISTORY_OVERWRITTEN ${pair} test_primary_does_not_overwrite_another_history)
+integration_test_finds(RESYNC_ENDS_WITH_CHECKPOINT ${pair} test_copy_that_an_operator_gives_up_is_replaced)
+integration_test_finds(LOADING_STOPS_COUNCIL ${pair} test_process_without_its_disk_keeps_its_claim_and_its_vote)
+integration_test_finds(RESIGNS_AGAIN ${pair} test_primary_without_a_successor_does_not_resign)
 integration_test_finds(REPLAY_UNMARKED ${pair} test_replayed_memory_waits_for_the_council)
 integration_test_finds(BACKUP_GENERATION ${pair} test_new_council_finds_the_newer_journal)
 integration_test_finds(JOURNAL_NOT_ENDED ${pair} test_journal_ends_if_the_primary_has_none)
+
+add_executable(leader_with_defects ../../unit/core/council/test_leader.c)
+target_link_libraries(leader_with_defects PRIVATE with_defects mcomp_flags PkgConfig::CMOCKA)
+finds(HISTORY_IGNORED "FAILED  . unrelated_copies_wait_for_a_reset" leader_with_defects)
+finds(STOPPING_TAKES_OVER "FAILED  . stopping_processes_stay_in_sync" leader_with_defects)
 
 # An integration test could find these only by measuring time, or by running out of it.
 add_executable(disk_watch_with_defects ../../unit/server/replication/test_disk_watch.c)
@@ -72,6 +83,8 @@ finds(STALL_REMOVES_BACKUP "FAILED  . test_stall_of_both_disks_removes_neither" 
 
 set(disks replication/test_failing_disks.py)
 integration_test_finds(RESUME_TOO_LATE journal/test_checkpoints.py test_resumed_checkpoint_has_every_stripe)
+integration_test_finds(CHECKPOINT_STARTS_OVER journal/test_checkpoints.py test_resumed_checkpoint_has_every_stripe)
+integration_test_finds(REPLAY_FORGETS_CHECKPOINT journal/test_checkpoints.py test_resumed_checkpoint_has_every_stripe)
 integration_test_finds(RESIGNS_WITHOUT_COPY ${disks} test_primary_that_resigns_keeps_the_node_if_its_partner_dies)
 integration_test_finds(STALE_COPY_KEEPS_SESSIONS ${disks} test_only_an_operator_gives_up_writes)
 integration_test_finds(OTHER_COPY_IGNORED ${disks} test_only_an_operator_gives_up_writes)

@@ -23,6 +23,8 @@ def header_field(grid: Journaled, offset: int) -> int:
 
 
 class Checkpoints(unittest.TestCase):
+    restarts = 0
+
     def interrupt_checkpoint(self, grid: Journaled, data: bytes, interrupt) -> bool:
         """Rewrites some data until a checkpoint runs, and interrupts it. Returns true if it was resumed in the middle."""
         with Connection(grid.port()) as node:
@@ -33,10 +35,13 @@ class Checkpoints(unittest.TestCase):
                 pass
             node.call("write", address=0, data=data[:8])  # waits for a sync, which includes part of the checkpoint
             interrupt()
+            is_unfinished = header_field(grid, UNFINISHED_AT)
             os.unlink(f"{grid.disk}/slow")
         grid.start(0)
         wait_until(lambda: not header_field(grid, UNFINISHED_AT), what="the checkpoint to be complete")
         stripes = re.findall(r"checkpoint is resumed at stripe (\d+)", grid.servers[0].log())
+        self.restarts += bool(is_unfinished and not stripes)  # a power cut may leave too little of a checkpoint, but not every time
+        self.assertLess(self.restarts, 5, "interrupted checkpoints start over, so that repeated takeovers would fill the journal")
         return bool(stripes) and int(stripes[0]) > 0 and header_field(grid, BASE_POSITION_AT) > base
 
     def test_resumed_checkpoint_has_every_stripe(self) -> None:

@@ -91,6 +91,32 @@ class PowerCuts(unittest.TestCase):
             grid.wait_for_two_copies()
             grid.assert_journals_match_memory()
 
+    def test_clean_stop_of_all_machines_needs_no_particular_disk(self):
+        def stops_in_sync():
+            """A slow machine may deliver the signals too far apart, or cost a node its backup."""
+            grid.wait_for_two_copies()
+            writers[:] = [Writer(grid, node, MIB) for node in MACHINES]
+            wait_until(lambda: all(writer.count >= 10 or not writer.is_alive() for writer in writers), what="writes")
+            processes = [grid.processes[process] for process in grid.all_processes()]
+            for process in processes:
+                process.kill(signal.SIGTERM)
+            self.assertEqual({process.wait() for process in processes}, {0})
+            for writer in writers:
+                writer.join()
+            grid.cut_power(*MACHINES)
+            if all("both stay in sync" in process.log() for process in processes):
+                return True
+            grid.start_machines(*MACHINES)
+            return False
+
+        with DurableGrid() as grid:
+            writers = []
+            for machine in MACHINES[:case.scale(3, least=1)]:
+                wait_until(stops_in_sync, what="a shutdown that removes no process")
+                grid.lose_disk(machine)
+                grid.start_machines(*MACHINES)
+                self.assert_nothing_is_lost(grid, writers)
+
     def test_added_node(self):
         with DurableGrid() as grid:
             node = grid.add_node()
@@ -298,6 +324,8 @@ class Switching(unittest.TestCase):
         grid.cut_power(*MACHINES)
         grid.server, grid.copies = None, 2
         grid.write_config()
+        for node in MACHINES:  # that release has erased the link between their history and the home processes'
+            grid.reset_process(node, SECOND)
         grid.start_machines(*MACHINES)
         self.cut_all()
 

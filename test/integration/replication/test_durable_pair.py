@@ -9,12 +9,10 @@ import random
 import select
 import signal
 import struct
-import subprocess
 import unittest
 
 from lib import case, txn
 from lib.durable import DurableGrid
-from lib.grid import program
 from lib.journaled import lose_unsynced
 from lib.pairs import segment_data
 from lib.replicated import BACKUP, HOME, PRIMARY, SECOND
@@ -260,6 +258,17 @@ class Roles(unittest.TestCase):
             self.assertNotIn("op=serve", grid.processes[1, SECOND].log(), "the node was given to a process that was down")
             self.assertIn("mount that disk", grid.status(*COUNCIL)["copy_text"])
 
+    def test_primary_without_a_successor_does_not_resign(self):
+        """It would get the node back, and start one epoch after the other."""
+        with Pair() as grid:
+            grid.stop_side(SECOND)
+            grid.wait_for_role(HOME, PRIMARY, copies=1)
+            with grid.fault(HOME, "broken"), grid.connect(HOME) as connection:
+                connection.send("write", address=grid.size, data=b"unsynced")
+                wait_until(lambda: "op=resign" in grid.processes[1, HOME].log() or grid.status(1, HOME).get("journal_state") == FAILS, what="the failure")
+                idle(2 * QUIET_S)
+                self.assertNotIn("op=resign", grid.processes[1, HOME].log())
+
     def test_longer_journal_gets_the_node(self):
         with Pair() as grid:
             grid.write(0, b"old")
@@ -285,11 +294,14 @@ class Roles(unittest.TestCase):
             grid.wait_for_role(HOME, PRIMARY, copies=1)
             grid.cut(HOME)
             put_back()
+            grid.start_sides(HOME)
+            grid.write(STRIPE, bytes(4 * STRIPE))  # its LSN passes the partner's
+            grid.cut(HOME)
             grid.start_sides(HOME, SECOND)
             self.assertIn("mcompd --reset", grid.wait_for_text(HOME, "this one lacks")["copy_text"])
             self.assertTrue(grid.has_in_memory(SECOND, b"acknowledged"))
             grid.stop_side(SECOND)
-            subprocess.run([program("mcompd"), "--config", grid.config_of(1, SECOND), "--node", "1", "--second", "--reset"], capture_output=True, check=True)
+            grid.reset_process(1, SECOND)
             self.assertFalse(os.path.exists(grid.journal(1, SECOND)))
             grid.start_sides(SECOND)
             grid.wait_for_two_copies()
@@ -335,6 +347,89 @@ class Roles(unittest.TestCase):
             grid.cut(HOME, SECOND)
             grid.replay(SECOND)
             self.assertNotIn("op=replay", grid.processes[1, SECOND].log(), "a journal that lacks acknowledged writes was replayed")
+
+
+class Histories(unittest.TestCase):
+    """A disk returns after the node's LSNs have started over, so that its journal is the longer one."""
+
+    def take_long_image(self, grid):
+        grid.write(STRIPE, bytes(8 * STRIPE))
+        return grid.take_image(HOME)
+
+    def recover_empty(self, grid):
+        wait_until(lambda: any(grid.status(1, side).get("lost_ns") for side in (HOME, SECOND)), what="the loss to be noticed")
+        wait_until(lambda: grid.mcomp("recover", "--yes", "empty", check=False).returncode == 0, what="the recovery")
+
+    def assert_second_keeps_its_data(self, grid, text):
+        status = grid.wait_for_text(HOME, text)
+        self.assertTrue(grid.has_in_memory(SECOND, b"acknowledged"))
+        self.assertIn("mcompd --reset", status["copy_text"])
+
+    def test_council_does_not_choose_between_unrelated_copies(self):
+        with Pair() as grid:
+            put_back = self.take_long_image(grid)
+            grid.cut(HOME, SECOND)
+            for side in (HOME, SECOND):
+                grid.reset_process(1, side)
+            grid.start_sides(HOME, SECOND)
+            self.recover_empty(grid)
+            grid.write(0, b"acknowledged")
+            grid.wait_for_two_copies()
+            grid.kill_process(*COUNCIL)
+            grid.cut(HOME, SECOND)
+            put_back()
+            grid.start_processes(*grid.all_processes())
+            self.assert_second_keeps_its_data(grid, "perhaps because one of them runs on an old disk")
+            if "unrelated data" not in grid.status(1, HOME)["copy_text"]:
+                self.skipTest("the node had lost its backup before the power cut")
+            grid.stop_side(HOME)
+            grid.reset_process(1, HOME)
+            grid.start_sides(HOME)
+            self.assertEqual(grid.read(0, 12), b"acknowledged")
+            grid.wait_for_two_copies()
+
+    def test_primary_does_not_overwrite_another_history(self):
+        with Pair() as grid:
+            put_back = self.take_long_image(grid)
+            grid.stop_side(SECOND)
+            for mode in ("off", "always"):
+                grid.stop_side(HOME)
+                grid.root = f'journal = "{mode}"'
+                grid.write_config()
+                grid.start_sides(HOME)
+                grid.write(0, b"acknowledged")
+            grid.start_sides(SECOND)  # its journal still has the first history, which the primary may replace
+            grid.wait_for_two_copies()
+            grid.stop_side(SECOND)
+            grid.wait_for_role(HOME, PRIMARY, copies=1)
+            grid.cut(HOME)
+            put_back()
+            grid.start_sides(HOME, SECOND)
+            self.assert_second_keeps_its_data(grid, "this one lacks")
+
+    def test_copy_that_an_operator_gives_up_is_replaced(self):
+        with Pair() as grid:
+            grid.write(STRIPE, b"given up")
+            grid.stop_side(SECOND)
+            grid.wait_for_role(HOME, PRIMARY, copies=1)
+            grid.cut(HOME)
+            grid.reset_process(1, HOME)
+            grid.start_sides(HOME, SECOND)
+            self.recover_empty(grid)
+            self.assertEqual(grid.wait_for_text(HOME, "this one lacks")["copies"], 2)
+            self.assertFalse(grid.has_in_memory(SECOND, b"given up"), "a checkpoint alone does not clear the stripes that the primary has never written")
+
+    def test_new_machine_with_a_new_council_does_not_overwrite_its_partner(self):
+        with Pair() as grid:
+            grid.write(0, b"acknowledged")
+            grid.kill_process(*COUNCIL)
+            grid.cut(HOME, SECOND)
+            grid.reset_process(1, HOME)
+            os.unlink(*glob.glob(grid.disk(0, "*/*.table")))
+            grid.start_processes(COUNCIL, (1, HOME))
+            grid.wait_for_role(HOME, PRIMARY)
+            grid.start_sides(SECOND)
+            self.assert_second_keeps_its_data(grid, "this one lacks")
 
 
 if __name__ == "__main__":

@@ -148,6 +148,83 @@ static void longer_journal_gets_the_node_in_either_order(void **state UNUSED)
     }
 }
 
+/** Lets both processes propose START until the leader has nothing left to decide. */
+static void start_both(struct council *council, const struct council_poll_request copy[2])
+{
+    for (unsigned i = 0; i < 8; i++) {
+        struct council_poll_request message = build_message(council, i % 2, COUNCIL_START);
+        message.history = copy[i % 2].history;
+        message.predecessor = copy[i % 2].predecessor;
+        message.lsn = copy[i % 2].lsn;
+        message.generation = 2 + message.lsn;
+        message.replayed = message.history != 0;
+        assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+        (void)apply_next(council);
+    }
+}
+
+static void later_history_beats_a_longer_journal(void **state UNUSED)
+{
+    const struct council_poll_request old = {.history = 7, .lsn = 1000}, later[] = {{.history = 3, .predecessor = 7, .lsn = 10}, {.history = 0}};
+    for (unsigned i = 0; i < 4; i++) {
+        enum council_side side = i % 2;
+        struct council_poll_request copy[2] = {old, old};
+        struct council council = create_after_power_cut();
+        copy[side] = later[i / 2];
+        start_both(&council, copy);
+        assert_false(council.table.row[1].has_backup);
+        assert_int_equal(council.table.row[1].side, side);
+        close_council(&council);
+    }
+}
+
+static void unrelated_copies_wait_for_a_reset(void **state UNUSED)
+{
+    const struct council_poll_request copy[2] = {{.history = 7, .lsn = 1000}, {.history = 3, .lsn = 10}};
+    for (int is_new_council = 0; is_new_council <= 1; is_new_council++) {
+        struct council council = create_after_power_cut();
+        struct council_row *row = &council.table.row[1];
+        if (is_new_council)
+            *row = (struct council_row){0};
+        uint64_t epoch = row->primary_epoch;
+        start_both(&council, copy);
+        tick(&council, 2 * WAIT_TICKS);
+        start_both(&council, copy);
+        assert_int_equal(row->primary_epoch, epoch);
+        assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, row), COUNCIL_UNRELATED_COPIES);
+        report_start(&council, COUNCIL_HOME, false);
+        assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, row), COUNCIL_NO_OBSTACLE);
+        close_council(&council);
+    }
+}
+
+static void deliver_stopping(struct council *council, enum council_side side, enum council_kind proposal)
+{
+    struct council_poll_request message = build_message(council, side, proposal);
+    message.stopping = true;
+    assert_true(council_leader_record_poll(council->council_leader, &council->table, &message));
+}
+
+static void stopping_processes_stay_in_sync(void **state UNUSED)
+{
+    struct council council = create_paired();
+    council.start[COUNCIL_SECOND] = ++council.numbers;
+    for (unsigned ticks = 0; ticks < 3 * TIMEOUT_TICKS; ticks++) {
+        deliver_stopping(&council, COUNCIL_HOME, COUNCIL_SWITCH);
+        if (ticks < TIMEOUT_TICKS) /* it exits first */
+            deliver_stopping(&council, COUNCIL_SECOND, COUNCIL_START);
+        assert_nothing(&council);
+        tick(&council, 1);
+    }
+    assert_int_equal(council_leader_get_obstacle(council.council_leader, 1, &council.table.row[1]), COUNCIL_BOTH_STOPPING);
+    council.start[COUNCIL_HOME] = ++council.numbers;
+    for (unsigned i = 0; i < 2; i++) { /* it waits for its partner, as after a power cut */
+        deliver_replayed(&council, COUNCIL_HOME, 100);
+        assert_nothing(&council);
+    }
+    close_council(&council);
+}
+
 static void replayed_process_waits_while_its_partner_advances(void **state UNUSED)
 {
     struct council council = create_after_power_cut();
@@ -507,6 +584,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(longer_journal_gets_the_node_in_either_order),
+        cmocka_unit_test(later_history_beats_a_longer_journal),
+        cmocka_unit_test(unrelated_copies_wait_for_a_reset),
+        cmocka_unit_test(stopping_processes_stay_in_sync),
         cmocka_unit_test(replayed_process_waits_while_its_partner_advances),
         cmocka_unit_test(serving_process_does_not_wait_for_a_replay),
         cmocka_unit_test(new_council_picks_newer_copy),

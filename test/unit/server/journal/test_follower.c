@@ -359,6 +359,8 @@ static void old_data_stays_replayable_until_the_resync_ends(void **state)
     run_steps(env, resync_step, 0, RESYNC_STEPS - 1); /* each step waits for a sync, as the primary's ring does */
     assert_true(replays_to(env, env->old));
     assert_int_equal(journal_writer_get_stamp(env->journal.node.writer).lsn, stamp.lsn);
+    Mcomp__Copies__V1__JournalReport report;
+    assert_int_equal(backup_journal_report(&env->journal, env->sent, false, &report)->synced, env->sent); /* else a long resync would fill the ring */
 
     stop_follower(env);
     start_follower(env, false);
