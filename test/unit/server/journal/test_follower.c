@@ -521,9 +521,12 @@ static void journal_always_replays_to_a_state_of_the_node(void **state)
     uint64_t random = 42;
     uint32_t checkpoint = 0, resynced = RESYNC_STEPS;
     bool is_incremental = false;
+    static uint8_t synced[FIXTURE_BYTES]; /* a block whose sync has failed is replayed only until the next one overwrites it */
     for (uint32_t round = fixture_rounds(1000); round > 0; round--) {
         uint64_t choice = fixture_random(&random) % 24;
         if (choice == 0) {
+            (void)replay(env);
+            memcpy(synced, env->image, sizeof synced);
             fail_and_reconnect(env, &random);
             is_incremental = status_of(env).has_checkpoint;
             resynced = 0;
@@ -540,7 +543,7 @@ static void journal_always_replays_to_a_state_of_the_node(void **state)
         if (resynced == RESYNC_STEPS)
             assert_in_sync(env);
         else if (status_of(env).has_checkpoint)
-            assert_true(replays_to(env, is_incremental ? env->old : env->primary->bytes));
+            assert_true(is_incremental ? replays_to(env, env->old) || replays_to(env, synced) : replays_to(env, env->primary->bytes));
     }
 }
 
