@@ -296,6 +296,13 @@ static bool has_stale_region(const struct wait_list *list, const struct waiter_e
     return __builtin_expect(entry->region_epoch != 0, 0) && entry->region_epoch != segment_region_epoch(list->segment);
 }
 
+/** Returns true if the request waits for a page that has not changed. This common case avoids touching the request. Other kinds of waiters have no
+ *  valid offset in `location`. */
+static bool awaits_unchanged_page(const struct wait_list *list, const struct waiter_entry *entry)
+{
+    return entry->kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes && !has_stale_region(list, entry);
+}
+
 /** Returns true if the condition that the request waits for is met. */
 static bool is_ready(const struct waiting *waiting, struct waiter_entry *entry)
 {
@@ -327,9 +334,7 @@ static void scan_waiters(struct waiting *waiting, enum wait_kind kind)
     struct wait_list *list = waiting->list;
     for (uint32_t i = list->count, scanned = 1; i > 0; scanned++) {
         struct waiter_entry *entry = &list->entry[--i];
-        bool is_unchanged = kind == WAIT_PAGE && segment_page_writes(list->segment, entry->location) == entry->page_writes &&
-                            !has_stale_region(list, entry); /* the common case, which avoids touching the request */
-        if (entry->kind == kind && !is_unchanged && is_ready(waiting, entry))
+        if (entry->kind == kind && !awaits_unchanged_page(list, entry) && is_ready(waiting, entry))
             wake_waiter(waiting, entry->retained);
         if (scanned % SCAN_BATCH == 0) {
             pthread_mutex_unlock(&list->lock);

@@ -255,6 +255,21 @@ static void thaw_wakes_its_waiters(void **state)
     expect_woken(&line);
 }
 
+static void page_scan_ignores_the_location_of_other_waiters(void **state)
+{
+    struct segment *segment = env->fixture->segment;
+    static struct test_request page, thaw;
+    (void)state;
+    enqueue(&page, for_page(PAGE), &env->share);
+    segment_freeze(segment);
+    enqueue(&thaw, (struct wait_condition){.kind = WAIT_THAW, .location = UINT64_MAX}, &env->share); /* checked first */
+    segment_thaw(segment);
+    write_word(PAGE, 1);
+    expect_woken(&page);
+    waiting_notify_thaw(&env->waiting);
+    expect_woken(&thaw);
+}
+
 /* ---- per-user memory shares ---- */
 
 static int setup_small(void **state)
@@ -530,6 +545,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(deadline_or_timeout_wakes_waiter, setup, teardown),
         cmocka_unit_test_setup_teardown(change_before_queuing_is_not_missed, setup, teardown),
         cmocka_unit_test_setup_teardown(thaw_wakes_its_waiters, setup, teardown),
+        cmocka_unit_test_setup_teardown(page_scan_ignores_the_location_of_other_waiters, setup, teardown),
         cmocka_unit_test_setup_teardown(user_cannot_evict_other_users, setup_small, teardown),
         cmocka_unit_test_setup_teardown(evicted_page_waiter_times_out_early, setup_small, teardown),
         cmocka_unit_test_setup_teardown(lock_requests_are_never_evicted, setup_small, teardown),
