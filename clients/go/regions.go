@@ -165,6 +165,11 @@ func (g *Grid) findMoreSpace(ctx context.Context, d *directory, e *regionEntry, 
 		fail := failf(ResourceExhausted, "the region directory is full: drop one that is not needed, or keep several things in one region")
 		return fail.of("create region", nil, nil)
 	}
+	if e.isPlaceholder() {
+		fail := failf(ResourceExhausted, "added nodes cannot be used until node %d has %d free bytes for the region %s: save one of that node's regions or "+
+			"dictionaries to a file, drop it, create it again on an added node, and load the file", len(g.nodes)-1, e.Length, e.Name)
+		return fail.of("create region", nil, nil)
+	}
 	if !e.OneNode {
 		if err := g.RefreshNodes(ctx); err != nil || g.TotalSize() > d.size+d.addedBytes {
 			return err

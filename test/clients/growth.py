@@ -11,6 +11,7 @@ call fails or returns wrong data. The dictionary "d" and the log "l" are shared,
     clear, overflow          remove all keys; store keys until that fails, and answer with the error
     follow COUNT, followed   start a worker and a log reader; wait for the values that they got
     hold                     take a job and answer, block until the next line, finish the job and answer again
+    refuse NODE              try to create a region on a node; answer with the error
     create NODE, read NAME   create, write and grow the region PROGRAM-NODE; watch and read a region through the idle handle
     nodes                    [initial nodes, their size, all nodes, their size]
     grow NAME LENGTH, drop NAME, fetch SNAPSHOT PATH, restore PATH"""
@@ -170,6 +171,14 @@ class Growth(unittest.TestCase):
             self.assertRegex(program.run("overflow"), "d is full.*add a node")
         self.programs[-1].run("clear")
         self.assertEqual(len(self.admin.dict("d")), 0)
+
+    def test_no_space_for_the_placeholder(self) -> None:
+        self.start(Grid(nodes=1, segment_size=K))
+        for bits in range(23, 5, -1):
+            with contextlib.suppress(mcomp.ResourceExhausted):
+                self.admin.create_region(f"filler-{bits}", 1 << bits, alignment=64)
+        for error in self.run_all("refuse", self.grid.add_node()):
+            self.assertIn("until node 0 has 64 free bytes for the region mcomp/placeholder: save one of", error)
 
     def test_waiting_workers_and_readers_follow(self) -> None:
         self.start(Grid(nodes=1, segment_size=K))

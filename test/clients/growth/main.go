@@ -213,6 +213,9 @@ func run(command string, words []string) any {
 		return []any{<-jobs, <-read}
 	case "hold":
 		return hold()
+	case "refuse":
+		_, err := grid.CreateRegion(ctx, mcomp.NewRegion{Name: name, Length: 64, OnNode: true, Node: number(0)})
+		return fmt.Sprint(err)
 	case "create":
 		return create(number(0))
 	case "read":

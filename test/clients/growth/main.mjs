@@ -99,6 +99,8 @@ const commands = {
         return job.done();
     },
 
+    refuse: (node) => grid.createRegion(name, {length: 64, node: Number(node)}).then(() => null, (error) => error.message),
+
     async create(node) {
         const created = await grid.createRegion(`${name}-${node}`, {type: "<u8", shape: [2, 4], node: Number(node), alignment: 1 << 16});
         await grid.transaction().fence(created).write(created.address(), Buffer.from(name)).commitOrThrow();

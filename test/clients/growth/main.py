@@ -125,6 +125,12 @@ class Commands:
         sys.stdin.readline()  # blocks the event loop
         return await call(job.done)
 
+    async def refuse(self, node):
+        try:
+            return await self.create(node)
+        except mcomp.ResourceExhausted as error:
+            return str(error)
+
     async def create(self, node):
         region = await call(self.grid.create_region, f"{NAME}-{node}", dtype="<u8", shape=(2, 4), node=int(node), alignment=1 << 16)
         await call(self.grid.transaction().fence(region).write(region.address(), NAME.encode()).commit)

@@ -163,6 +163,10 @@ export class Regions {
                     await this.clearDropped(directory);
                 else if (slot === undefined)
                     throw fail("RESOURCE_EXHAUSTED", "the region directory is full: drop one that is not needed, or keep several things in one region");
+                else if (isPlaceholder(entry))
+                    throw fail("RESOURCE_EXHAUSTED", `added nodes cannot be used until node ${this.grid.config.nodes.length - 1} has ${entry.length} free `
+                        + `bytes for the region ${PLACEHOLDER}: save one of that node's regions or dictionaries to a file, drop it, create it again on an `
+                        + "added node, and load the file");
                 else if (entry.oneNode || !await this.findMoreNodes(directory))
                     throw fail("RESOURCE_EXHAUSTED", `there are no ${entry.length} bytes in a row that are free${used.length > 0 ? UNNAMED_HINT : ""}: `
                         + "drop a region that is not needed, or add a node");

@@ -435,6 +435,9 @@ def create(config: Config, spec: RegionInfo, node: int | None, exist_ok: bool, p
                 yield from clear_dropped(config, directory)
             elif place is None:
                 raise ResourceExhausted("the region directory is full: drop one that is not needed, or keep several things in one region")
+            elif spec.name == PLACEHOLDER and spec._protected:
+                raise ResourceExhausted(f"added nodes cannot be used until node {node} has {spec.length} free bytes for the region {PLACEHOLDER}: save one of "
+                                        "that node's regions or dictionaries to a file, drop it, create it again on an added node, and load the file")
             elif node is not None or (yield refresh_nodes()) * config.segment_size == directory.total_size:
                 hint = " (bytes that are not zero count as in use, also where they have no name)" if used else ""
                 raise ResourceExhausted(f"there are no {spec.length} bytes in a row that are free{hint}: drop a region that is not needed, or add a node")
