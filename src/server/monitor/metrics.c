@@ -87,7 +87,7 @@ static void put_node(FILE *out, const struct server *server, const Mcomp__V1__St
         {"mcomp_buffered_out_bytes", "gauge", "Bytes of responses that clients have not read.", status->buffered_out},
         {"mcomp_buffered_tls_bytes", "gauge", "Memory used by buffers of TLS.", buffers_get(&server->buffers.tls)},
         {"mcomp_jobs_total", "counter", "Requests handed to worker threads.", status->jobs_handed_to_workers},
-        {"mcomp_jobs_waiting", "gauge", "Requests that wait for a worker thread, or for a lock.", status->jobs_waiting},
+        {"mcomp_jobs_waiting", "gauge", "Requests that wait for a worker thread, a lock or a migration.", status->jobs_waiting},
         {"mcomp_sessions", "gauge", "Sessions of clients, for transactions.", status->sessions},
         {"mcomp_sessions_max", "gauge", "Sessions that the node has room for.", status->sessions_max},
         {"mcomp_transactions_prepared", "gauge", "Transactions that the node has voted for and whose outcome is open.", status->prepared},
