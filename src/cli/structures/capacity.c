@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 
 #define FREE_PERCENT_MIN 20u /* as in the alert McompGridNearlyFull */
@@ -89,6 +90,24 @@ bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerat
     return false;
 }
 
+bool capacity_allows_growth(const struct capacity *capacity, const struct region_entry *entry, uint64_t bytes)
+{
+    return capacity->mode != CONFIG_MIGRATION_FULL || bytes <= region_growth_allowance(capacity->directory, entry, count_usable_nodes(capacity));
+}
+
+static uint64_t sum_free_bytes(const struct capacity *capacity)
+{
+    uint64_t free_bytes = 0;
+    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++)
+        free_bytes += region_free_bytes(capacity->directory, node);
+    return free_bytes;
+}
+
+bool capacity_is_short(const struct capacity *capacity)
+{
+    return sum_free_bytes(capacity) < count_usable_nodes(capacity) * capacity->directory->segment_bytes / 100 * FREE_PERCENT_MIN;
+}
+
 /** Returns the first added node that has no regions, or MCOMP_NO_NODE. Searches the empty ones for raw data if structures may migrate to them. */
 static uint32_t find_empty_added_node(struct capacity *capacity)
 {
@@ -108,10 +127,8 @@ static uint32_t find_empty_added_node(struct capacity *capacity)
 static void report_free_memory(const struct capacity *capacity, structure_report_fn *report, void *arg)
 {
     char text[ERR_TEXT_BYTES], free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES];
-    uint64_t free_bytes = 0, total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
-    for (uint32_t node = 0; node < count_usable_nodes(capacity); node++)
-        free_bytes += region_free_bytes(capacity->directory, node);
-    bool is_short = free_bytes < total_bytes / 100 * FREE_PERCENT_MIN;
+    uint64_t free_bytes = sum_free_bytes(capacity), total_bytes = count_usable_nodes(capacity) * capacity->directory->segment_bytes;
+    bool is_short = capacity_is_short(capacity);
     snprintf(text, sizeof text, "%s%s of %s is free for dictionaries and queues to grow into%s", is_short ? "only " : "",
              units_format_bytes(free_bytes, free_text), units_format_bytes(total_bytes, total_text),
              !is_short                                 ? ""

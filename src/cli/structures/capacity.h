@@ -23,6 +23,12 @@ struct capacity {
  *  data outside regions. */
 bool capacity_has_target(struct capacity *capacity, uint64_t bytes, bool tolerates_raw_data);
 
+/** Returns true if the servers let the structure of this entry take `bytes` more, as far as its reserve is concerned (core/regions/reserve.h). */
+bool capacity_allows_growth(const struct capacity *capacity, const struct region_entry *entry, uint64_t bytes);
+
+/** Returns true if so little memory is free that the user should act. */
+bool capacity_is_short(const struct capacity *capacity);
+
 /** Reports how much memory is free, added nodes that stay unused, and raw data that was found in the way. Searches all nodes for raw
  *  data if a server `has_refused` to give a structure more space. */
 void capacity_check(struct capacity *capacity, bool has_refused, structure_report_fn *report, void *arg);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cli/structures/capacity.h"
 #include "cli/structures/structure.h"
 #include "client/regions/directory_access.h"
@@ -15,6 +16,9 @@
 
 #define FULL_PERCENT 95u  /* Above this usage, most new keys are rejected. */
 #define TIGHT_PERCENT 80u /* Above this usage, long keys are rejected. */
+#define SPARSE_PERCENT 25u /* Below this usage, a new dictionary with the same entries takes less memory. */
+#define SPARSE_BYTES_MIN (UINT64_C(4) << 20) /* Smaller structures are not worth replacing. */
+#define SPARSE_SEGMENT_DIVISOR 16u           /* Nor are those below this fraction of a node. */
 #define RESTORE_TEXT "keep a copy with 'mcomp save', drop the region, and get it back with 'mcomp snapshot restore FILE %s'"
 
 static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "dictionaries", [STRUCTURE_QUEUE] = "queues", [STRUCTURE_LOG] = "logs"};
@@ -25,6 +29,12 @@ struct shortage {
     bool is_queue, is_part, has_refused;
 };
 
+/** The memory of a dictionary or queue, summed over its parts. */
+struct footprint {
+    uint64_t bytes, used_bytes;
+    bool is_queue;
+};
+
 struct checker {
     struct mcomp *grid;
     uint32_t timeout_ms;
@@ -33,6 +43,7 @@ struct checker {
     struct capacity capacity;
     const bool *has_refused;     /* By node; see structure_check(). */
     struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
+    struct footprint *footprint; /* Owned. Indexed like `shortage`. */
     bool has_growing_structures; /* There is a queue, or a dictionary that is not a cache. */
     uint32_t count[STRUCTURE_KINDS], problems[STRUCTURE_KINDS]; /* Indexed by kind. Caches count as dictionaries. */
 };
@@ -47,6 +58,14 @@ static void report(struct checker *checker, enum structure_grade grade, enum str
     va_end(args);
     checker->problems[category] += grade != STRUCTURE_GRADE_OK;
     checker->report(checker->arg, grade, checks[category], text);
+}
+
+/** Returns the directory index of the first region of the entry's structure, or the entry's own if that region is missing. */
+static size_t find_first_region(const struct region_directory *directory, const struct region_entry *entry)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    const struct region_entry *first = region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
+    return (size_t)((first ? first : entry) - directory->entries);
 }
 
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
@@ -64,14 +83,16 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     bool has_refused = checker->has_refused[entry->info.address / directory->segment_bytes];
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
-    if (status != MCOMP_OK || max_bytes >= next_bytes || capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
+    if (status != MCOMP_OK || max_bytes >= next_bytes)
         return status;
-    char base_name[MCOMP_REGION_NAME_BYTES];
-    const struct region_entry *first = region_parse_part_name(entry->info.name, base_name) ? region_find(directory, base_name) : NULL;
-    struct shortage *shortage = &checker->shortage[(first ? first : entry) - directory->entries];
+    if (capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
+        capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
+        return MCOMP_OK;
+    size_t first = find_first_region(directory, entry);
+    struct shortage *shortage = &checker->shortage[first];
     shortage->percent = percent > shortage->percent ? (uint8_t)percent : shortage->percent;
     shortage->is_queue = structure->kind == STRUCTURE_QUEUE;
-    shortage->is_part |= first || structure->is_part;
+    shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
     return MCOMP_OK;
 }
@@ -91,6 +112,27 @@ static void report_shortages(struct checker *checker, const struct region_direct
                shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY, "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
                directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
                mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon", remedy);
+    }
+}
+
+/** Reports large structures that are mostly empty. They never shrink, so only a user can free their memory. */
+static void report_sparse_structures(struct checker *checker, const struct region_directory *directory)
+{
+    for (size_t i = 0; i < directory->count; i++) {
+        const struct footprint *footprint = &checker->footprint[i];
+        const char *region = directory->entries[i].info.name;
+        char text[2 * ERR_TEXT_BYTES], remedy[ERR_TEXT_BYTES], size[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
+        if (footprint->bytes < SPARSE_BYTES_MIN || footprint->bytes < directory->segment_bytes / SPARSE_SEGMENT_DIVISOR ||
+            footprint->used_bytes >= footprint->bytes / 100 * SPARSE_PERCENT)
+            continue;
+        const char *name = strchr(region, '/') + 1;
+        if (footprint->is_queue)
+            snprintf(remedy, sizeof remedy, "run 'mcomp region drop %s' once it has no jobs", region);
+        else
+            snprintf(remedy, sizeof remedy, "run 'mcomp dict save %s FILE', 'mcomp region drop %s' and 'mcomp dict load %s FILE'", name, region, name);
+        snprintf(text, sizeof text, "%s uses %s of its %s, and never shrinks: to free the rest, stop the programs that write to it, and %s", region,
+                 units_format_bytes(footprint->used_bytes, used), units_format_bytes(footprint->bytes, size), remedy);
+        checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity", text);
     }
 }
 
@@ -158,6 +200,12 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
                region->name, structure.damaged_at, region->name);
         return MCOMP_OK;
     }
+    if (structure.kind == STRUCTURE_DICTIONARY || structure.kind == STRUCTURE_QUEUE) {
+        struct footprint *footprint = &checker->footprint[find_first_region(directory, entry)];
+        footprint->bytes += region->bytes;
+        footprint->used_bytes += structure.used_bytes;
+        footprint->is_queue = structure.kind == STRUCTURE_QUEUE;
+    }
     status = check_capacity(checker, directory, entry, &structure, error);
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
@@ -177,7 +225,10 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const bool 
         return;
     directory.added_nodes = mcomp_total_nodes(grid) - mcomp_nodes(grid);
     checker.shortage = calloc(directory.count + 1, sizeof *checker.shortage);
-    if (!checker.shortage) {
+    checker.footprint = calloc(directory.count + 1, sizeof *checker.footprint);
+    if (!checker.shortage || !checker.footprint) {
+        free(checker.shortage);
+        free(checker.footprint);
         report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY, "not checked, nor queues and logs: out of memory");
         region_directory_free(&directory);
         return;
@@ -194,9 +245,13 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const bool 
             report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
     report_shortages(&checker, &directory);
-    free(checker.shortage);
+    bool has_any_refused = memchr(has_refused, true, GRID_NODES_MAX) != NULL;
     if (!is_unreachable && checker.has_growing_structures)
-        capacity_check(&checker.capacity, memchr(has_refused, true, GRID_NODES_MAX) != NULL, report_finding, arg);
+        capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
+    if (!is_unreachable && (has_any_refused || capacity_is_short(&checker.capacity)))
+        report_sparse_structures(&checker, &directory);
+    free(checker.shortage);
+    free(checker.footprint);
     region_directory_free(&directory);
     if (is_unreachable)
         return;

@@ -5,7 +5,9 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/test_defects.h"
 #include "base/units.h"
+#include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/dict_long.h"
 #include "mcomp_dict.h"
@@ -15,6 +17,7 @@
 
 /* A step can need more space than a quarter of a small part, because a value has up to 1 MiB. */
 #define STEP_BYTES_MAX (4 * (uint64_t)DICT_LONG_BYTES_MAX)
+#define LAST_MEMORY_TEXT "the last free memory is kept for parts that are full"
 
 /** The search for space for one part. */
 struct growth {
@@ -22,7 +25,24 @@ struct growth {
     const struct migration_part *part;
     struct mcomp_error obstacle; /* the error that tells the user most, if any: an unavailable node, data outside regions, or no space for the placeholder */
     bool tolerates_raw_data;     /* as in struct migration_plan */
+    uint64_t allowance;          /* bytes that the structure may gain, or UINT64_MAX if it may use its reserve (core/regions/reserve.h) */
+    bool has_met_reserve;        /* the allowance has ruled out a step */
 };
+
+/** Returns the number of nodes that the part may use. Older clients cannot reach added nodes. */
+static uint32_t count_usable_nodes(const struct growth *growth)
+{
+    const struct config *config = growth->context->node->config;
+    bool may_use_added = config->migration == CONFIG_MIGRATION_FULL || growth->part->entry.is_extended;
+    return config->nodes + (may_use_added ? growth->context->directory.added_nodes : 0);
+}
+
+/** Returns true if the structure may gain this many bytes. Records a refusal. */
+static bool check_allowance(struct growth *growth, uint64_t more_bytes)
+{
+    growth->has_met_reserve |= more_bytes > growth->allowance;
+    return more_bytes <= growth->allowance;
+}
 
 /** Returns true if the search goes on after this result. Remembers what prevented the use of a gap. */
 static bool should_continue(struct growth *growth, enum mcomp_status status)
@@ -38,6 +58,10 @@ static bool should_continue(struct growth *growth, enum mcomp_status status)
 static enum mcomp_status extend(struct growth *growth, uint64_t min_bytes, uint64_t max_bytes)
 {
     const struct mcomp_region_info *info = &growth->part->entry.info;
+    if (!check_allowance(growth, min_bytes - info->bytes))
+        return MCOMP_RESOURCE_EXHAUSTED;
+    if (max_bytes - info->bytes > growth->allowance)
+        max_bytes = info->bytes + growth->allowance / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
     enum mcomp_status status = migration_extend(growth->context, growth->part, min_bytes, max_bytes);
     char keys[128];
     snprintf(keys, sizeof keys, "region=%s", info->name);
@@ -67,11 +91,10 @@ static uint32_t emptiest_node(const struct region_directory *directory, uint32_t
 static enum mcomp_status copy_part(struct growth *growth, uint64_t bytes, struct split *split)
 {
     struct migration_context *context = growth->context;
-    const struct config *config = context->node->config;
     bool tried[GRID_NODES_MAX] = {false};
-    /* Older clients cannot reach added nodes. */
-    bool may_use_added = config->migration == CONFIG_MIGRATION_FULL || growth->part->entry.is_extended;
-    uint32_t nodes = config->nodes + (may_use_added ? context->directory.added_nodes : 0);
+    uint32_t nodes = count_usable_nodes(growth);
+    if (!check_allowance(growth, split ? bytes : bytes - growth->part->entry.info.bytes))
+        return MCOMP_RESOURCE_EXHAUSTED;
     uint32_t first = split ? emptiest_node(&context->directory, nodes, tried) : context->node->number;
     for (uint32_t node = first; node != MCOMP_NO_NODE; node = emptiest_node(&context->directory, nodes, tried)) {
         struct migration_plan plan = {.tolerates_raw_data = growth->tolerates_raw_data, .is_split = split != NULL,
@@ -111,11 +134,18 @@ static uint64_t longer_by(uint64_t bytes, uint32_t divisor)
     return (bytes + bytes / divisor + DICT_BLOCK_BYTES - 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
-/** Doubles the part. If that is impossible and a step is waiting, settles for less. */
+/** Doubles the part. Settles for less if free memory is scarce, or if doubling is impossible and a step is waiting. */
 static enum mcomp_status grow(struct growth *growth, bool is_full)
 {
     uint64_t bytes = growth->part->entry.info.bytes;
-    enum mcomp_status status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
+    bool is_scarce = bytes > region_growth_allowance(&growth->context->directory, &growth->part->entry, count_usable_nodes(growth)) / 2;
+    if (is_scarce && !is_full && !split_is_well_filled(growth->context, growth->part))
+        return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
+    enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
+    if (is_scarce && !dict_table_is_too_small(&growth->part->dict, longer_by(bytes, 1)))
+        status = extend(growth, longer_by(bytes, 2), longer_by(bytes, 2));
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
     if (status == MCOMP_RESOURCE_EXHAUSTED && is_full)
         status = extend(growth, bytes + DICT_BLOCK_BYTES, longer_by(bytes, 1));
     for (uint32_t divisor = 2; divisor <= 8 && status == MCOMP_RESOURCE_EXHAUSTED && is_full; divisor *= 2)
@@ -142,7 +172,7 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
     bool is_other_node_migrating = false;
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count; entry++) {
         struct migration_part part;
-        struct growth step = {.context = context, .part = &part};
+        struct growth step = {.context = context, .part = &part, .allowance = UINT64_MAX}; /* `bytes` leaves spare places. */
         is_other_node_migrating |= migration_is_target(entry);
         if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
             migration_read_part(context, entry, &part) != MCOMP_OK)
@@ -173,14 +203,17 @@ static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes
     if (status != MCOMP_RESOURCE_EXHAUSTED)
         return status;
     bool can_split = split_plan(context, growth->part, own_bytes, &split);
-    if (can_split && split.is_worthwhile)
+    if (can_split && split.is_worthwhile) {
+        /* A full part may use the reserve for this, or the dictionary would be refused while its other parts are half empty. */
+        growth->allowance = is_full ? UINT64_MAX : growth->allowance;
         return copy_part(growth, own_bytes, &split);
+    }
     uint64_t even_bytes = split_even_length(context, growth->part);
     if (even_bytes)
         status = lengthen_parts(growth, even_bytes);
     if (status != MCOMP_RESOURCE_EXHAUSTED || !can_split)
         return status;
-    return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, "the last free memory is kept for parts that are full");
+    return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
 }
 
 /** Like grow(), for a dictionary that may be split. Its parts double up to split_part_bytes(), and are split from then on. */
@@ -189,7 +222,7 @@ static enum mcomp_status grow_or_split(struct growth *growth, bool is_full)
     const struct migration_part *part = growth->part;
     uint64_t bytes = part->entry.info.bytes, part_bytes = split_part_bytes(&growth->context->directory);
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
-    if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part))
+    if (!is_full && hash_range_is_set(part->dict.range) && !split_is_well_filled(growth->context, part) && !DEFECT(SPLIT_TRIGGERS_NEXT))
         return migration_fail(growth->context, MCOMP_CANCELLED, "most of its blocks still have space");
     if (3 * bytes <= part_bytes)
         status = extend_or_move(growth, longer_by(bytes, 2), longer_by(bytes, 1));
@@ -242,9 +275,21 @@ static enum mcomp_status report_no_space(struct growth *growth)
     if (context->has_other_rights)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no free memory with the same rights of all users is larger than its %s: give its users more "
                               "addresses in mcomp.cfg, or remove entries", size);
-    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s: %sadd a node, drop a region, or remove its own "
-                          "entries. Nothing stored is lost", size,
+    return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
+                          "entries. Nothing stored is lost. 'mcomp doctor' names emptied structures, which keep their memory", size,
+                          growth->has_met_reserve ? ", except a reserve for other structures" : "",
                           context->node->config->migration == CONFIG_MIGRATION_FULL ? "" : "set migration = \"full\" and ");
+}
+
+/** Returns how many bytes the structure may gain for this demand. */
+static uint64_t find_allowance(const struct growth *growth, enum space_need need)
+{
+    const struct migration_context *context = growth->context;
+    /* Without "full", a full part may take all memory, as it could before servers migrated. So may a part for which a user requests a length. Clients also
+     * request one after a refusal, though, which would let the parts of a split dictionary take the reserve bit by bit. */
+    bool may_use_reserve = need == SPACE_REQUESTED ? !hash_range_is_set(growth->part->dict.range)
+                                                   : need == SPACE_FULL && context->node->config->migration != CONFIG_MIGRATION_FULL;
+    return may_use_reserve || DEFECT(NO_RESERVE) ? UINT64_MAX : region_growth_allowance(&context->directory, &growth->part->entry, count_usable_nodes(growth));
 }
 
 static enum mcomp_status meet_demand(struct growth *growth, const struct space_demand *demand)
@@ -274,10 +319,13 @@ enum mcomp_status policy_meet_demand(struct migration_context *context, const st
     if (status != MCOMP_OK || (demand->id && part.dict.id != demand->id))
         return status;
     struct growth growth = {.context = context, .part = &part};
+    growth.allowance = find_allowance(&growth, demand->need);
     context->has_raw_data = context->has_other_rights = false;
     status = meet_demand(&growth, demand);
     if (status == MCOMP_RESOURCE_EXHAUSTED && growth.obstacle.status != MCOMP_OK)
         status = move_beside_raw_data(&growth, demand);
+    if (status == MCOMP_RESOURCE_EXHAUSTED && growth.has_met_reserve && demand->need == SPACE_SHORT && growth.obstacle.status == MCOMP_OK)
+        status = migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
         status = report_no_space(&growth);
     if (status == MCOMP_UNAVAILABLE && demand->need != SPACE_SHORT) /* A step waits for that node. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "core/regions/reserve.h"
 #include "server/migration/peers.h"
 #include "server/migration/update.h"
 #include "server/structures/dict_lookup.h"
@@ -12,7 +13,7 @@
 #define PARTS_PER_NODE_MAX 16u
 #define PARTS_PER_GRID 128u /* On many nodes, each has fewer and longer parts, so that a dictionary fills the grid within its limit of parts. */
 #define PART_BYTES_MIN (UINT64_C(2) << 20)
-#define RESERVE_DIVISOR 16u /* A plan leaves this fraction of the dictionary's possible parts unused. */
+#define SPARE_DIVISOR 8u    /* A plan leaves this fraction of the dictionary's places to other structures. It includes the reserve (reserve.h). */
 #define PLACES_MAX (2 * REGION_DICT_PARTS_MAX)
 #define SAMPLED_BLOCKS 64u
 #define FILLED_PERCENT 60u
@@ -154,13 +155,6 @@ enum mcomp_status split_assign_ranges(struct migration_context *context, const s
 
 /* ---- planning ---- */
 
-/** Returns true if the entry is a part of the dictionary whose first region has this name. */
-static bool is_part_of(const struct region_entry *entry, const char *base_name)
-{
-    char base_of_entry[MCOMP_REGION_NAME_BYTES];
-    return entry->state == REGION_IN_USE && strcmp(region_part_number(&entry->info, base_of_entry) ? base_of_entry : entry->info.name, base_name) == 0;
-}
-
 /** Returns how many regions of `bytes` bytes fit into the memory that the part may move to. The regions of running migrations count as free, and so do the
  *  parts of the dictionary `free_name`, unless that is NULL. */
 static uint32_t count_places(const struct region_directory *directory, const struct migration_part *part, uint64_t bytes, const char *free_name)
@@ -170,7 +164,8 @@ static uint32_t count_places(const struct region_directory *directory, const str
     for (uint32_t node = 0; node < count_nodes(directory); node++) {
         const struct region_span area = migration_node_area(directory, node);
         for (uint64_t at = area.from; at < area.to && bytes <= area.to - at && places < PLACES_MAX;) {
-            while (next < end && (next->info.address + next->info.bytes <= at || migration_is_target(next) || (free_name && is_part_of(next, free_name))))
+            while (next < end &&
+                   (next->info.address + next->info.bytes <= at || migration_is_target(next) || (free_name && region_is_part_of(next, free_name))))
                 next++;
             bool is_taken = next < end && next->info.address < at + bytes;
             places += !is_taken && migration_keeps_rights(part, at, bytes);
@@ -235,7 +230,7 @@ bool split_plan(const struct migration_context *context, const struct migration_
         count_places(directory, part, bytes, NULL) == 0)
         return false;
     uint64_t width = count_hashes(range), places = count_all_places(directory, part, &parts, bytes);
-    uint64_t shares = (width * (places - places / RESERVE_DIVISOR) + (UINT64_C(1) << 31)) >> 32;
+    uint64_t shares = (width * (places * (SPARE_DIVISOR - 1) / SPARE_DIVISOR) + (UINT64_C(1) << 31)) >> 32;
     uint64_t kept = shares < 2 ? width / 2 : width * (shares / 2) / shares;
     split->kept = (struct hash_range){range.first, (uint32_t)(range.first + kept - 1)};
     split->moved = (struct hash_range){split->kept.last + 1, range.last};
@@ -246,7 +241,7 @@ bool split_plan(const struct migration_context *context, const struct migration_
 uint64_t split_even_length(const struct migration_context *context, const struct migration_part *part)
 {
     const struct region_directory *directory = &context->directory;
-    uint64_t bytes = part->entry.info.bytes, needed = count_nodes(directory); /* Each node needs a spare place, to move its parts around. */
+    uint64_t bytes = part->entry.info.bytes, needed = 0;
     char base_name[MCOMP_REGION_NAME_BYTES];
     struct region_parts parts;
     struct err err;
@@ -258,6 +253,8 @@ uint64_t split_even_length(const struct migration_context *context, const struct
         uint64_t shares = count_shares(parts.entry[i]->range, places);
         needed += shares > 1 ? shares : 1;
     }
+    uint64_t spare = (needed + SPARE_DIVISOR - 2) / (SPARE_DIVISOR - 1);
+    needed += spare > count_nodes(directory) ? spare : count_nodes(directory); /* Each node needs a spare place, to move its parts around. */
     uint64_t low = bytes / DICT_BLOCK_BYTES, high = 2 * low;
     while (low < high) {
         uint64_t middle = (low + high + 1) / 2;
@@ -273,7 +270,7 @@ bool split_are_siblings(const struct migration_part *part, const struct region_e
 {
     char base_name[MCOMP_REGION_NAME_BYTES];
     find_base_name(part, base_name);
-    return hash_range_is_set(entry->range) && is_part_of(entry, base_name);
+    return hash_range_is_set(entry->range) && region_is_part_of(entry, base_name);
 }
 
 /* ---- the cutover ---- */
