@@ -105,7 +105,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Long requests wait for the workers of {{ $labels.instance }}"
-          description: "Unless mcomp status shows a migration, raise workers if the machine has idle processors. Otherwise clients send more than it can execute."
+          description: "Unless a migration runs, raise workers if the machine has idle processors. Otherwise clients send more than it can execute."
       - alert: McompOperationLogDrops
         expr: increase(mcomp_oplog_dropped_total[15m]) > 0
         labels: { severity: warning }
