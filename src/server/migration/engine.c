@@ -278,7 +278,7 @@ static enum mcomp_status commit_cutover(struct migration *migration, bool *again
     uint8_t target_header[DICT_HEADER_BYTES];
     struct update update;
     /* A restore can bring back a seal that was removed, together with older bytes than were copied. */
-    if (restore_gate_is_closed(context->node->gate) || migration_restore_id(context->node) != migration->restore_id)
+    if ((restore_gate_is_closed(context->node->gate) || migration_restore_id(context->node) != migration->restore_id) && !DEFECT(IGNORES_RESTORE))
         return migration_fail(context, MCOMP_ABORTED, "the node was restored during its migration");
     dict_init_target_header(target_header, migration->copy.token, migration->copy.chunks);
     update_begin(&update, context);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "base/text.h"
 #include "core/regions/format.h"
 #include "net/wire/plain.h"
@@ -126,7 +127,7 @@ static __attribute__((noinline)) enum execute_result reject_while_restoring(cons
 {
     char text[RESTORE_REASON_BYTES];
     /* A recovery reads the other nodes, where a transaction in doubt would keep its lines locked until this node serves. */
-    if (request->op == WIRE_OP_RESOLVE && restore_gate_replaces_lost_memory(executor->node->gate))
+    if (request->op == WIRE_OP_RESOLVE && restore_gate_replaces_lost_memory(executor->node->gate) && !DEFECT(DOUBT_BLOCKS_RECOVERY))
         return reply_no_session(executor->node, request, reply);
     return reject_request(executor, request, reply, MCOMP_UNAVAILABLE, restore_gate_format_reason(executor->node->gate, text));
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/test_defects.h"
 #include "core/regions/format.h"
 
 #define NO_PLACEHOLDER UINT64_MAX
@@ -106,7 +107,7 @@ static bool is_access_denied(struct guard *guard, uint64_t placeholder, uint64_t
 {
     if (placeholder != NO_PLACEHOLDER && address < placeholder + REGION_PLACEHOLDER_BYTES && placeholder < address + length)
         return true;
-    return is_write && covers_protected_entry(guard, address, length);
+    return is_write && covers_protected_entry(guard, address, length) && !DEFECT(LEGACY_CHANGES_PROTECTED);
 }
 
 /** Returns true if the transaction will fail anyway, because the directory has changed since the client read it. The client must then learn that, and not be

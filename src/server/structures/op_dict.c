@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/test_defects.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
@@ -174,7 +175,8 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     struct err err;
     structure.kind = open->dict ? DICTIONARY_PLAIN : open->jobs ? DICTIONARY_QUEUE : open->log ? DICTIONARY_LOG : DICTIONARY_ANY;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller->may_create, &dict, &err);
-    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth) /* Even if the id differs: on NOT_FOUND, a legacy client advises a drop. */
+    /* A legacy client gets this error also if the id differs: after NOT_FOUND, it would advise dropping the region. */
+    if (hash_range_is_set(dict.range) && !reply->caller->supports_growth && !DEFECT(LEGACY_OPENS_SPLIT_PART))
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
     if (outcome == SEGMENT_UNDONE && err.code == MCOMP_NOT_FOUND)
         outcome = report_tombstone(executor, &structure, &err);
