@@ -346,7 +346,7 @@ func TestFetchPast(t *testing.T) {
 		return snapshot
 	}
 	known := func() time.Time { // returns a time, not before now, that both journals cover; each journal starts with a copy of the memory
-		for begun := time.Now(); ; {
+		for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 			if err := g.FetchPast(ctx, time.Now(), path); errors.Is(err, InvalidArgument) {
 				continue
 			} else if err != nil {

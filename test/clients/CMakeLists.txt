@@ -17,11 +17,15 @@ function(mcomp_client_test name language)
   endif()
   set_tests_properties(clients-${name} PROPERTIES TIMEOUT 1800 LABELS clients COST 300 SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;PYTHONDONTWRITEBYTECODE=1")
-  if(NOT language STREQUAL python) # the others build in one folder
-    set_tests_properties(clients-${name} PROPERTIES RESOURCE_LOCK clients-${language})
+  if(language STREQUAL go) # the first one fills the compiler's cache for the second
+    set_tests_properties(clients-${name} PROPERTIES RESOURCE_LOCK clients-go)
+  elseif(language STREQUAL node AND NOT name MATCHES "^(node-build|packages)$") # or it would wait for that build, and keep other tests from starting
+    set_tests_properties(clients-${name} PROPERTIES DEPENDS clients-node-build)
   endif()
   set_property(TEST clients-${name} APPEND PROPERTY ENVIRONMENT "MCOMP_TEST_INSTALL=${install};MCOMP_TEST_TAKEOVER=${takeover}")
 endfunction()
+
+mcomp_client_test(node-build node ${CMAKE_SOURCE_DIR}/clients/node/test/run --build)
 
 add_executable(scenario_runner runner/c/main.c)
 target_link_libraries(scenario_runner PRIVATE mcomp_shared mcomp_flags PkgConfig::JANSSON)

@@ -206,13 +206,9 @@ foreach(name snapd restart transactions_hostile split split_large migration migr
     mcomp_needs_shared_memory(integration-${name})
   endif()
 endforeach()
-# Approximate durations in seconds. The longest tests start first, so that none runs alone at the end.
-foreach(cost snapd:200 restore_running:140 restart:80 lost:80 power_cut:60
-    transactions:70 stopped:70 hostile:60 basics:60 copies:55 tls:50 metrics:45 startup:40 rights:35
-    regions:35 partition:30 disk:30)
-  string(REGEX MATCH "(.*):(.*)" cost ${cost})
-  if(TEST integration-${CMAKE_MATCH_1})
-    set_tests_properties(integration-${CMAKE_MATCH_1} PROPERTIES COST ${CMAKE_MATCH_2})
-  endif()
-endforeach()
+set(costs snapd:200 past_incidents:180 past:160 durable_grid:160 restore_running:140 dict_library:130 split:120 journal:100 fairness:100 restart:80 lost:80
+  transactions:70 stopped:70 power_cut:60 hostile:60 basics:60 restore_part:60 switching:60 local:60 copies:55 tls:50 jobs_library:50 migration_load:50
+  metrics:45 startup:40 join:40 migration:40 web:40 rights:35 regions:35 partition:30 disk:30)
+list(TRANSFORM costs PREPEND integration-)
+mcomp_test_costs(${costs})
 mcomp_expect_all_tests(integration)

@@ -9,6 +9,7 @@ import time
 
 PATIENCE_S = 240
 PATIENCE = f"{PATIENCE_S}s"  # for the time-outs of programs, where what they wait for must come
+PROGRAM_S = 4 * PATIENCE_S  # for a program that makes thousands of calls, each with its own timeout
 GROWING = ("300ms", "1200ms", "5s", "20s", "80s")
 STEP_S = 0.005
 LATER_STEP_S = 0.05  # after a second or two
@@ -27,7 +28,7 @@ def own_cpu_seconds():
 
 def wait_until(condition, seconds=PATIENCE_S, what="the condition"):
     """Ask again and again until condition() is true, and return what it gave. Fails after so many seconds. What we wait for needs the processor, too: a
-    condition that takes much of it is asked less often."""
+    condition that takes much of it is asked less often, and still less as the wait goes on."""
     begin = time.monotonic()
     while True:
         before = own_cpu_seconds()
@@ -37,7 +38,8 @@ def wait_until(condition, seconds=PATIENCE_S, what="the condition"):
         waited = time.monotonic() - begin
         if waited > seconds:
             raise AssertionError(f"{what} did not come about within {seconds} s")
-        idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(2 * (own_cpu_seconds() - before), LONGEST_STEP_S)))
+        cost = own_cpu_seconds() - before
+        idle(max(STEP_S, min(waited / 32, LATER_STEP_S), min(max(2 * cost, min(10 * cost, waited / 8)), LONGEST_STEP_S)))
 
 
 def with_growing_time_outs(check):

@@ -9,6 +9,7 @@ import {type AddressInfo, createServer} from "node:net";
 import {tmpdir} from "node:os";
 import {join} from "node:path";
 import {test} from "node:test";
+import {setTimeout as sleep} from "node:timers/promises";
 import {crc32c} from "../src/base/crc32c.js";
 import {type RestoreData, RestoreEnd_Phase as Phase} from "../src/gen/mcomp_pb.js";
 import {ChunkSchema, Compression, HeaderSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/snapshot_pb.js";
@@ -205,7 +206,7 @@ test("a past state is fetched from the journals and restored", () => TestGrid.wi
         /** Waits until both journals cover the current time, and returns a later one. The snapshot processes mark a point about once a second. Each journal
          *  starts with a copy of the memory. */
         const waitForJournals = async () => {
-            for (const startNs = BigInt(Date.now()) * 1000000n; ;) {
+            for (const startNs = BigInt(Date.now()) * 1000000n; ; await sleep(100)) {
                 const path = await grid.fetchSnapshot(new Date(), servers.directory).catch((error: McompError) => {
                     assert.equal(error.status, "INVALID_ARGUMENT", error.message);
                 });

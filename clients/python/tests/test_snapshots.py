@@ -187,10 +187,12 @@ class PointInTime(unittest.TestCase):
     def wait_for_mark(self) -> datetime.datetime:
         """Waits until both journals have a mark later than now, and returns the current time. Marks are made about once a second."""
         started = time.time_ns()
-        while True:
+
+        def has_later_mark() -> bool:
             with mcomp.Snapshot(self.grid.fetch_snapshot(datetime.datetime.now(), self.copies)) as snapshot:
-                if snapshot.header.cut_utc_ns > started:
-                    return datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=3)))
+                return bool(snapshot.header.cut_utc_ns > started)
+        wait_until(has_later_mark, what="a mark")
+        return datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=3)))
 
     def test_point_in_time_is_fetched_and_restored(self) -> None:
         for address in (100, K + 100):

@@ -9,3 +9,4 @@ if(NOT MCOMP_SANITIZE) # the order of things is the same there, and it takes lon
   mcomp_integration_test(history 1800)
   mcomp_integration_test(growing_history 1800)
 endif()
+mcomp_test_costs(integration-history:150 integration-growing_history:40)

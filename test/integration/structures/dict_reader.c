@@ -16,7 +16,11 @@
 #define T 120000u /* timeout in ms; only a hang reaches it */
 #define KEYS 200u
 #define LONGEST 3000u
+#ifdef __SANITIZE_THREAD__
+#define ROUNDS 20u /* each get is a slow request to the server */
+#else
 #define ROUNDS 100u
+#endif
 
 static struct mcomp *grid;
 static struct mcomp_dict *dict;

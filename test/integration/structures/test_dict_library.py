@@ -11,7 +11,7 @@ import unittest
 from lib import case, wire
 from lib.grid import Grid, program, sanitized
 from lib.relay import Relay
-from lib.waiting import PATIENCE_S
+from lib.waiting import PROGRAM_S
 
 MIB = 1 << 20
 
@@ -24,12 +24,12 @@ class Library(unittest.TestCase):
         for nodes, name in ((2, "calls"), (2, "types"), (2, "scan"), (2, "moves"), (1, "grows"), (1, "queue"), (3, "spread")):
             with self.subTest(name):
                 self.open(nodes)
-                done = subprocess.run([program("dict_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                done = subprocess.run([program("dict_user"), self.grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_calls_without_direct_reads(self) -> None:
         self.open(1)
-        done = subprocess.run([program("dict_user"), self.grid.config, "types"], timeout=PATIENCE_S, check=False, env={**os.environ, "MCOMP_LOCAL": "no"})
+        done = subprocess.run([program("dict_user"), self.grid.config, "types"], timeout=PROGRAM_S, check=False, env={**os.environ, "MCOMP_LOCAL": "no"})
         self.assertEqual(done.returncode, 0)
 
     @unittest.skipIf(sanitized(), "then the server is always asked")
@@ -40,7 +40,7 @@ class Library(unittest.TestCase):
             self.assertEqual(user.stdout.readline(), "ready\n")
             self.grid.servers[0].kill(signal.SIGSTOP)
             try:
-                user.communicate("go\n", timeout=PATIENCE_S)
+                user.communicate("go\n", timeout=PROGRAM_S)
             finally:
                 self.grid.servers[0].kill(signal.SIGCONT)
             self.assertEqual(user.returncode, 0)
@@ -48,7 +48,7 @@ class Library(unittest.TestCase):
     def test_gets_concurrent_with_changes(self) -> None:
         """Gets never see a torn value, and never miss a key that is being moved."""
         self.open(1)
-        self.assertEqual(subprocess.run([program("dict_reader"), self.grid.config, "beside"], timeout=PATIENCE_S, check=False).returncode, 0)
+        self.assertEqual(subprocess.run([program("dict_reader"), self.grid.config, "beside"], timeout=PROGRAM_S, check=False).returncode, 0)
 
     def test_each_add_counts_once_across_server_kills(self) -> None:
         self.open(1)
@@ -63,7 +63,7 @@ class Library(unittest.TestCase):
                 for _ in range(3):
                     self.grid.kill(0)
                     self.grid.start(0)
-                self.assertEqual(user.wait(PATIENCE_S), 0)
+                self.assertEqual(user.wait(PROGRAM_S), 0)
             self.assertEqual(counted(), expected)
 
     def put_while_replaced(self, at: int, *commands: tuple[str, ...]) -> None:

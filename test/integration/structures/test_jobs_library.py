@@ -8,7 +8,7 @@ import unittest
 
 from lib import case
 from lib.grid import Grid, program
-from lib.waiting import PATIENCE_S
+from lib.waiting import PROGRAM_S
 
 MIB = 1 << 20
 
@@ -22,7 +22,7 @@ class Library(unittest.TestCase):
                             (1, "closes")):
             with self.subTest(name):
                 self.open(nodes)
-                done = subprocess.run([program("jobs_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                done = subprocess.run([program("jobs_user"), self.grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_worker_survives_an_outage(self) -> None:
@@ -35,13 +35,13 @@ class Library(unittest.TestCase):
             self.assertNotEqual(self.grid.mcomp("--timeout", "1s", "jobs", "status", "one", check=False).returncode, 0)
             self.grid.start(0)
             self.grid.mcomp("jobs", "put", "one", "next")
-            self.assertEqual(user.wait(PATIENCE_S), 0)
+            self.assertEqual(user.wait(PROGRAM_S), 0)
 
     def test_transactions(self) -> None:
         for name, nodes in (("calls", 1), ("grows", 1), ("gone", 1), ("long", 1), ("nodes", 2)):
             with self.subTest(name):
                 self.open(nodes)
-                done = subprocess.run([program("together_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                done = subprocess.run([program("together_user"), self.grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_each_job_counts_once_across_server_kills(self) -> None:
@@ -52,7 +52,7 @@ class Library(unittest.TestCase):
             for _ in range(3):
                 self.grid.kill(0)
                 self.grid.start(0)
-            self.assertEqual(user.wait(PATIENCE_S), 0)
+            self.assertEqual(user.wait(PROGRAM_S), 0)
 
     def test_each_job_is_completed_once_across_server_kills(self) -> None:
         self.open(1)
@@ -63,7 +63,7 @@ class Library(unittest.TestCase):
                 for _ in range(3):
                     self.grid.kill(0)
                     self.grid.start(0)
-                self.assertEqual(user.wait(PATIENCE_S), 0)
+                self.assertEqual(user.wait(PROGRAM_S), 0)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import unittest
 
 from lib import case
 from lib.grid import Grid, program
-from lib.waiting import PATIENCE_S
+from lib.waiting import PROGRAM_S
 
 MIB = 1 << 20
 
@@ -21,7 +21,7 @@ class Library(unittest.TestCase):
         for name in ("calls", "moves", "queue", "replaced"):
             with self.subTest(name):
                 self.open(2)
-                done = subprocess.run([program("log_user"), self.grid.config, name], timeout=PATIENCE_S, check=False, stderr=subprocess.PIPE, text=True)
+                done = subprocess.run([program("log_user"), self.grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_each_entry_is_appended_and_read_once_across_server_kills(self) -> None:
@@ -32,7 +32,7 @@ class Library(unittest.TestCase):
             for _ in range(3):
                 self.grid.kill(0)
                 self.grid.start(0)
-            self.assertEqual(user.wait(PATIENCE_S), 0)
+            self.assertEqual(user.wait(PROGRAM_S), 0)
 
 
 if __name__ == "__main__":

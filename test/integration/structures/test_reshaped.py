@@ -16,7 +16,7 @@ from lib.snapshots import take
 MIB = 1 << 20
 ENTRIES = int(os.environ.get("MCOMP_ENTRIES", "10000"))
 SCALE = max(1, ENTRIES // 10000)  # multiplies all sizes
-JOBS = 100
+JOBS = case.scale(100, least=10)  # each takes a process to put, and one in each shape to take
 SHAPES = [(4, 8), (3, 12), (1, 32), (8, 5)]  # (nodes, MiB per node)
 
 

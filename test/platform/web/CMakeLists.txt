@@ -6,3 +6,4 @@ add_test(NAME web-text COMMAND ${MCOMP_NODE} ${CMAKE_CURRENT_SOURCE_DIR}/text.mj
 add_test(NAME web-page COMMAND ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_page.py)
 set_tests_properties(web-layout web-text web-page PROPERTIES TIMEOUT 1800 LABELS platform/web
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
+mcomp_test_costs(web-page:100)
