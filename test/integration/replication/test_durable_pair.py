@@ -242,7 +242,7 @@ class Roles(unittest.TestCase):
     def test_process_without_its_disk_keeps_its_claim_and_its_vote(self):
         with Pair() as grid:
             grid.write(0, b"data")
-            self.assertEqual(grid.primary(1), HOME)
+            wait_until(lambda: grid.primary(1) == HOME)
             wait_until(lambda: "op=serve" in grid.processes[COUNCIL].log(), what="node 0, since only a node that has served misses its journal")
             grid.kill_process(*COUNCIL)
             grid.cut(HOME, SECOND)

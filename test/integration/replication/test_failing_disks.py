@@ -91,7 +91,7 @@ class FailingDisks(unittest.TestCase):
     def test_broken_disk_is_replaced_by_the_other_and_reported(self) -> None:
         """Machine 1 has node 0's backup and node 1's primary."""
         with MonitoredGrid() as grid:
-            wait_until(lambda: "3 of 3 nodes have all their data on two disks" in findings(grid))
+            wait_until(lambda: "3 of 3 nodes have all their data on two disks" in findings(grid) and grid.primary(0) == grid.primary(1) == HOME)
             self.assertRegex(grid.mcomp("status").stdout.decode(), r"COPIES +JOURNAL\n.* 2/2 +always\n")
             self.assertRegex(grid.mcomp("copies").stdout.decode(), r"JOURNAL +SYNC\n.* always +[\d.]+ .?s\n")
             self.assertEqual(grid.metrics(HOME)["mcomp_disks"], "2")
@@ -110,7 +110,9 @@ class FailingDisks(unittest.TestCase):
 
     def test_hung_disk_does_not_block_its_nodes(self) -> None:
         """A reader keeps the backup answering, so it does not count as unresponsive."""
-        with DurableGrid() as grid, grid.disk_fault(1, "stuck"), Connection(grid.port(0)) as writer, Connection(grid.port(0)) as reader:
+        grid = self.enterContext(DurableGrid())
+        wait_until(lambda: grid.primary(0) == HOME)
+        with grid.disk_fault(1, "stuck"), Connection(grid.port(0)) as writer, Connection(grid.port(0)) as reader:
             writer.send("write", address=100, data=b"first")
             wait_until(lambda: reader.call("read", address=MIB - 8, length=8) and grid.status(0, HOME).get("copies") == 1, what="the backup's removal")
             self.assertEqual(writer.receive()["status"], "OK")
