@@ -26,7 +26,9 @@ def programs(name: str) -> dict[str, list[str]]:
         subprocess.run([os.path.join(TOP, "clients", "node", "test", "run"), "--build"], check=True, env={**os.environ, "MCOMP_BUILD": BUILD})
         found["javascript"] = ["node", in_javascript]
     if os.path.exists(os.path.join(here, "main.go")):
-        subprocess.run(["go", "build", "-o", in_go, f"./{name}"], cwd=os.path.dirname(here), check=True)
+        os.makedirs(os.path.dirname(in_go), exist_ok=True)
+        one_at_a_time = ["flock", os.path.join(BUILD, "clients", "go.lock")]  # concurrent builds would each compile the packages that they share
+        subprocess.run([*one_at_a_time, "go", "build", "-o", in_go, f"./{name}"], cwd=os.path.dirname(here), check=True)
         found["go"] = [in_go]
     return found
 
