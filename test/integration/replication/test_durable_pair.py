@@ -9,10 +9,12 @@ import random
 import select
 import signal
 import struct
+import subprocess
 import unittest
 
 from lib import case, txn
 from lib.durable import DurableGrid
+from lib.grid import program
 from lib.journaled import lose_unsynced
 from lib.pairs import segment_data
 from lib.replicated import BACKUP, HOME, PRIMARY, SECOND
@@ -258,6 +260,25 @@ class Roles(unittest.TestCase):
             self.assertNotIn("op=serve", grid.processes[1, SECOND].log(), "the node was given to a process that was down")
             self.assertIn("mount that disk", grid.status(*COUNCIL)["copy_text"])
 
+    def test_full_resync_clears_what_the_primary_never_had(self):
+        """A checkpoint alone would not, because it leaves out the stripes that were never written."""
+        with Pair() as grid:
+            side = grid.primary(1)
+            with grid.connect(side) as connection:
+                grid.kill_process(*COUNCIL)
+                grid.kill_process(1, 1 - side)
+                connection.send("write", address=grid.size + STRIPE, data=b"unconfirmed")
+                wait_until(lambda: grid.has_in_memory(side, b"unconfirmed"), what="the write to reach the primary's memory")
+                grid.kill_process(1, side)
+            os.unlink(grid.journal(1, side))
+            subprocess.run([program("mcompd"), "--config", grid.config_of(1, side), "--node", "1", "--salvage-journal", *(["--second"] if side == SECOND else [])],
+                           capture_output=True, check=True)
+            grid.start_processes(COUNCIL, (1, 1 - side))
+            grid.wait_for_role(1 - side, PRIMARY)
+            grid.start_sides(side)
+            grid.wait_for_two_copies()
+            self.assertFalse(grid.has_in_memory(side, b"unconfirmed"))
+
     def test_primary_without_a_successor_does_not_resign(self):
         """It would get the node back, and start one epoch after the other."""
         with Pair() as grid:
@@ -353,7 +374,8 @@ class Histories(unittest.TestCase):
     """A disk returns after the node's LSNs have started over, so that its journal is the longer one."""
 
     def take_long_image(self, grid):
-        grid.write(STRIPE, bytes(8 * STRIPE))
+        for _ in range(3):
+            grid.write(0, bytes(grid.size))
         return grid.take_image(HOME)
 
     def recover_empty(self, grid):
@@ -417,7 +439,7 @@ class Histories(unittest.TestCase):
             grid.start_sides(HOME, SECOND)
             self.recover_empty(grid)
             self.assertEqual(grid.wait_for_text(HOME, "this one lacks")["copies"], 2)
-            self.assertFalse(grid.has_in_memory(SECOND, b"given up"), "a checkpoint alone does not clear the stripes that the primary has never written")
+            self.assertFalse(grid.has_in_memory(SECOND, b"given up"))
 
     def test_new_machine_with_a_new_council_does_not_overwrite_its_partner(self):
         with Pair() as grid:
