@@ -30,7 +30,7 @@ struct council_poll_request {
     uint64_t predecessor;     /* For START: the history that this one has replaced, or 0 if that is unknown. */
     bool replayed;            /* For START: its memory was rebuilt from its journal. */
     bool stopping;            /* The process is shutting down, so it must not get the node or be left alone with it. */
-    /* Nonzero while the process is still loading its journal, and growing as the replay advances. Such a poll is no sign of life and has no proposal. */
+    /* Nonzero while the process is still loading its journal, and growing as the replay advances. Such a poll is not a heartbeat, and has no proposal. */
     uint64_t loading;
     uint64_t token;           /* Token from the last reply that the process got from any voter, or 0. */
 };

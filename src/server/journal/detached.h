@@ -8,7 +8,7 @@
 
 #include "server/journal/writer.h"
 
-/** Detaches the writer if its disk fails, and then releases the records that it holds in the ring. Call it again and again. */
+/** Detaches the writer if its disk fails, and then releases the records that it holds in the ring. Call it periodically. */
 void journal_writer_detach_if_failing(struct journal_writer *writer);
 
 /** Returns true if the writer is detached and its disk works again. Only a new writer can continue the journal. */

@@ -21,7 +21,7 @@ struct journal_loader {
     bool started;
     pthread_mutex_t lock;           /* guards the fields below */
     pthread_cond_t cancelled;
-    struct node_journal result;     /* closed again; only `was_replayed` and `stamp` count */
+    struct node_journal result;     /* the journal, closed again; only `was_replayed` and `stamp` are valid */
     bool is_done;
     struct err problem;
 };

@@ -20,7 +20,7 @@ struct group {
 struct loads {
     uint32_t nodes;
     uint64_t average;
-    uint64_t bytes[GRID_NODES_MAX]; /* in the regions of structures */
+    uint64_t bytes[GRID_NODES_MAX]; /* per node, the total length of its structures' regions */
 };
 
 static bool is_structure(const struct region_entry *entry)

@@ -12,7 +12,7 @@ struct compactor {
     uint32_t index;               /* position of the search in the node's structure table */
     struct structure_record part; /* its id is 0 if no part is being compacted */
     uint32_t block;               /* the next block of that part */
-    uint64_t restore_id;          /* of the node's last restore when the part was begun */
+    uint64_t restore_id;          /* migration_restore_id() when compaction of the part started */
 };
 
 /** Compacts some blocks of a part that clients use on this node. Blocks for a few milliseconds. Returns true if it should be called again soon. */

@@ -13,8 +13,8 @@
 struct part_copy {
     struct migration_context *context;
     const struct migration_part *part;
-    uint64_t address;        /* of the target */
-    struct dict layout;      /* of the target */
+    uint64_t address;        /* grid address of the target */
+    struct dict layout;      /* layout of the target */
     uint64_t token, chunks;  /* as in the target's header */
     uint64_t *page_writes;   /* owned; for each page of the source, 1 + its write counter when it was copied, or 0 */
     uint64_t visited_pages;  /* pages that were copied at least once */
@@ -22,7 +22,7 @@ struct part_copy {
     uint8_t *buffer;         /* owned */
     uint32_t buffer_bytes, filled_bytes, range_count;
     struct copy_range {
-        uint64_t offset;     /* in the target */
+        uint64_t offset;     /* offset in the target's region */
         uint32_t bytes;
     } range[COPY_RANGES_MAX];
 };

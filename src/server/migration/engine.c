@@ -28,7 +28,7 @@
 #define SEAL_NS_MIN (100 * MS)     /* Lifetime of a seal. It doubles whenever it was too short, so that a slow disk or network cannot prevent the cutover. */
 #define SEAL_NS_MAX (3200 * MS)
 #define OPEN_NS (5 * MS)           /* Time between two seals, in which the waiting requests run. */
-#define LONG_OPEN_NS (200 * MS)    /* The same after SEALING_NS. A multi-node transaction does not wait for its turn, but retries after up to 100 ms. */
+#define LONG_OPEN_NS (200 * MS)    /* Replaces OPEN_NS once per SEALING_NS, for multi-node transactions: they retry after up to 100 ms. */
 #define SEALING_NS (1000 * MS)
 #define LOCK_POLL_NS (MS / 5)
 #define FEW_PAGES 64u              /* A pass that copied no more than this is not worth repeating before the seal. */
@@ -41,7 +41,7 @@ struct migration {
     const struct migration_plan *plan;
     struct region_entry target; /* the entry of "migration/I" */
     struct part_copy copy;
-    uint64_t restore_id;        /* of this node's last restore before the migration */
+    uint64_t restore_id;        /* migration_restore_id() when the migration started */
     uint64_t seal, seal_ns;     /* token and lifetime of the current seal */
     uint64_t sealed_at_ns;
     bool is_done;

@@ -22,7 +22,7 @@ struct migration_context {
     struct workers *workers;           /* for steps, which need a worker's executor */
     bool is_second;                    /* this is the node's second process */
     const struct config_endpoint *listen_at;
-    uint32_t node_count;               /* as known to call.grid */
+    uint32_t node_count;               /* the node count that call.grid knows */
     struct region_call call;           /* a client of the grid; call.error has the reason for the last failure */
     struct region_directory directory; /* as of the last migration_load_directory() */
     uint64_t *zero_writes;             /* for each stripe of the segment, its write count when it was last found to be zero */
@@ -32,8 +32,8 @@ struct migration_context {
     } silence[GRID_NODES_MAX];
     uint64_t unused_target_ns;         /* creation time of this thread's last target, or 0 once a cutover to it was attempted */
     bool needs_clean_up;               /* the region "migration/I" may exist */
-    bool has_raw_data;                 /* set when a node was no target because of data outside regions */
-    bool has_other_rights;             /* set when free memory was no target because of users' rights */
+    bool has_raw_data;                 /* set when a node was rejected as a target because of data outside regions */
+    bool has_other_rights;             /* set when free memory was rejected as a target because of users' rights */
 };
 
 /** A part of a structure on this node. */

@@ -27,12 +27,12 @@ struct migration_thread {
     struct migration_context context;
     struct mcomp_error error;
     bool has_seen_memory;  /* the segment was checked for structures since the start or the last restore */
-    uint64_t restore_id;   /* as of that check */
+    uint64_t restore_id;   /* migration_restore_id() at that check */
     uint64_t clean_up_ns;  /* no clean-up is retried before this time */
     struct compactor compactor;
     uint64_t balance_ns;     /* time of the next check of the balance */
-    uint32_t balanced_nodes; /* the node count at the last one */
-    uint32_t aborted_sends;  /* in a row */
+    uint32_t balanced_nodes; /* node count at the last check of the balance */
+    uint32_t aborted_sends;  /* consecutive balance_send() calls that returned ABORTED */
     bool awaits_node;        /* the last check found a node unavailable. The thread stays connected, so that a slow handshake can finish */
 };
 

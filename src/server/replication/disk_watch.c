@@ -3,7 +3,7 @@
 
 #include "base/test_defects.h"
 
-#define LATE_NS UINT64_C(1000000000) /* A sync of the primary that takes this long excuses the partner's. */
+#define LATE_NS UINT64_C(1000000000) /* While a sync of the primary has taken this long, the partner's disk does not count as hung. */
 #define STALLED_CHECKS 20u           /* A disk hangs if it alone is late for this many checks: 2 s for the partner's, and 3 s in all for the primary's. */
 #define PROBATION_FIRST_NS UINT64_C(10000000000)
 #define PROBATION_LAST_NS UINT64_C(600000000000)

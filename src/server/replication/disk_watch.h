@@ -17,7 +17,7 @@ struct disk_sample {
     bool partner_has_moved; /* It has synced some since the last check. */
 };
 
-/** Counts health checks rather than time, so that a pause of the primary itself condemns no disk. Zero it to start. */
+/** Counts health checks rather than time, so that a pause of the primary itself does not make a disk look hung. Zero it to start. */
 struct disk_watch {
     uint32_t partner_stalled; /* Consecutive checks in which only the partner's disk made no progress. */
     uint32_t own_stalled;     /* Likewise for the primary's disk. */

@@ -56,7 +56,7 @@ struct journal_mark {
 #define JOURNAL_MARKS 2u /* maximum number of marks in a block */
 #define JOURNAL_MARK_NS UINT64_C(4000000000) /* longest delay before an idle node writes a mark to the file */
 
-/** Places the state that a replay gives among the states of a node with two copies. All zero with one copy. */
+/** Identifies the state that a replay gives, so that the two copies of a node can be compared. All zero with one copy. */
 struct journal_stamp {
     uint64_t history;   /* random, nonzero id of the sequence of changes; only LSNs of the same history can be compared */
     uint64_t lsn;       /* log sequence number: a position in the records that is the same in both copies' journals */

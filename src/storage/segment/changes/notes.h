@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Notes: records that change nothing, but tell a follower's journal where a checkpoint or a resync stands. Since they are in the stream of records, they
+/** Notes: records that change nothing, but tell a follower's journal the progress of a checkpoint or resync. Since they are in the stream of records, they
  *  need no ordering of their own. A note is a record without ranges, so every version applies and replays it as a no-op. */
 #ifndef STORAGE_SEGMENT_CHANGES_NOTES_H
 #define STORAGE_SEGMENT_CHANGES_NOTES_H
