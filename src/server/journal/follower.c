@@ -2,6 +2,7 @@
 #include "server/journal/follower.h"
 
 #include "base/clock.h"
+#include "base/lock_guard.h"
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "server/journal/writer_internal.h"
@@ -35,6 +36,14 @@ bool journal_follower_is_attaching(const struct journal_writer *writer)
 void journal_follower_set_committed(struct journal_writer *writer, uint64_t lsn)
 {
     atomic_store_explicit(&writer->follower.committed, lsn, memory_order_relaxed);
+}
+
+void journal_follower_set_timeline(struct journal_writer *writer, const struct timeline *timeline)
+{
+    pthread_mutex_lock(&writer->lock);
+    writer->mark_timeline = *timeline;
+    pthread_mutex_unlock(&writer->lock);
+    writer_request_work(writer);
 }
 
 void journal_follower_wake(struct journal_writer *writer)
@@ -287,9 +296,17 @@ static bool attach(struct journal_writer *writer, enum journal_follower_start ho
     return true;
 }
 
+/** Passes the primary's timeline to the journal, whose header gets it if it has changed. */
+static void update_timeline(struct journal_writer *writer)
+{
+    LOCK_GUARD(&writer->lock);
+    journal_set_mark_timeline(writer->options.journal, &writer->mark_timeline);
+}
+
 bool follower_write_pending(struct journal_writer *writer)
 {
     atomic_store(&writer->has_request, false);
+    update_timeline(writer);
     enum journal_follower_start how = atomic_load(&writer->follower.request);
     bool drops_records = how == JOURNAL_FOLLOWER_END || (how == JOURNAL_FOLLOWER_RESYNC && needs_full_resync(writer));
     if (how && (drops_records || !writer_has_records(writer)))

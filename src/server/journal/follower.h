@@ -23,6 +23,9 @@ bool journal_follower_is_attaching(const struct journal_writer *writer);
 /** Passes on the LSN up to which the primary may have acknowledged changes. */
 void journal_follower_set_committed(struct journal_writer *writer, uint64_t lsn);
 
+/** Stores the primary's timeline of marks. After a takeover, this journal thus knows which times the clocks of earlier leaders have shown. */
+void journal_follower_set_timeline(struct journal_writer *writer, const struct timeline *timeline);
+
 /** Wakes the writer after records were applied. */
 void journal_follower_wake(struct journal_writer *writer);
 

@@ -100,6 +100,19 @@ uint64_t journal_writer_committed_for_partner(const struct journal_writer *write
     return atomic_load(&writer->stored_flags) & JOURNAL_FLAG_FORKED ? writer->fork.lsn : journal_writer_committed(writer);
 }
 
+/* ---- the timeline of marks ---- */
+
+uint64_t journal_writer_timeline_version(const struct journal_writer *writer)
+{
+    return atomic_load(&writer->timeline_version);
+}
+
+void journal_writer_get_timeline(struct journal_writer *writer, struct timeline *timeline)
+{
+    LOCK_GUARD(&writer->lock);
+    *timeline = writer->mark_timeline;
+}
+
 /* ---- checkpoints ---- */
 
 void journal_writer_request_checkpoint(struct journal_writer *writer, uint64_t position)

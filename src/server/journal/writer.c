@@ -102,16 +102,28 @@ static void queue_mark_locked(struct journal_writer *writer, uint64_t time_ns, s
     writer->mark_tickets[writer->mark_count - 1] = ticket;
 }
 
+/** Adds a mark's time to the timeline. Returns false unless it is the newest. */
+static bool observe_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
+{
+    LOCK_GUARD(&writer->lock);
+    if (time_ns <= writer->newest_mark_ns)
+        return false;
+    /* A new leader raises the shift only to continue right after the previous mark. That mark may be in the partner's journal. */
+    bool follows_directly = !measured && (int64_t)(shift_ns - writer->mark_timeline.span[0].shift_ns) > 0;
+    if (timeline_observe(&writer->mark_timeline, follows_directly ? time_ns - 1 : writer->newest_mark_ns, time_ns, shift_ns, measured))
+        atomic_fetch_add(&writer->timeline_version, 1);
+    writer->newest_mark_ns = time_ns;
+    return true;
+}
+
 bool journal_writer_add_mark(struct journal_writer *writer, uint64_t time_ns, uint64_t shift_ns, bool measured)
 {
+    if (!observe_mark(writer, time_ns, shift_ns, measured)) /* first, so that the backup has the timeline when it confirms the ticket */
+        return false;
     struct feed *feed = writer->options.feed;
     bool needs_backup = writer->options.start.history && !DEFECT(UNCONFIRMED_MARK);
     const struct feed_ticket ticket = needs_backup ? feed_request(feed, feed_position(feed), false) : (struct feed_ticket){0};
     LOCK_GUARD(&writer->lock);
-    if (time_ns <= writer->newest_mark_ns)
-        return false;
-    (void)timeline_observe(&writer->mark_timeline, writer->newest_mark_ns, time_ns, shift_ns, measured);
-    writer->newest_mark_ns = time_ns;
     queue_mark_locked(writer, time_ns, ticket);
     return true;
 }
@@ -451,6 +463,7 @@ enum mcomp_status journal_writer_open(struct journal_writer **out, const struct 
     writer->marks_from = options->is_new ? 0 : UINT64_MAX;
     writer->marked_ns = clock_mono_ns();
     writer->newest_mark_ns = journal_get_mark_timeline(options->journal, &writer->mark_timeline);
+    atomic_store(&writer->timeline_version, writer->mark_timeline.span[0].from_ns != 0);
     pthread_mutex_init(&writer->lock, NULL);
     clock_cond_init(&writer->work);
     clock_cond_init(&writer->changed);

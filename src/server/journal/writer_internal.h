@@ -66,6 +66,7 @@ struct journal_writer {
     _Atomic bool given_up;          /* the disk failed during shutdown, and waiting replies were dropped */
     _Atomic bool is_detached;       /* the ring no longer keeps records for this writer (detached.h); set under `lock` */
     _Atomic bool has_recovered;     /* it is detached, and the disk works again */
+    _Atomic uint64_t timeline_version; /* see journal_writer_timeline_version() */
     _Atomic uint64_t last_change_ns; /* copy of journal_last_change_utc() */
     _Atomic uint64_t io_started_ns; /* start of the write or sync in progress, or 0 */
     _Atomic uint64_t syncs, sync_ns, slow_syncs, used;

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -118,6 +119,11 @@ enum mcomp_status backup_journal_receive(struct backup_journal *self, const Mcom
 {
     if (!self->node.writer)
         return MCOMP_OK;
+    if (records->mark_timeline.len == sizeof(struct timeline)) {
+        struct timeline timeline;
+        memcpy(&timeline, records->mark_timeline.data, sizeof timeline);
+        journal_follower_set_timeline(self->node.writer, &timeline);
+    }
     if (records->anew)
         attach(self, JOURNAL_FOLLOWER_RESYNC, records->reign, records->first);
     if (records->records.len == 0)

@@ -49,10 +49,10 @@ static struct outgoing *build_handshake(void *arg, uint32_t node)
 }
 
 /** Encodes a Records request by hand, so that the records are sent from the ring without copying. */
-static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes)
+static struct outgoing *encode_message(const struct record_sender *sender, uint64_t id, const uint8_t *records, size_t bytes, bool with_timeline)
 {
-    uint8_t inner[HEADER_BYTES], *in = inner;
-    struct outgoing *message = outgoing_make(HEADER_BYTES);
+    uint8_t inner[HEADER_BYTES + sizeof(struct timeline)], *in = inner;
+    struct outgoing *message = outgoing_make(with_timeline ? sizeof inner : HEADER_BYTES);
     if (!message)
         return NULL;
     *in++ = 2 << 3 | 1; /* Records.reign */
@@ -66,6 +66,14 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
     if (bytes > 0 && sender->journal) {
         *in++ = 7 << 3; /* Records.committed */
         in = varint_put(in, journal_writer_committed_for_partner(sender->journal));
+    }
+    if (with_timeline) {
+        struct timeline timeline;
+        journal_writer_get_timeline(sender->journal, &timeline);
+        *in++ = 8 << 3 | 2; /* Records.mark_timeline */
+        in = varint_put(in, sizeof timeline);
+        memcpy(in, &timeline, sizeof timeline);
+        in += sizeof timeline;
     }
     if (bytes > 0) {
         *in++ = 4 << 3 | 2; /* Records.records */
@@ -87,9 +95,11 @@ static struct outgoing *encode_message(const struct record_sender *sender, uint6
 /** Sends a message with these records, which may be empty. Returns false if out of memory. */
 static bool send_message(struct record_sender *sender, uint64_t confirmation, const uint8_t *records, size_t bytes)
 {
-    struct outgoing *message = encode_message(sender, sender->last_id + 1, records, bytes);
+    uint64_t timeline_version = sender->journal ? journal_writer_timeline_version(sender->journal) : 0;
+    struct outgoing *message = encode_message(sender, sender->last_id + 1, records, bytes, timeline_version != sender->timeline_version);
     if (!message)
         return false;
+    sender->timeline_version = timeline_version;
     uint64_t id = ++sender->last_id;
     sender->starts_resync = false;
     sender->next += bytes;
@@ -227,6 +237,7 @@ static void lost_cb(void *arg, uint32_t node UNUSED, const struct err *err)
     sender->starts_resync = false;
     sender->in_flight = 0;
     sender->last_confirmation = 0;
+    sender->timeline_version = 0;
     sender->on_lost(sender->arg, err);
 }
 

@@ -56,6 +56,7 @@ struct record_sender {
     uint64_t resync_id;          /* ID of the message that starts the resync, until it is acknowledged; otherwise 0. */
     uint64_t next;               /* position of the next record to send */
     uint64_t last_confirmation;  /* Last confirmation request sent. */
+    uint64_t timeline_version;   /* Version of the marks' timeline that was last sent on this connection, or 0. */
     uint64_t last_id;
     uint32_t in_flight;
     struct sent_message sent[SENDER_IN_FLIGHT_MAX]; /* Indexed by message ID, modulo the array size. */

@@ -7,7 +7,9 @@ import time
 import unittest
 
 from lib import case
+from lib.clock import WallClock
 from lib.durable import DurableGrid
+from lib.grid import program
 from lib.pairs import segment_data
 from lib.replicated import HOME, SECOND
 from lib.waiting import idle, wait_until
@@ -33,6 +35,17 @@ def write_and_wait_for_mark(grid: DurableGrid, text: str) -> int:
     return wait_until(find_time, what=f"a mark after '{text}'")
 
 
+class SkewedGrid(DurableGrid):
+    """Machine 1, which has the second process of node 0, has its own clock."""
+
+    def __init__(self, clock: WallClock) -> None:
+        super().__init__(snapd=True)
+        self.clock = clock
+
+    def environment_of(self, node: int, side: int) -> dict[str, str]:
+        return {**super().environment_of(node, side), **(self.clock.environment if self.machine_of(node, side) == 1 else {})}
+
+
 class Past(unittest.TestCase):
     def test_moments_before_and_after_takeovers(self) -> None:
         with DurableGrid(snapd=True) as grid:
@@ -52,6 +65,29 @@ class Past(unittest.TestCase):
             data, warnings = read_at(grid, moments["other"], MIB - 5, 10)
             self.assertEqual(data, b"firstfirst", "not the last moment that all nodes have")
             self.assertTrue(re.search(rb"closer moment cannot be read.*\n.*this is the data of", warnings), warnings)
+
+    def test_time_that_two_leaders_have_shown_is_refused(self) -> None:
+        """The second process of node 0 becomes the leader with a clock that is behind. Its journal has no mark from before the takeover."""
+        with WallClock(preload=[program("weak_disk")]) as clock, SkewedGrid(clock) as grid:
+            def leads_with_a_backup() -> bool:
+                moments[:] = [write_and_wait_for_mark(grid, "first")]
+                write_and_wait_for_mark(grid, "other")
+                grid.wait_for_two_copies()
+                return grid.primary(0) == HOME
+
+            moments: list[int] = []
+            wait_until(leads_with_a_backup)
+            grid.kill_snapshot_process(0, HOME)
+            grid.kill_snapshot_process(0, SECOND)
+            clock.set(-3600)
+            grid.kill_process(0, HOME)
+            wait_until(lambda: grid.mcomp("write", MIB - 5, "--text", "later", check=False).returncode == 0)
+            grid.start_snapshot_processes((0, SECOND))
+            wait_until(lambda: read_at(grid, time.time_ns() - 3600 * 10 ** 9, MIB - 5)[0] == b"later", what="a mark of the new leader")
+            clock.set((moments[0] - time.time_ns()) / 1e9 - 3)  # so that it shows that moment again, however long the takeover took
+            idle(3)
+            self.assertIn(read_at(grid, moments[0], MIB - 5)[0], (b"", b"first"))
+            wait_until(lambda: re.search(b"showed this time (twice|before and after)", read_at(grid, moments[0], MIB - 5)[1]), what="the refusal")
 
     def test_unconfirmed_write_gets_no_mark(self) -> None:
         """The backup of node 0 is suspended, and the council cannot remove it, because two of its disks hang."""
