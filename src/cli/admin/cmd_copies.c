@@ -90,6 +90,9 @@ static const char *problem_text(const struct process_report *process, const stru
         return "it lost its memory and refuses requests: run 'mcomp recover'";
     if (partner->is_lost && process->state.role == MCOMP_COPY_ROLE_WAITING && process->journal.state == MCOMP_JOURNAL_STATE_WHOLE)
         return "it keeps its older copy until the node is recovered";
+    /* A process that gets no records cannot tell that its primary is running, and would advise replacing it. */
+    if (partner->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_WAITING && strstr(process->state.text, "replace its machine"))
+        return "it is not in sync, and is waiting for the node's other process to connect";
     if (process->state.role != MCOMP_COPY_ROLE_BACKUP)
         return process->state.text;
     bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->status == MCOMP_OK && partner->journal.state == MCOMP_JOURNAL_STATE_NONE;

@@ -166,6 +166,9 @@ static uint32_t check_answers(struct doctor *doctor, const struct patient *patie
         denied += is_denied(&patients[i]);
         if (is_denied(&patients[i]))
             denial = denial ? denial : patients[i].error.text;
+        else if (patients[i].status != MCOMP_OK && strstr(patients[i].error.text, "is served by its")) /* only the backup answers */
+            find_at(doctor, i, GRADE_BAD, "servers", "%s. The other process has not taken over: check both machines for disks that hang, and run "
+                    "'mcomp copies', which shows failed journals", patients[i].error.text);
         else if (patients[i].status != MCOMP_OK)
             find_at(doctor, i, GRADE_BAD, "servers", "%s", patients[i].error.text);
     }

@@ -269,8 +269,8 @@ static void update_status(struct council_member *member)
     else
         memcpy(reason, member->poll.wait_reason, sizeof reason);
     if (has_leader)
-        snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may need to hear from the other process first: "
-                                      "start that, or a new one if its machine is gone");
+        snprintf(waits, sizeof waits, "the council has not decided yet which process serves this node. It may be waiting for the other process. "
+                                      "Unless that is running, start that, or a new one if its machine is gone");
     else
         snprintf(waits, sizeof waits, "the council cannot say which process serves this node: %.400s", reason);
     pthread_mutex_lock(&member->lock);

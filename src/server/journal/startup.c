@@ -382,9 +382,12 @@ static enum mcomp_status open_enabled_journal(struct node_journal *self, const s
     return MCOMP_OK;
 }
 
-static enum mcomp_status add_remedy(enum mcomp_status code, const struct segment_options *options, struct err *err)
+static enum mcomp_status add_remedy(enum mcomp_status code, const struct config *config, const struct segment_options *options, struct err *err)
 {
-    if (code == MCOMP_DATA_LOSS)
+    if (code == MCOMP_DATA_LOSS && config->copies > 1)
+        err_append(err, ". The file is unchanged. If the node's other process serves it within a minute, run 'mcompd --reset', otherwise "
+                        "'mcompd --salvage-journal'");
+    else if (code == MCOMP_DATA_LOSS)
         err_append(err, ". The file is unchanged. Run 'mcompd --salvage-journal' to continue with what is usable");
     if (code != MCOMP_OK && options->second && strstr(err->text, "'mcompd "))
         err_append(err, ". For this process, add --second");
@@ -409,11 +412,11 @@ enum mcomp_status node_journal_prepare(struct node_journal *self, const struct c
     if (code != MCOMP_OK)
         return code;
     if (config->journal.mode == CONFIG_JOURNAL_OFF)
-        return add_remedy(disable_journal(self, config, options, &found, state, err), options, err);
+        return add_remedy(disable_journal(self, config, options, &found, state, err), config, options, err);
     code = open_enabled_journal(self, config, options, &found, state, recovery, err);
     if (code != MCOMP_OK)
         node_journal_close(self);
-    return add_remedy(code, options, err);
+    return add_remedy(code, config, options, err);
 }
 
 /* ---- starting with two copies ---- */
@@ -453,7 +456,7 @@ enum mcomp_status node_journal_load(struct node_journal *self, const struct conf
     node_journal_close(self);
     if (code == MCOMP_OK && config->journal.mode == CONFIG_JOURNAL_OFF)
         return node_journal_prepare(self, config, options, state, NULL, err);
-    return add_remedy(code, options, err);
+    return add_remedy(code, config, options, err);
 }
 
 /* ---- opening and closing ---- */

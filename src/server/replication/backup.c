@@ -105,8 +105,10 @@ static enum mcomp_status apply_records(struct backup_conn *conn, const Records *
     if (records->sender) {
         clear_partner(conn);
         code = check_sender(conn, records, err);
-        if (code == MCOMP_OK)
+        if (code == MCOMP_OK) {
+            backup->sweeps_without_primary = 0; /* the primary is running, even if the journal now refuses it */
             code = backup_journal_connect(&backup->journal, records, backup->row.has_backup, err);
+        }
         if (code == MCOMP_OK)
             set_partner(conn);
     } else if (backup->partner != conn) {

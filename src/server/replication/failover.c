@@ -125,6 +125,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     failover->server = failover->process.server = server;
     failover->served_epoch = row->primary_epoch;
     metrics_set_server(failover->listeners.metrics, server);
+    metrics_set_standby_journal(failover->listeners.metrics, NULL, false);
     snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry, row->primary_epoch, (clock_mono_ns() - begin_ns) / 1000);
     log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node, options->config->grid,
              options->listen_at->text, row->has_backup ? "with a backup" : "alone");
@@ -373,6 +374,7 @@ static void resign_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events
     stamp.lsn = 0; /* if the partner starts too, it has the better disk */
     council_member_restart(failover->council, copy_at(stamp, !DEFECT(RESIGNS_WITHOUT_COPY), false));
     atomic_store(&failover->server->is_deposed, true);
+    metrics_set_standby_journal(failover->listeners.metrics, NULL, true); /* until the journal has been opened again */
     stop_serving(failover);
     backup_set_reason(&failover->backup, SWITCHING_TEXT);
     disk_probation_report_failure(&failover->backup.journal.probation, clock_mono_ns());

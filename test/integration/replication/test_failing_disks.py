@@ -183,6 +183,39 @@ class FailingDisks(unittest.TestCase):
             grid.assert_journals_match_memory()
 
 
+class Advice(unittest.TestCase):
+    def test_hung_disk_is_reported_and_no_running_process_is_called_missing(self) -> None:
+        """Machine 0 has node 0's primary and node 2's backup."""
+        with MonitoredGrid() as grid:
+            wait_until(lambda: grid.primary(0) == HOME)
+            with grid.disk_fault(0, "stuck"):
+                write(grid, "other", 2 * MIB)
+                write(grid, "first")
+                wait_until(lambda: grid.metrics(HOME).get("mcomp_journal_failed") == "1", what="the former primary to report its disk")
+                self.assertNotIn(b"replace its machine", grid.mcomp("copies", "--timeout", "1s", check=False).stderr)
+                wait_until(lambda: "is served by its home process" in grid.status(2, SECOND).get("copy_text", ""))
+
+    def test_damaged_journal_names_the_remedy(self) -> None:
+        with DurableGrid() as grid:
+            write(grid, "first")
+            grid.wait_for_two_copies()
+            grid.cut_power(1)
+            os.truncate(grid.journal(0, SECOND), MIB)
+            grid.start_machines(1)
+            remedy = b"run 'mcompd --node 0 --second --reset'. Otherwise see docs/run/recovery.md\n"
+            wait_until(lambda: grid.mcomp("copies", check=False).stderr.count(remedy) == 2, what="both processes to show the whole remedy")
+
+    def test_doctor_suspects_the_disks_if_only_the_backup_answers(self) -> None:
+        """Two voters are suspended, so the backup cannot take over."""
+        with DurableGrid() as grid:
+            wait_until(lambda: grid.primary(0) == HOME)
+            for node in (1, 0):
+                grid.kill_process(node, HOME, signal.SIGSTOP)
+            wait_until(lambda: b"disks that hang" in grid.mcomp("doctor", "--timeout", "3s", check=False).stdout)
+            for node in (1, 0):
+                grid.kill_process(node, HOME, signal.SIGCONT)
+
+
 class LostDisk(unittest.TestCase):
     def test_only_an_operator_gives_up_writes(self) -> None:
         """The home process serves alone, and loses its disk. The second process has an older copy."""
