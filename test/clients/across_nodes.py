@@ -53,6 +53,13 @@ class AcrossNodes(unittest.TestCase):
 
         def start_victim(language: str, task: str) -> Any:
             return self.start(language, task, f"killed-{language}", ENDLESS)
+
+        def stop_victims(task: str) -> None:
+            for language in self.commands:
+                process = victims.pop((language, task))
+                self.assertIsNone(process.poll())
+                process.kill()
+                process.wait()
         victims = {(language, task): start_victim(language, task) for language in self.commands for task in ("work", "transfer")}
         for number in range(ROUNDS):
             running = [self.start(language, task, f"{language}-{number}", count) for language in self.commands for task, count in COUNTS.items()]
@@ -63,13 +70,12 @@ class AcrossNodes(unittest.TestCase):
                 victims[victim].wait()
                 victims[victim] = start_victim(*victim)
                 killed += 1
+            if number == ROUNDS - 1:  # after the last fault, endless transfers would only hold up the others
+                stop_victims("transfer")
             self.assertEqual([process.wait() for process in running], [0] * len(running))
         self.assertGreater(killed, 0)
         wait_until(lambda: grid.mcomp("jobs", "status", "mails").stdout.startswith(b"0 waiting, 0 delayed, 0 taken"), what="all jobs to be done")
-        for process in victims.values():
-            self.assertIsNone(process.poll())
-            process.kill()
-            process.wait()
+        stop_victims("work")
         wait_until(lambda: not any(node["prepared"] for node in json.loads(grid.mcomp("status", "--json").stdout)),
                    what="the transactions of killed clients to end")
         self.check([f"{language}-{number}" for language in self.commands for number in range(ROUNDS)])
