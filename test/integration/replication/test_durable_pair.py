@@ -271,8 +271,8 @@ class Roles(unittest.TestCase):
                 wait_until(lambda: grid.has_in_memory(side, b"unconfirmed"), what="the write to reach the primary's memory")
                 grid.kill_process(1, side)
             os.unlink(grid.journal(1, side))
-            subprocess.run([program("mcompd"), "--config", grid.config_of(1, side), "--node", "1", "--salvage-journal", *(["--second"] if side == SECOND else [])],
-                           capture_output=True, check=True)
+            subprocess.run([program("mcompd"), "--config", grid.config_of(1, side), "--node", "1", "--salvage-journal",
+                            *(["--second"] if side == SECOND else [])], capture_output=True, check=True)
             grid.start_processes(COUNCIL, (1, 1 - side))
             grid.wait_for_role(1 - side, PRIMARY)
             grid.start_sides(side)
