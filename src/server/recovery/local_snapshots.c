@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/recovery/local_snapshots.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,15 +27,18 @@ static bool is_bad(const struct bad_snapshots *bad, const char *name)
     return false;
 }
 
-/** Selects the file if it is usable and was not abandoned. Otherwise stores the reason in saved->problem. */
-static void try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct rollback *rollback, struct local_snapshot *snapshot)
+/** Selects the file if it is usable and was not abandoned. Otherwise stores the reason in snapshot->problem. Returns true if older files must not be tried,
+ *  since this one is intact and has newer data. */
+static bool try_snapshot(const struct config *config, const struct snapshot_entry *entry, const struct rollback *rollback, struct local_snapshot *snapshot)
 {
     struct snapshot_reader *reader;
     struct err err;
+    bool same_shape = entry->segment_size == config->segment_size && entry->initial_nodes == config->nodes;
     snprintf(snapshot->path, sizeof snapshot->path, "%s/%s", config->snapshot.directory, entry->name);
-    if (snapshot_reader_open_fitting(&reader, snapshot->path, config_total_bytes(config), &err) != MCOMP_OK) {
+    enum mcomp_status status = snapshot_reader_open_fitting(&reader, snapshot->path, same_shape ? UINT64_MAX : config_total_bytes(config), &err);
+    if (status != MCOMP_OK) {
         snprintf(snapshot->problem, sizeof snapshot->problem, "%s", err.text);
-        return;
+        return status == MCOMP_OUT_OF_RANGE && entry->round > rollback->round;
     }
     snapshot->identity = snapshot_reader_identity(reader);
     snapshot_reader_close(reader);
@@ -42,10 +46,24 @@ static void try_snapshot(const struct config *config, const struct snapshot_entr
     if (entry->round <= rollback->round && !chosen) {
         if (!strstr(snapshot->problem, ABANDONED)) /* report only the newest abandoned snapshot */
             snprintf(snapshot->problem, sizeof snapshot->problem, ABANDONED "; 'mcomp snapshot restore %.150s' uses it anyway", entry->name);
-        return;
+        return false;
     }
     snapshot->round = entry->round;
     snapshot->cut_ns = entry->cut_utc_ns;
+    snapshot->node_count = same_shape ? entry->nodes : 0;
+    return true;
+}
+
+enum mcomp_status local_snapshots_check_nodes(const struct config *config, const struct local_snapshot *snapshot, uint32_t node_count, struct err *err)
+{
+    uint32_t listed = config_listed_nodes(config);
+    if (snapshot->node_count <= node_count)
+        return MCOMP_OK;
+    if (snapshot->node_count <= listed)
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot has %" PRIu32 " nodes, and node %" PRIu32 " has not joined: start it, or give up "
+                       "the newer data with 'mcomp snapshot restore' of an older snapshot", snapshot->node_count, node_count);
+    return err_set(err, MCOMP_FAILED_PRECONDITION, "the newest snapshot has %" PRIu32 " nodes, and mcomp.cfg has no added_node %" PRIu32 ": add it and start "
+                   "that node, or give up the newer data with 'mcomp snapshot restore' of an older snapshot", snapshot->node_count, listed);
 }
 
 /** Finds the oldest snapshot that has data of `node`, in the grid's current shape. */
@@ -89,13 +107,13 @@ void local_snapshots_find(const struct config *config, const struct bad_snapshot
         snapshot->history_ns = entries[count - 1].cut_utc_ns;
         snapshot->history_round = entries[count - 1].round;
     }
-    for (size_t i = 0; i < count && !snapshot->round; i++) {
+    for (size_t i = 0; i < count; i++) {
         if (is_bad(bad, entries[i].name))
             snprintf(snapshot->problem, sizeof snapshot->problem, "%s is damaged ('mcomp snapshot verify' tells where)", entries[i].name);
         else if (!entries[i].sound)
             snprintf(snapshot->problem, sizeof snapshot->problem, "%.150s: %.300s", entries[i].name, entries[i].problem);
-        else
-            try_snapshot(config, &entries[i], rollback, snapshot);
+        else if (try_snapshot(config, &entries[i], rollback, snapshot))
+            break;
     }
     if (!snapshot->round) {
         snapshot->path[0] = 0;

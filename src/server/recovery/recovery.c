@@ -254,10 +254,15 @@ static void restore_all(struct recovery *recovery, struct mcomp *grid, bool from
     struct restore_plan plan = {.grid = grid, .lost = true};
     struct recovery_source source;
     char what[RECOVERY_TEXT_BYTES];
+    struct err err;
     if (from_snapshot)
         recovery_find_snapshot(recovery, &source);
     if (from_snapshot && !source.snapshot.round)
         return; /* the file was deleted or found damaged; retry at the next poll */
+    if (from_snapshot && local_snapshots_check_nodes(recovery->options.config, &source.snapshot, survey_count_nodes(grid), &err) != MCOMP_OK) {
+        log_status(recovery, "%s", err.text);
+        return;
+    }
     recovery->total = survey_count_nodes(grid) * mcomp_segment_size(grid);
     recovery->description = describe_restore(what, from_snapshot ? "all nodes lost their memory, and get" :
                                              "all nodes lost their memory, have no snapshot, and get", from_snapshot ? &source.snapshot : NULL);
@@ -563,6 +568,7 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
 {
     struct recovery_source source;
     struct mcomp_error error;
+    struct err err;
     if (order->choice == MCOMP_RECOVER_JOURNAL) {
         if (other_process_has_journal(recovery->options.config) && !is_closed(recovery))
             set_failure(recovery, "the node has its data");
@@ -579,6 +585,8 @@ static void execute_order(struct recovery *recovery, struct mcomp *grid, const s
     recovery_find_snapshot(recovery, &source);
     if (!source.snapshot.round || source.snapshot.identity != order->snapshot_id) {
         set_failure(recovery, "the snapshot is gone, or there is a newer one now: check again");
+    } else if (local_snapshots_check_nodes(recovery->options.config, &source.snapshot, survey_count_nodes(grid), &err) != MCOMP_OK) {
+        set_failure(recovery, err.text);
     } else if (source.on_other_process) {
         recovery->description = "as chosen, nodes are restored from a snapshot";
         delegate_restore(recovery, order->choice, &source);

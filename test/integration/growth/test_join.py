@@ -290,6 +290,27 @@ class Machines(unittest.TestCase):
             grid.start(2)
             self.assertEqual(read(grid, 2, 5), b"added")
 
+    def test_an_older_snapshot_is_not_served_in_place_of_one_with_more_nodes(self):
+        for is_listed, reason in (True, "node 2 has not joined: start it"), (False, "mcomp.cfg has no added_node 2"):
+            with self.subTest(is_listed=is_listed), SeparateGrid(nodes=2, snapd=True, snapshot="interval = 0  keep = 10") as grid:
+                before = grid.text()
+                write(grid, 0, "older")
+                take_snapshot(grid)
+                grid.add_node()
+                write(grid, 0, "newer")
+                write(grid, 2, "added")
+                take_snapshot(grid)
+                lose_memory(grid, 0, 1, 2)
+                for node in range(3):
+                    os.unlink(f"{grid.home(node)}/state/{grid.name}.{node}.nodes")
+                grid.publish(0, 1, text=grid.text() if is_listed else before)
+                grid.start(0, 1)
+                wait_until(lambda reason=reason: any(reason in grid.servers[node].log() or "op=serve" in grid.servers[node].log() for node in (0, 1)))
+                self.assertEqual(call(grid, 0, "read", address=0, length=5)["status"], "UNAVAILABLE")
+                grid.publish()
+                grid.start_added(2)
+                self.assertEqual((read(grid, 0, 5), read(grid, 2, 5)), (b"newer", b"added"))
+
     def test_a_new_or_reset_grid_may_start_with_added_nodes(self):
         with Grid(nodes=2, start=False) as grid:
             grid.list_node()

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** After a rollback to a snapshot, recovery picks that snapshot, even if this machine has only a copy of it. */
+/** Which local snapshot a recovery picks: the target of a rollback, even as a copy, and never one that an intact snapshot has superseded. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -92,10 +92,38 @@ static void rollback_target_is_recognized_by_its_copy(void **state)
     assert_int_equal(unlink(path_in(copies, target)) + unlink(path_in(copies, newer)) + rmdir(copies), 0);
 }
 
+static void a_snapshot_that_is_too_large_hides_older_ones_unless_it_was_abandoned(void **state)
+{
+    char older[SNAPSHOT_NAME_BYTES], newer[SNAPSHOT_NAME_BYTES];
+    struct config config = {.grid = GRID, .segment_size = K, .nodes = NODES};
+    struct array array = array_make(K, NODES);
+    struct bad_snapshots bad = {0};
+    struct local_snapshot found;
+    struct snapshot_writer *writer;
+    struct err err;
+    Mcomp__Snapshot__V1__Header header;
+    uint64_t bytes;
+    snprintf(config.snapshot.directory, sizeof config.snapshot.directory, "%s", (const char *)*state);
+    snapshot_name(older, GRID, FIXTURE_ROUND, FIXTURE_UTC_NS);
+    snapshot_name(newer, GRID, FIXTURE_ROUND + 1, FIXTURE_UTC_NS);
+    save(&array, *state, older, FIXTURE_ROUND);
+    header_fill(&header, GRID, FIXTURE_ROUND + 1);
+    assert_ok(snapshot_writer_open(&writer, *state, newer, 2 * K, NODES, &err), err);
+    assert_ok(snapshot_writer_commit(writer, &header, &bytes, &err), err);
+
+    local_snapshots_find(&config, &bad, &(struct rollback){0}, &found);
+    assert_int_equal(found.round, 0);
+    assert_non_null(strstr(found.problem, "does not fit"));
+    local_snapshots_find(&config, &bad, &(struct rollback){identity_of(path_in(*state, older)), FIXTURE_ROUND + 1}, &found);
+    assert_int_equal(found.round, FIXTURE_ROUND);
+    array_free(&array);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(rollback_target_is_recognized_by_its_copy, folder_begin, folder_end),
+        cmocka_unit_test_setup_teardown(a_snapshot_that_is_too_large_hides_older_ones_unless_it_was_abandoned, folder_begin, folder_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
