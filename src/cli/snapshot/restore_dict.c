@@ -18,6 +18,7 @@
 #include "core/structures/dict_clock.h"
 
 #define DICT_BYTES_MIN (UINT64_C(1) << 20) /* Smallest size that mcomp_dict_open() accepts. */
+#define SLICES 64u                         /* Number of steps in which each region of the snapshot is read. */
 
 /** Fingerprint of a dictionary entry, used to compare the snapshot with the live dictionary. */
 struct fingerprint {
@@ -177,13 +178,13 @@ static bool convert_entry(struct dict_restore *restore, const struct dict_entry 
     return true;
 }
 
-/** Calls `visit` for each unexpired entry in the region restore->at. */
-static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *restore, uint8_t *block, dict_entry_visitor *visit)
+/** Calls `visit` for each unexpired entry in one slice of restore->current_region. */
+static enum cli_exit visit_slice(const struct cli *cli, struct dict_restore *restore, uint64_t slice, uint8_t *block, dict_entry_visitor *visit)
 {
     const struct dict *dict = &restore->current_region->dict;
     enum cli_exit code = CLI_DONE;
     struct err err;
-    for (uint32_t i = 0; i < dict->used && code == CLI_DONE; i++) {
+    for (uint32_t i = (uint32_t)(slice * dict->used / SLICES); i < (slice + 1) * dict->used / SLICES && code == CLI_DONE; i++) {
         uint64_t address = restore->current_region->info.address + dict_block_offset(dict, i);
         if (snapshot_reader_read(restore->part->reader, address, DICT_BLOCK_BYTES, block, &err) != MCOMP_OK)
             code = cli_fail_err(cli, &err);
@@ -195,14 +196,15 @@ static enum cli_exit visit_region(const struct cli *cli, struct dict_restore *re
     return code;
 }
 
-/** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. */
+/** Calls `visit` for each unexpired entry that the dictionary has in the snapshot. The regions take turns, because each holds one range of
+ *  hashes, and a growing dictionary divides the free space well only if its keys arrive evenly from all ranges. */
 static enum cli_exit visit_old_entries(const struct cli *cli, struct dict_restore *restore, dict_entry_visitor *visit)
 {
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     enum cli_exit code = block ? CLI_DONE : cli_quit(cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < restore->old_count && code == CLI_DONE; i++) {
-        restore->current_region = &restore->old_regions[i];
-        code = visit_region(cli, restore, block, visit);
+    for (uint32_t i = 0; i < SLICES * restore->old_count && code == CLI_DONE; i++) {
+        restore->current_region = &restore->old_regions[i % restore->old_count];
+        code = visit_slice(cli, restore, i / restore->old_count, block, visit);
     }
     free(block);
     return code;
@@ -409,6 +411,19 @@ static enum cli_exit plan_updates(const struct cli *cli, struct dict_restore *re
     return code;
 }
 
+/** Reports how many entries could not be restored, and what to do about it. */
+static enum cli_exit report_incomplete(const struct cli *cli, const struct dict_restore *restore, const struct entry_sender_stats *sent)
+{
+    const struct mcomp_error *cause = sent->failed ? &sent->error : &restore->limit_error;
+    struct mcomp_error error = *cause;
+    const char *remedy = cause->status == MCOMP_RESOURCE_EXHAUSTED ? "Make space and run the same command again, or restore the whole grid, which fits as it is"
+                                                                   : "Run the same command again";
+    snprintf(error.text, sizeof error.text, "the restore is incomplete: %" PRIu64 " of %zu entries%s are not as in the snapshot: %.260s. %s", sent->failures,
+             restore->old_entries.count + (size_t)(restore->removes - restore->discarded), restore->limit_error.status ? ", and some limiters," : "",
+             cause->text, remedy);
+    return cli_fail(cli, &error, false);
+}
+
 /** Applies the updates. Removes newer entries first to free space. */
 static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *restore)
 {
@@ -421,13 +436,8 @@ static enum cli_exit apply_updates(const struct cli *cli, struct dict_restore *r
         code = visit_old_entries(cli, restore, send_old_entry);
     entry_sender_finish(restore->sender);
     const struct entry_sender_stats *sent = entry_sender_result(restore->sender);
-    if (code == CLI_DONE && (sent->failed || restore->limit_error.status)) {
-        const struct mcomp_error *cause = sent->failed ? &sent->error : &restore->limit_error;
-        error = *cause;
-        snprintf(error.text, sizeof error.text, "%.300s; the other entries are back: %srun the same command again", cause->text,
-                 cause->status == MCOMP_RESOURCE_EXHAUSTED ? "drop a region to make space, and " : "");
-        return cli_fail(cli, &error, false);
-    }
+    if (code == CLI_DONE && (sent->failed || restore->limit_error.status))
+        return report_incomplete(cli, restore, sent);
     return code == CLI_DONE && restore->old_entries.out_of_memory ? cli_quit(cli, CLI_FAILED, "out of memory") : code;
 }
 

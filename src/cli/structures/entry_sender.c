@@ -29,6 +29,7 @@ struct entry_sender {
 
 static void record_failure(struct entry_sender *sender, uint64_t number, const struct mcomp_error *error)
 {
+    sender->stats.failures++;
     if (sender->stats.failed && sender->stats.failed < number)
         return;
     sender->stats.failed = number;

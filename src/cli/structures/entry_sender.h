@@ -14,6 +14,7 @@ struct entry_sender;
 struct entry_sender_stats {
     uint64_t stored, removed;
     uint64_t skipped;         /* Entries skipped under MCOMP_PUT_IF_ABSENT because the key existed. */
+    uint64_t failures;        /* Number of updates that failed. */
     uint64_t failed;          /* Lowest `number` of a failed update, or 0 if none failed. */
     struct mcomp_error error; /* Error of the update identified by `failed`. */
 };

@@ -294,6 +294,27 @@ class Splitting(SplitTestCase):
         grid.mcomp("snapshot", "restore", file, "dict/saved", "--yes")
         self.assertEqual(keys_of(grid, "saved"), keys)
 
+    def test_a_restore_without_space_counts_the_missing_entries(self):
+        grid = self.enterContext(SplittingGrid(nodes=2, segment_size=8 * MIB, snapd=True))
+        self.assertEqual(grow(grid, "saved", keys=1800)["refusal"], "")
+        keys = keys_of(grid, "saved")
+        grid.mcomp("snapshot", "now")
+        grid.mcomp("region", "drop", "dict/saved")
+        for node, length in (0, 5 * MIB), (1, 7 * MIB):
+            wait_until(lambda node=node, length=length: grid.mcomp("region", "create", f"filler{node}", length, "--node", node, check=False).returncode == 0,
+                       what="space for a filler")
+        failed = grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/saved", check=False)
+        restored = keys_of(grid, "saved")
+        self.assertEqual(failed.returncode, 1)
+        self.assertRegex(failed.stderr.decode(), f"{len(keys) - len(restored)} of {len(keys)} entries .* restore the whole grid")
+        # The entries arrive evenly from all ranges of hashes. Otherwise the splits would waste space.
+        quarters = [zlib.crc32(key.encode()) >> 30 for key in restored]
+        self.assertGreater(min(quarters.count(quarter) for quarter in range(4)), len(restored) // 12)
+        for node in range(2):
+            grid.mcomp("region", "drop", f"filler{node}")
+        grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/saved")
+        self.assertEqual(keys_of(grid, "saved"), keys)
+
 
 @unittest.skipUnless(LARGE, "needs 3 GiB of shared memory: set MCOMP_TEST_LARGE=1")
 class Large(SplitTestCase):
