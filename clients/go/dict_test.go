@@ -233,7 +233,7 @@ func TestDictIsReopened(t *testing.T) {
 	for ; err == nil; count++ {
 		err = one.Put(ctx, fmt.Sprint(count), make([]byte, 1000))
 	}
-	if !errors.Is(err, ResourceExhausted) || !strings.Contains(err.Error(), "one is full") || count < 3000 {
+	if !errors.Is(err, ResourceExhausted) || !strings.HasPrefix(err.Error(), "mcomp: one is full") || strings.Count(err.Error(), "mcomp: ") != 1 || count < 3000 {
 		t.Error(count, err)
 	}
 }

@@ -162,10 +162,11 @@ func (s *structure) grow(ctx context.Context, full *partRegion) error {
 			return nil
 		}
 		if d, err = s.grid.directory(ctx); err == nil && d.has(e) {
-			if !errors.Is(reason, ResourceExhausted) {
+			var refused *Error
+			if !errors.Is(reason, ResourceExhausted) || !errors.As(reason, &refused) {
 				return reason
 			}
-			return failf(ResourceExhausted, "%s is full, and its region %s of %d bytes cannot grow: %v", s.name, e.Name, e.Length, reason).of("grow region", nil, nil)
+			return failf(ResourceExhausted, "%s is full, and its region %s of %d bytes cannot grow: %s", s.name, e.Name, e.Length, refused.Text)
 		}
 	}
 	if errors.Is(err, NotFound) {
