@@ -132,7 +132,7 @@ static enum cli_exit serve_file(const struct cli *cli, const struct serve_settin
     struct serve_counts counts = {0};
     struct interrupt interrupt;
     struct err err;
-    if (serve_open(&serve, argument->path, first, &err) != MCOMP_OK || interrupt_open(&interrupt, &err) != MCOMP_OK) {
+    if (serve_open(&serve, argument->path, argument->name, first, &err) != MCOMP_OK || interrupt_open(&interrupt, &err) != MCOMP_OK) {
         serve_close(serve, NULL);
         return snapshot_argument_fail(cli, argument, &err);
     }

@@ -239,6 +239,8 @@ class Structures(unittest.TestCase):
                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
             try:
                 self.assertIn("read-only", process.stdout.readline())
+                with open(config, encoding="utf-8") as file:
+                    self.assertIn(f"{grid.name}-0000", file.readline())
                 for words in (("dict", "remove", "carts", "user7"), ("jobs", "take", "mails"), ("log", "append", "orders", "later")):
                     grid.mcomp(*words)
                 self.assertEqual(self.lists(config), then)

@@ -20,11 +20,11 @@
 
 /* ---- the configuration that clients need ---- */
 
-static enum mcomp_status write_config(FILE *out, const char *path, const Mcomp__Snapshot__V1__Header *header, const struct config_endpoint *first)
+static enum mcomp_status write_config(FILE *out, const char *name, const Mcomp__Snapshot__V1__Header *header, const struct config_endpoint *first)
 {
     char quoted[TEXT_QUOTE_BYTES];
     bool is_ipv6 = first->host[0] != '/' && strchr(first->host, ':');
-    fprintf(out, "# Read-only grid with the data of snapshot %s, round %08" PRIx32 ".\n", text_quote(path, quoted), header->round);
+    fprintf(out, "# Read-only grid with the data of snapshot %s, round %08" PRIx32 ".\n", text_quote(name, quoted), header->round);
     fprintf(out, "grid         = \"%s\"\n", header->grid);
     fprintf(out, "segment_size = \"%" PRIu64 "KiB\"\n", header->segment_size / 1024);
     fprintf(out, "nodes        = %" PRIu32 "\n\n", snapshot_initial_nodes(header));
@@ -34,7 +34,7 @@ static enum mcomp_status write_config(FILE *out, const char *path, const Mcomp__
     return ferror(out) ? MCOMP_RESOURCE_EXHAUSTED : MCOMP_OK;
 }
 
-static enum mcomp_status make_config(struct serve *serve, const char *path, const Mcomp__Snapshot__V1__Header *header,
+static enum mcomp_status make_config(struct serve *serve, const char *name, const Mcomp__Snapshot__V1__Header *header,
                                      const struct config_endpoint *first, struct err *err)
 {
     if (first->port + header->nodes - 1 > UINT16_MAX)
@@ -44,10 +44,10 @@ static enum mcomp_status make_config(struct serve *serve, const char *path, cons
     FILE *out = open_memstream(&serve->text, &bytes);
     if (!out)
         return err_sys(err, errno, "cannot write a configuration");
-    enum mcomp_status code = write_config(out, path, header, first);
+    enum mcomp_status code = write_config(out, name, header, first);
     if (fclose(out) != 0 || code != MCOMP_OK)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a configuration");
-    code = config_parse_client(&serve->config, path, serve->text, bytes, err); /* only the client parser accepts addresses of the form DIRECTORY:PORT */
+    code = config_parse_client(&serve->config, name, serve->text, bytes, err); /* only the client parser accepts addresses of the form DIRECTORY:PORT */
     if (code == MCOMP_OK)
         config_raise_node_count(&serve->config, header->nodes);
     return code;
@@ -123,7 +123,7 @@ static enum mcomp_status open_nodes(struct serve *serve, struct err *err)
     return code;
 }
 
-static enum mcomp_status open_all(struct serve *serve, const char *path, const struct config_endpoint *first, struct err *err)
+static enum mcomp_status open_all(struct serve *serve, const char *path, const char *name, const struct config_endpoint *first, struct err *err)
 {
     serve->thread = calloc(THREADS_MAX, sizeof *serve->thread);
     if (!serve->thread)
@@ -132,19 +132,19 @@ static enum mcomp_status open_all(struct serve *serve, const char *path, const s
     enum mcomp_status code = open_thread(serve, &serve->thread[0], path, err);
     if (code != MCOMP_OK)
         return code;
-    code = make_config(serve, path, serve_header(serve), first, err);
+    code = make_config(serve, name, serve_header(serve), first, err);
     for (unsigned threads = code == MCOMP_OK ? threads_for(config_node_count(&serve->config)) : 1; serve->threads < threads && code == MCOMP_OK;)
         code = open_thread(serve, &serve->thread[serve->threads++], path, err);
     return code == MCOMP_OK ? open_nodes(serve, err) : code;
 }
 
-enum mcomp_status serve_open(struct serve **serve, const char *path, const struct config_endpoint *first, struct err *err)
+enum mcomp_status serve_open(struct serve **serve, const char *path, const char *name, const struct config_endpoint *first, struct err *err)
 {
     *serve = calloc(1, sizeof **serve);
     if (!*serve)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     (*serve)->start_ns = clock_mono_ns();
-    enum mcomp_status code = open_all(*serve, path, first, err);
+    enum mcomp_status code = open_all(*serve, path, name, first, err);
     if (code != MCOMP_OK) {
         serve_close(*serve, NULL);
         *serve = NULL;
