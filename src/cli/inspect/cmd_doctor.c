@@ -626,10 +626,10 @@ static void check_structures(struct doctor *doctor, const struct patient *patien
     for (uint32_t i = 0; i < count; i++)
         if ((patients[i].status != MCOMP_OK && !is_denied(&patients[i])) || patients[i].restore_state != MCOMP_RESTORE_STATE_NONE)
             return;
-    bool has_refused[GRID_NODES_MAX] = {false};
+    const char *refusals[GRID_NODES_MAX] = {NULL};
     for (uint32_t i = 0; i < count; i++)
-        has_refused[i] = doctor->growth[i].problem[0] != 0;
-    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), has_refused, cli_timeout_ms(doctor->cli), take_structure, doctor);
+        refusals[i] = doctor->growth[i].problem[0] ? doctor->growth[i].problem : NULL;
+    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), refusals, cli_timeout_ms(doctor->cli), take_structure, doctor);
 }
 
 /* ---- the command ---- */

@@ -12,6 +12,7 @@
 #include "cli/structures/structure.h"
 #include "client/regions/directory_access.h"
 #include "client/structures/dict_request.h"
+#include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
 
 #define FULL_PERCENT 95u  /* Above this usage, most new keys are rejected. */
@@ -27,6 +28,7 @@ static const char *const checks[STRUCTURE_KINDS] = {[STRUCTURE_DICTIONARY] = "di
 struct shortage {
     uint8_t percent; /* 0 if all parts have space, or can grow. */
     bool is_queue, is_part, has_refused;
+    bool lacks_rights; /* There is free memory, but users have other rights to it. */
 };
 
 /** The memory of a dictionary or queue, summed over its parts. */
@@ -41,7 +43,7 @@ struct checker {
     structure_report_fn *report;
     void *arg;
     struct capacity capacity;
-    const bool *has_refused;     /* By node; see structure_check(). */
+    const char *const *refusals; /* By node; see structure_check(). */
     struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
     struct footprint *footprint; /* Owned. Indexed like `shortage`. */
     bool has_growing_structures; /* There is a queue, or a dictionary that is not a cache. */
@@ -68,6 +70,13 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
+/** Returns true if a node's last refusal, which may be NULL, was for this region and because of users' rights. Only servers know those. */
+static bool is_refused_for_rights(const char *refusal, const char *region)
+{
+    size_t length = strlen(region);
+    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
+}
+
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory, const struct region_entry *entry,
                                         const struct structure *structure, struct mcomp_error *error)
@@ -80,12 +89,13 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
-    bool has_refused = checker->has_refused[entry->info.address / directory->segment_bytes];
+    const char *refusal = checker->refusals[entry->info.address / directory->segment_bytes];
+    bool has_refused = refusal != NULL, lacks_rights = is_refused_for_rights(refusal, entry->info.name);
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
-    if (status != MCOMP_OK || max_bytes >= next_bytes)
+    if (status != MCOMP_OK || (max_bytes >= next_bytes && !lacks_rights))
         return status;
-    if (capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
+    if (!lacks_rights && capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
         capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
         return MCOMP_OK;
     size_t first = find_first_region(directory, entry);
@@ -94,6 +104,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     shortage->is_queue = structure->kind == STRUCTURE_QUEUE;
     shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
+    shortage->lacks_rights |= lacks_rights;
     return MCOMP_OK;
 }
 
@@ -111,7 +122,9 @@ static void report_shortages(struct checker *checker, const struct region_direct
         report(checker, shortage->has_refused || shortage->percent >= FULL_PERCENT ? STRUCTURE_GRADE_BAD : STRUCTURE_GRADE_HINT,
                shortage->is_queue ? STRUCTURE_QUEUE : STRUCTURE_DICTIONARY, "%s %s %u %% full, and cannot grow where it is%s, so new %s are refused%s: %s",
                directory->entries[i].info.name, shortage->is_part ? "has a part that is" : "is", shortage->percent,
-               mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon", remedy);
+               mode == CONFIG_MIGRATION_OFF ? "" : " or move elsewhere", shortage->is_queue ? "jobs" : "keys", shortage->has_refused ? "" : " soon",
+               shortage->lacks_rights ? "at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT "; give its users more addresses in mcomp.cfg"
+                                      : remedy);
     }
 }
 
@@ -210,10 +223,10 @@ static enum mcomp_status check_region(struct checker *checker, const struct regi
     return status == MCOMP_OK && category == STRUCTURE_QUEUE && structure.entries > 0 ? check_jobs(checker, region, error) : status;
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, const bool *has_refused, uint32_t timeout_ms, structure_report_fn *report_finding,
-                     void *arg)
+void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, uint32_t timeout_ms,
+                     structure_report_fn *report_finding, void *arg)
 {
-    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .has_refused = has_refused};
+    struct checker checker = {.grid = grid, .timeout_ms = timeout_ms, .report = report_finding, .arg = arg, .refusals = refusals};
     struct region_directory directory;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
@@ -245,7 +258,9 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const bool 
             report(&checker, STRUCTURE_GRADE_HINT, kind, "%" PRIu32 " not checked: this user has no right to read them", denied[kind]);
     bool is_unreachable = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
     report_shortages(&checker, &directory);
-    bool has_any_refused = memchr(has_refused, true, GRID_NODES_MAX) != NULL;
+    bool has_any_refused = false;
+    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
+        has_any_refused |= refusals[node] != NULL;
     if (!is_unreachable && checker.has_growing_structures)
         capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
     if (!is_unreachable && (has_any_refused || capacity_is_short(&checker.capacity)))

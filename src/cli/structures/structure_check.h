@@ -16,8 +16,9 @@ enum structure_grade { STRUCTURE_GRADE_OK, STRUCTURE_GRADE_HINT, STRUCTURE_GRADE
 typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);
 
 /** Reports each problem, and one summary line for each kind of structure that has no problems. Reports nothing if there are no structures
- *  or the grid is unreachable. `mode` is the servers' setting. `has_refused` has GRID_NODES_MAX elements, which are true for the nodes
- *  whose last attempt to find space for a structure failed. */
-void structure_check(struct mcomp *grid, enum config_migration mode, const bool *has_refused, uint32_t timeout_ms, structure_report_fn *report, void *arg);
+ *  or the grid is unreachable. `mode` is the servers' setting. `refusals` has GRID_NODES_MAX elements: the reason why a node's last attempt
+ *  to find space for a structure failed, or NULL. */
+void structure_check(struct mcomp *grid, enum config_migration mode, const char *const *refusals, uint32_t timeout_ms, structure_report_fn *report,
+                     void *arg);
 
 #endif

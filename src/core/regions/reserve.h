@@ -10,6 +10,9 @@
 
 #define REGION_RESERVE_DIVISOR 16u
 
+/** Part of a server's reason for refusing more space. `mcomp doctor` recognizes the reason by it. */
+#define REGION_OTHER_RIGHTS_TEXT "no free memory with the same rights of all users"
+
 /** Returns true if the entry is in use, and is a part of the structure whose first region has this name. */
 bool region_is_part_of(const struct region_entry *entry, const char *base_name);
 

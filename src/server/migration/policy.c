@@ -273,7 +273,7 @@ static enum mcomp_status report_no_space(struct growth *growth)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no node has space for more than its %s, and its name is too long for more parts: copy it to "
                               "a name of up to %u characters. Nothing stored is lost", size, MCOMP_DICT_SPREAD_NAME_MAX);
     if (context->has_other_rights)
-        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "no free memory with the same rights of all users is larger than its %s: give its users more "
+        return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, REGION_OTHER_RIGHTS_TEXT " is larger than its %s: give its users more "
                               "addresses in mcomp.cfg, or remove entries", size);
     return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the grid has no space for more than its %s%s: %sadd a node, drop a region, or remove its own "
                           "entries. Nothing stored is lost. 'mcomp doctor' names emptied structures, which keep their memory", size,

@@ -449,6 +449,10 @@ class Policy(MigrationTestCase):
         part = self.open("dict/d")
         self.assertEqual((part["address"], part["length"]), (20 * MIB, 4 * MIB))
         self.assertIn("same rights", self.status(1)["migration"]["problem"])
+        findings = json.loads(self.grid.mcomp("doctor", "--json", check=False).stdout)
+        ((state, text),) = ((finding["state"], finding["text"]) for finding in findings if finding["check"] == "dictionaries")
+        self.assertEqual(state, "bad")
+        self.assertRegex(text, "^dict/d is .* new keys are refused: .* give its users more addresses")
 
     def test_the_parts_of_a_dictionary_stay_on_their_nodes(self):
         self.start(nodes=3, size=8 * MIB)
