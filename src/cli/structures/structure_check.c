@@ -70,11 +70,11 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if a node's last refusal, which may be NULL, was for this region and because of users' rights. Only servers know those. */
-static bool is_refused_for_rights(const char *refusal, const char *region)
+/** Returns true if a node's last refusal, which may be NULL, was for this region. */
+static bool is_refusal_of(const char *refusal, const char *region)
 {
     size_t length = strlen(region);
-    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':' && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
+    return refusal && strncmp(refusal, region, length) == 0 && refusal[length] == ':';
 }
 
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never need to grow. */
@@ -90,12 +90,15 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
     const char *refusal = checker->refusals[entry->info.address / directory->segment_bytes];
-    bool has_refused = refusal != NULL, lacks_rights = is_refused_for_rights(refusal, entry->info.name);
+    bool has_refused = refusal != NULL, is_named = is_refusal_of(refusal, entry->info.name);
+    /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may be out of date. */
+    bool lacks_rights = is_named && strstr(refusal, REGION_OTHER_RIGHTS_TEXT);
+    bool is_stuck = lacks_rights || (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's actual refusal overrides it. */
     bool is_small = !has_refused && next_bytes <= DICT_GROWTH_FACTOR * dict_default_length(directory->segment_bytes);
-    if (status != MCOMP_OK || (max_bytes >= next_bytes && !lacks_rights))
+    if (status != MCOMP_OK || (max_bytes >= next_bytes && !is_stuck))
         return status;
-    if (!lacks_rights && capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
+    if (!is_stuck && capacity_allows_growth(&checker->capacity, entry, can_split ? entry->info.bytes : next_bytes - entry->info.bytes) &&
         capacity_has_target(&checker->capacity, can_split ? entry->info.bytes : next_bytes, is_small))
         return MCOMP_OK;
     size_t first = find_first_region(directory, entry);

@@ -211,7 +211,7 @@ static enum mcomp_status split_or_lengthen(struct growth *growth, uint64_t bytes
     uint64_t even_bytes = split_even_length(context, growth->part);
     if (even_bytes)
         status = lengthen_parts(growth, even_bytes);
-    if (status != MCOMP_RESOURCE_EXHAUSTED || !can_split)
+    if (status != MCOMP_RESOURCE_EXHAUSTED || !can_split || (is_full && split.is_futile))
         return status;
     return is_full ? copy_part(growth, own_bytes, &split) : migration_fail(context, MCOMP_CANCELLED, LAST_MEMORY_TEXT);
 }

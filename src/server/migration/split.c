@@ -197,6 +197,16 @@ static uint64_t count_all_places(const struct region_directory *directory, const
     return places < REGION_DICT_PARTS_MAX ? places : REGION_DICT_PARTS_MAX;
 }
 
+/** Returns how many parts, including this one, have at least 7/8 of its hashes per byte, and are therefore about as full. */
+static uint32_t count_dense_parts(const struct migration_part *part, const struct region_parts *parts)
+{
+    uint32_t count = 0;
+    double density = (double)count_hashes(part->dict.range) / (double)part->entry.info.bytes;
+    for (uint32_t i = 0; i < (parts->is_ranged ? parts->count : 1); i++)
+        count += (double)count_hashes(parts->entry[i]->range) / (double)parts->entry[i]->info.bytes >= density * 7 / 8;
+    return count;
+}
+
 /** Finds the unused name with the lowest part number. Returns false if there is none. */
 static bool find_part_name(const struct region_directory *directory, const char *base_name, char name[MCOMP_REGION_NAME_BYTES])
 {
@@ -235,6 +245,8 @@ bool split_plan(const struct migration_context *context, const struct migration_
     split->kept = (struct hash_range){range.first, (uint32_t)(range.first + kept - 1)};
     split->moved = (struct hash_range){split->kept.last + 1, range.last};
     split->is_worthwhile = count_shares(range, places) >= 2;
+    /* A few long values can fill one part, whatever its range. */
+    split->is_futile = !part->dict.has_pieces && count_dense_parts(part, &parts) > count_places(directory, part, bytes, NULL);
     return kept >= 2;
 }
 

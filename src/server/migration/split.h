@@ -26,6 +26,7 @@ bool split_has_long_name(const struct region_directory *directory, const struct 
 struct split {
     struct hash_range kept, moved;
     bool is_worthwhile; /* the grid has space to split all parts with so wide a range; otherwise the others would soon be full anyway */
+    bool is_futile;     /* more parts are about as full as there are gaps. The split would gain little, and leave parts of unequal ranges */
     char base_name[MCOMP_REGION_NAME_BYTES];
 };
 
