@@ -252,14 +252,14 @@ class Splitting(SplitTestCase):
         lose_memory(grid, 2)
         grid.start(2)
         self.assertIn(b"after 'empty', there are none", grid.mcomp("recover", "--yes", "empty").stdout.lower())
-        refused = grow(grid, "new")
-        self.assertIn("data outside regions", refused["refusal"])
+        self.assertIn("data outside regions", grow(grid, "new")["refusal"])
         commands = re.findall(r"lost its name: name it with 'mcomp (.*?)', .* with 'mcomp (.*?)'", grid.mcomp("doctor", check=False).stdout.decode())
         self.assertEqual(len(commands), 2)
         for create, drop in commands:
             grid.mcomp(*create.split())
             grid.mcomp(*drop.split())
-        wait_until(lambda: not grow(grid, "new", keys=refused["entries"] + 300)["refusal"])  # Some writers were up to 256 keys ahead.
+        grid.mcomp("region", "drop", "dict/new")
+        self.assertEqual(grow(grid, "newer", keys=8500)["refusal"], "")
 
     def test_snapshots_of_a_split_dictionary(self):
         grid = self.open(16 * MIB, snapd=True)
