@@ -15,6 +15,7 @@
 #include "server/join/joiner.h"
 #include "server/join/membership.h"
 #include "server/join/responder.h"
+#include "server/migration/shared.h"
 #include "server/server.h"
 
 #define TICK_S .02
@@ -65,6 +66,7 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     char text[JOIN_TEXT_BYTES];
     Mcomp__V1__OperationCount none = MCOMP__V1__OPERATION_COUNT__INIT;
     Mcomp__V1__StatusResult status = MCOMP__V1__STATUS_RESULT__INIT;
+    struct migration_status migration;
     status.read = status.write = status.fetch_add = status.compare_and_swap = status.multi = status.other = status.transaction = &none;
     status.grid = (char *)config->grid;
     status.node = lobby->self->node;
@@ -79,6 +81,7 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     status.copy_role = config->copies > 1 ? MCOMP__V1__COPY_ROLE__COPY_ROLE_WAITING : MCOMP__V1__COPY_ROLE__COPY_ROLE_UNSPECIFIED;
     membership_fill_status(&status, text);
     status.joining = true;
+    status.migration = migration_get_status(NULL, config, &migration); /* Without it, other nodes would think this server too old, and not migrate. */
     status.copy_text = config->copies > 1 ? text : status.copy_text;
     return build_response(id, MCOMP_OK, "", MCOMP__V1__RESPONSE__RESULT_NODE_STATUS, &status);
 }

@@ -153,6 +153,17 @@ class Joining(unittest.TestCase):
                 self.assertEqual(counts(grid, 3), [4, 3, 4])
             wait_until_served(grid)
 
+    def test_structures_migrate_while_a_counted_node_waits(self):
+        with Grid(nodes=3, segment_size="8MiB") as grid:
+            grid.mcomp("region", "create", "dict/d", K, "--node", 0, "--align", "64KiB")
+            grid.mcomp("region", "create", "obstacle", 64, "--at", K)
+            grid.mcomp("dict", "put", "d", "key", "value")
+            with hold_in_restore(grid, 1):
+                grid.start_added(grid.list_node())
+                wait_for_reason(grid, 3, "node 1 is busy")
+                wait_until(lambda: counts(grid, 1) == [4])
+                grid.mcomp("region", "grow", "dict/d", 2 * K)
+
     def test_the_count_does_not_rise_during_a_freeze(self):
         with Grid(nodes=1, snapd=True) as grid, Exchange(grid) as leader:
             grid.list_node()
