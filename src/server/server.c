@@ -282,6 +282,13 @@ static enum mcomp_status bring_memory(struct server *server, struct err *err)
     return code;
 }
 
+/** Returns true if the node has never had data, and serves only once its journal has a base. Its state file is written after that base. Otherwise a power cut
+ *  in between would look like a loss of data, and the node would wait for an operator. */
+static bool is_first_start_with_journal(const struct server *server)
+{
+    return server->config.copies == 1 && server->journal.writer && !server->had_bytes && !server->restore_path && segment_info(server->node.segment).created;
+}
+
 /** Before anybody is served: note that the node has bytes. While they are lost, the note stays as it is. */
 static void keep_note(struct server *server)
 {
@@ -296,7 +303,8 @@ static void keep_note(struct server *server)
     if (info.created)
         segment_restored(server->node.segment); /* all of it is zero, and is to be, or is that of a snapshot */
     node_state_sync_rollback(&server->node.lost->state, server->node.segment);
-    node_state_save(&server->node.lost->state, info.id);
+    if (!is_first_start_with_journal(server))
+        node_state_save(&server->node.lost->state, info.id);
 }
 
 static void confirmed_cb(void *arg)
@@ -377,6 +385,8 @@ enum mcomp_status server_start(struct server *server, struct err *err)
         code = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for migrations");
     if (code == MCOMP_OK)
         code = start_threads(server, err);
+    if (code == MCOMP_OK && is_first_start_with_journal(server))
+        node_state_save(&server->node.lost->state, segment_info(server->node.segment).id);
     if (code == MCOMP_OK)
         code = migration_thread_start(&server->migration, &server->node, server->workers, server->side == COUNCIL_SECOND, server->listen_at, err);
     if (code != MCOMP_OK)

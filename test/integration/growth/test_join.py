@@ -362,6 +362,15 @@ class Machines(unittest.TestCase):
                 self.assertEqual(read(grid, 1, 4), b"kept")
                 self.assertEqual(take_snapshot(grid)["nodes"], 4)
 
+    def test_a_power_cut_during_the_first_start_with_a_journal_is_no_loss(self):
+        with Journaled(nodes=1, longer_ms=100) as grid:
+            grid.start_added(grid.list_node())
+            wait_until(lambda: os.path.exists(grid.path(f"state/{grid.name}.1.memory")), what="the state file")
+            grid.cut_power(1)
+            grid.start(1)
+            grid.wait_until_joined(1)
+            self.assertEqual(call(grid, 1, "read", address=K, length=1)["status"], "OK")
+
     def test_a_journal_alone_brings_back_the_count_and_the_data(self):
         with Journaled(nodes=1, snapd=True) as grid:
             grid.add_node()
