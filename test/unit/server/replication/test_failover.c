@@ -83,6 +83,17 @@ void council_member_propose(struct council_member *self, enum council_kind wish,
     (void)seen;
 }
 
+void council_member_announce_stop(struct council_member *self)
+{
+    (void)self;
+}
+
+bool council_member_partner_is_stopping(struct council_member *self)
+{
+    (void)self;
+    return false;
+}
+
 void council_member_accept(struct council_member *self, struct channel *channel, const uint8_t *bytes, size_t count)
 {
     (void)self;
