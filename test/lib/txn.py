@@ -35,6 +35,15 @@ def said(answer):
     return " ".join(filter(None, (OUTCOME[result["outcome"]], REASON[result["reason"]])))
 
 
+def resend_after_kill(connection, request):
+    """Resends an ExecuteSteps of lane 0 that was in flight when the server was killed, and returns the request that now stands for it.
+
+    A kill while the server writes the transaction's record aborts it without a reason. A client then needs a new id, here one in lane 1."""
+    if said(connection.call("execute_steps", **request)) == "ABORTED":
+        return {**request, "id": {**request["id"], "lane": 1}}
+    return request
+
+
 class Session:
     """A session at the node of one connection."""
 

@@ -114,13 +114,14 @@ class Steps(DictionaryTestCase):
         self.open()
         session = txn.Session(self.connection)
         for sequence in range(1, 1001):
-            add = {"part": self.part, "dict_add": {"key": b"n", "integer": 1}}
+            add = {"id": session.id(sequence), "items": {"steps": [{"part": self.part, "dict_add": {"key": b"n", "integer": 1}}]}}
             if sequence % 100 == 0:  # kill the server before the response, then resend the step
-                self.connection.send("execute_steps", id=session.id(sequence), items={"steps": [add]})
+                self.connection.send("execute_steps", **add)
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connect()
-            self.assertEqual(self.commit("dict_add", b"n", session.id(sequence), integer=1)["sum"], {"integer": sequence})
+                add = txn.resend_after_kill(self.connection, add)
+            self.assertEqual(self.commit("dict_add", b"n", add["id"], integer=1)["sum"], {"integer": sequence})
             self.commit("dict_put", b"%d" % sequence, value={"data": bytes(500)})
         self.assertEqual(len(self.scan()), 1001)
 

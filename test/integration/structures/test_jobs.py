@@ -279,6 +279,7 @@ class ServerKills(JobQueueTestCase):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connection = self.connect()
+                request = txn.resend_after_kill(self.connection, request)
             result = self.call_ok("execute_steps", **request)
             self.assertEqual(result["outcome"], COMMITTED, result)
             found: dict[str, Any] = result["steps"][0]

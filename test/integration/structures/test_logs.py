@@ -270,6 +270,7 @@ class ServerKills(EventLogTestCase):
                 self.grid.start(0)
                 self.connection = self.connect()
                 self.call_ok("open_part", part=self.part)  # the node must know the region's length before it overwrites entries
+                request = txn.resend_after_kill(self.connection, request)
             for _ in range(2):  # the second request is a duplicate
                 self.assertEqual(self.call_ok("execute_steps", **request)["steps"][0]["number"], number)
         found = self.read_all()

@@ -38,8 +38,9 @@ class Model(LongValueTestCase):
                                    ("dict_put", {"value": value, "if_absent": True}), ("dict_put", {"value": value, "if_present": True}),
                                    ("dict_remove", {}), ("dict_remove", {"want_before": True}), ("dict_renew", {"expire_ms": 10 ** 9})])
         before = model.get(key)
+        request = {"id": session.id(sequence), "items": {"steps": [{"part": self.part, kind: {"key": key, **fields}}]}}
         if rng.randrange(25) == 0:  # kill the server before the response
-            self.connection.send("execute_steps", id=session.id(sequence), items={"steps": [{"part": self.part, kind: {"key": key, **fields}}]})
+            self.connection.send("execute_steps", **request)
             if rng.randrange(2):
                 self.connection.send("dict_get", part=self.part, key=key)
                 self.connection.receive()
@@ -47,8 +48,9 @@ class Model(LongValueTestCase):
             self.grid.start(0)
             self.connect()
             self.assertIn(self.get(key), (before, None if kind == "dict_remove" else before if kind == "dict_renew" else value))
+            request = txn.resend_after_kill(self.connection, request)
         for _ in range(rng.choice([1, 1, 2])):
-            result = self.step(kind, key, session.id(sequence), **fields)
+            result = self.step(kind, key, request["id"], **fields)
             refused = PRESENT if fields.get("if_absent") and before else ABSENT if fields.get("if_present") and not before else 0
             self.assertEqual((result["outcome"], result["refusal"]), (ABORTED if refused else COMMITTED, refused))
             if refused:

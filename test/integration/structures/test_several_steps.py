@@ -220,6 +220,7 @@ class Failures(MultiStepTestCase):
                 self.grid.kill(0)
                 self.grid.start(0)
                 self.connect()
+                change = txn.resend_after_kill(self.connection, change)
             result = self.call_ok("execute_steps", **change)
             self.assertEqual([one["sum"]["integer"] for one in result["steps"][:2]], [sequence] * 2)
             self.assertEqual((result["steps"][3]["number"], result["answer"]), (sequence, txn.word(sequence - 1)))
