@@ -27,6 +27,13 @@ class Reserve(unittest.TestCase):
             self.assertLessEqual(sum(part.length for part in parts_of(grid, "large")), 93 * MIB)
             grid.mcomp("jobs", "put", "late", "job")
 
+    def test_a_full_queue_leaves_space_for_a_dictionary(self):
+        with SplittingGrid(nodes=1, segment_size=24 * MIB) as grid:
+            while grid.mcomp("jobs", "put", "backlog", "x" * 120000, check=False).returncode == 0:
+                pass
+            self.assertIn(find_entry(grid, "jobs/backlog").length, range(16 * MIB, 23 * MIB))
+            grid.mcomp("dict", "put", "late", "key", "value")
+
     def test_a_queue_takes_scarce_memory_only_when_it_needs_it(self):
         with SplittingGrid(nodes=1, segment_size=18 * MIB) as grid:
             for _ in range(64):
