@@ -387,10 +387,10 @@ class Grid:
         """Run the command line tool, patiently unless the arguments have a --timeout. Returns the finished process with its output as bytes; check: it must
         exit with 0, and `snapshot now` is requested again if its rounds miss their time limits, as they may on a slow machine."""
         foreign = os.environ.get("MCOMP_CERT") in Grid.administrators  # this grid's, or that of one beside it
-        patience = [] if "--timeout" in arguments else ["--timeout", PATIENCE]
+        timeout = [] if "--timeout" in arguments else ["--timeout", PATIENCE]
         end = time.monotonic() + PATIENCE_S
         while True:
-            done = subprocess.run([program("mcomp"), "-c", self.config, *patience, *[str(a) for a in arguments]], input=stdin, capture_output=True,
+            done = subprocess.run([program("mcomp"), "-c", self.config, *timeout, *[str(a) for a in arguments]], input=stdin, capture_output=True,
                                   timeout=2 * PATIENCE_S, check=False, env={**os.environ, **self.become} if foreign else None)
             takes_snapshot = check and ("snapshot", "now") in zip(arguments, arguments[1:])
             if not (takes_snapshot and done.returncode and late((done.stdout + done.stderr).decode("utf-8", "replace"))) or time.monotonic() > end:

@@ -36,8 +36,8 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     struct findings findings;
-    struct patient *patients;       /* owned; GRID_NODES_MAX elements, as has the next array */
-    struct node_growth *growth;
+    struct patient *patients;       /* owned; GRID_NODES_MAX elements */
+    struct node_growth *growth;     /* owned; GRID_NODES_MAX elements */
     struct disks_report *disks;     /* owned; one for each node */
     struct mcomp_error snapd_error; /* set if the nodes were asked for their snapshot processes, and did not report them */
 };

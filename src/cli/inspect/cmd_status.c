@@ -195,7 +195,8 @@ static void fill_copies(struct table_cell *cell, const struct asked *asked)
 static void fill_journal(struct table_cell *cell, const struct asked *asked)
 {
     bool is_whole = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE;
-    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role; /* nodes do not report the mode */
+    /* The node has a journal that our configuration does not mention. Nodes do not report its mode, so the cell can only show that it is on. */
+    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role;
     if (is_whole && asked->copy.copies == 2 && asked->disks.count < 2) { /* the backup has no complete journal */
         snprintf(cell->text, TABLE_CELL_BYTES, "-");
         cell->colour = COLOUR_YELLOW;

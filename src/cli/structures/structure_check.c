@@ -70,7 +70,7 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if a node's last refusal, which may be NULL, was for this region. */
+/** Returns true if `refusal`, a node's last message that it refused to grow a structure, names this region. `refusal` may be NULL. */
 static bool is_refusal_of(const char *refusal, const char *region)
 {
     size_t length = strlen(region);

@@ -8,7 +8,7 @@
 #include "storage/segment/changes/changes.h"
 
 #define FINISH_POLL_NS UINT64_C(1000000) /* interval for checking whether the jobs have finished */
-#define FORK_WAIT_NS UINT64_C(1000000000) /* longest time for which a stalled disk delays a resync */
+#define FORK_WAIT_NS UINT64_C(1000000000) /* how long a resync waits for a stalled disk to clear JOURNAL_FLAG_FORKED */
 
 /* ---- flags ---- */
 

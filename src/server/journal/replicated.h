@@ -56,7 +56,7 @@ void journal_writer_finish_jobs(struct journal_writer *writer);
 /** Returns true if a replay would give exactly the segment's data. Call it after journal_writer_stop(). */
 bool journal_writer_has_everything(const struct journal_writer *writer);
 
-/** Returns a number that grows whenever the timeline of a primary's marks changes, or 0 while the timeline is empty. Any thread. */
+/** Returns a counter of the changes to a primary's timeline of clock steps (timeline.h), or 0 while the timeline is empty. Thread-safe. */
 uint64_t journal_writer_timeline_version(const struct journal_writer *writer);
 
 /** Copies the timeline of the marks. Any thread. */

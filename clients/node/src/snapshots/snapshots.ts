@@ -249,7 +249,7 @@ export class Snapshots {
     }
 
     /** Copies chunks from a node. Returns undefined at the end of the file. Returns the address to resume at if the node has to rebuild a past state first,
-     *  or has rebuilt another one than that of `cutNs`, or if it fails, which also removes it from `nodes`. */
+     *  has rebuilt the state of a time other than `cutNs`, or fails. A node that fails is also removed from `nodes`. */
     private async pull(conn: SnapdConnection, name: string, from: bigint, writer: SnapshotWriter, nodes: number[],
         cutNs?: bigint): Promise<bigint | undefined> {
         for (let address = from; ;) {

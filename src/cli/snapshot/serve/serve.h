@@ -23,7 +23,7 @@ struct serve_counts {
 };
 
 /** Open the file and bind the ports: node i gets first->port + i at first->host, which may be a folder (endpoint_parse_served()). No client is served yet.
- *  `name` is what the generated configuration calls the snapshot. Blocks on file I/O and name look-ups.
+ *  `name` is the snapshot's name in the generated configuration. Blocks on file I/O and DNS lookups.
  *  Owns: on OK the caller calls serve_close().
  *  Errors: as of snapshot_reader_open and listener_bind; INVALID_ARGUMENT there are not so many ports. */
 MUST_CHECK enum mcomp_status serve_open(struct serve **serve, const char *path, const char *name, const struct config_endpoint *first, struct err *err);
