@@ -88,6 +88,12 @@ static inline enum wire_op op_of_field(unsigned number)
         [MCOMP__V1__REQUEST__OP_DICT_SCAN] = WIRE_OP_DICT_SCAN,
         [MCOMP__V1__REQUEST__OP_JOB_SCAN] = WIRE_OP_JOB_SCAN,
         [MCOMP__V1__REQUEST__OP_LOG_READ] = WIRE_OP_LOG_READ,
+        [MCOMP__V1__REQUEST__OP_DICT_GET_MANY] = WIRE_OP_DICT_GET_MANY,
+        [MCOMP__V1__REQUEST__OP_DICT_PUT_MANY] = WIRE_OP_DICT_PUT_MANY,
+        [MCOMP__V1__REQUEST__OP_DICT_REMOVE_MANY] = WIRE_OP_DICT_REMOVE_MANY,
+        [MCOMP__V1__REQUEST__OP_DICT_PEEK] = WIRE_OP_DICT_PEEK,
+        [MCOMP__V1__REQUEST__OP_JOB_GET] = WIRE_OP_JOB_GET,
+        [MCOMP__V1__REQUEST__OP_JOB_WAIT] = WIRE_OP_JOB_WAIT,
     };
     return number < sizeof ops ? (enum wire_op)ops[number] : WIRE_OP_NONE;
 }
