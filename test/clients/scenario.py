@@ -10,8 +10,10 @@ from typing import Any, NamedTuple
 
 #: The positional parameters of each operation. All others are given by name.
 PARAMETERS = {operation: parameters.split() for operations, parameters in (
-    ("put add plant_entry", "name key value"), ("get pop remove renew allow", "name key"), ("push append plant_job plant_event", "name value"),
-    ("count items clear take done retry counts failed read state drop", "name"), ("transaction", "steps")) for operation in operations.split()}
+    ("put add plant_entry push_unique", "name key value"), ("get pop remove renew allow ttl persist entry check double peek reset_limit", "name key"),
+    ("push append plant_job plant_event", "name value"), ("get_many remove_many", "name keys"), ("put_many", "name keys values"),
+    ("count items clear take done retry counts failed read state drop lookup cancel errors retry_failed remove_failed", "name"), ("take_any", "name second"),
+    ("transaction", "steps")) for operation in operations.split()}
 GRIDS = {"MAIN": 0, "SECOND": 1, "FOREIGN": 2}
 
 

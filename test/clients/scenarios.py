@@ -35,8 +35,12 @@ class Runner:
         self.message = ""  # error message of the last failed step
 
     def tag(self, call: dict[str, Any]) -> dict[str, Any]:
-        tagged = {name: scenario.tag(call[name], self.encoding, self.name == "c") for name in ("key", "value") if name in call}
-        return {**call, **tagged, "steps": [self.tag(step) for step in call.get("steps", ())]}
+        def tag(value: Any) -> Any:
+            return scenario.tag(value, self.encoding, self.name == "c")
+
+        tagged = {name: tag(call[name]) for name in ("key", "value", "prefix", "error") if name in call}
+        lists = {name: [tag(member) for member in call[name]] for name in ("keys", "values") if name in call}
+        return {**call, **tagged, **lists, "steps": [self.tag(step) for step in call.get("steps", ())]}
 
     def run(self, call: dict[str, Any]) -> Any:
         assert self.process.stdin and self.process.stdout
