@@ -16,6 +16,8 @@
  *  and JSON must be valid, or the call fails with INVALID_ARGUMENT. Values that clients up to 0.3 stored without this check are returned
  *  unchanged.
  *
+ *  An operation that the servers do not know yet fails with UNIMPLEMENTED.
+ *
  *  Calls automatically grow a full dictionary, and reopen one whose region was dropped or moved. See docs/use/dictionaries.md. */
 #ifndef MCOMP_DICT_H
 #define MCOMP_DICT_H
@@ -165,6 +167,85 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_add(struct mcomp_dict *d
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t expire_ms,
                                                               struct mcomp_value *value, uint32_t timeout_ms, struct mcomp_error *error);
 
+/** Returns an entry's remaining time to live in *left_ms, or 0 if it never expires. Errors: NOT_FOUND if the key does not exist. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_ttl(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t *left_ms,
+                                                            uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Removes an entry's expiry. Errors: NOT_FOUND if the key does not exist. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_persist(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
+                                                                struct mcomp_error *error);
+
+/** Like mcomp_dict_add(), but never creates the key. Errors: also NOT_FOUND if the key does not exist. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_add_if_present(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
+                                                                       struct mcomp_value *sum, uint32_t timeout_ms, struct mcomp_error *error);
+
+/* ---- versions ----
+ *
+ * An entry gets a new version whenever its value is written. A version is never 0; as a condition, 0 means that the key must not exist. */
+
+/** Reads a key's value, version and remaining time to live (0 if it never expires). Errors: NOT_FOUND, with *version set to 0. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_get_entry(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value,
+                                                                  uint64_t *version, uint64_t *left_ms, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Options for mcomp_dict_put_with(). Initialize with = {0}. */
+struct mcomp_put_options {
+    uint64_t expire_ms;
+    int keep_expiry;   /* 1: an existing entry keeps its expiry, and `expire_ms` applies only to a new one */
+    enum mcomp_put_condition condition;
+    int check_version; /* 1: store only if the entry has `version`. `condition` must then be MCOMP_PUT_ALWAYS */
+    uint64_t version;
+};
+
+/** Like mcomp_dict_put(), with more options. `options` may be NULL. Errors: also ABORTED if the version differs; nothing was changed. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_put_with(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
+                                                                 const struct mcomp_put_options *options, struct mcomp_value *before, uint32_t timeout_ms,
+                                                                 struct mcomp_error *error);
+
+/** Removes a key if it has this version. Errors: ABORTED if the version differs, as it does for a missing key unless `version` is 0. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_remove_if_version(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t version,
+                                                                          uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Computes a key's new value from `current`, which has type NONE if the key does not exist. The data of *updated may point into `current`,
+ *  or to memory of the caller that stays valid until the next call. Returns OK to store it; any other status cancels the update. */
+typedef enum mcomp_status (*mcomp_dict_updater)(void *arg, const struct mcomp_value *current, struct mcomp_value *updated);
+
+/** Atomically replaces a value with one computed from it. If another client changes the key meanwhile, calls `updater` again, until the
+ *  timeout. If `expire_ms` is 0, the entry keeps its expiry. *result receives the value that was stored.
+ *  Errors: the status that `updater` returned; ABORTED if other clients kept changing the key until the timeout. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_update(struct mcomp_dict *dict, const void *key, size_t key_bytes, mcomp_dict_updater updater,
+                                                               void *arg, uint64_t expire_ms, struct mcomp_value *result, uint32_t timeout_ms,
+                                                               struct mcomp_error *error);
+
+/* ---- operations on many keys ----
+ *
+ * These calls accept any number of keys, and take one round trip to each node for up to 1024 keys. All keys and values are validated before
+ * anything is sent. Each key is read or changed atomically, and equal keys in the given order, but the call as a whole is not atomic: after
+ * an error, some keys may have been changed. A change whose response is lost fails with UNAVAILABLE, unless mcomp_options.retry_writes is
+ * set. `timeout_ms` applies to the whole call. */
+
+struct mcomp_key {
+    const void *data;
+    size_t bytes;
+};
+
+/** Reads keys[i] into values[i], which gets type NONE if the key does not exist. Reusing `values` avoids allocations. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_get_many(struct mcomp_dict *dict, const struct mcomp_key *keys, struct mcomp_value *values,
+                                                                 size_t count, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Stores values[i] under keys[i]. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_put_many(struct mcomp_dict *dict, const struct mcomp_key *keys, const struct mcomp_value *values,
+                                                                 size_t count, uint64_t expire_ms, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Removes keys. *removed, which may be NULL, receives how many of them existed. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_remove_many(struct mcomp_dict *dict, const struct mcomp_key *keys, size_t count, size_t *removed,
+                                                                    uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Removes all entries. Each part is cleared atomically. On servers of version 0.3, it removes them one by one, and `timeout_ms` applies to
+ *  each request. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_clear(struct mcomp_dict *dict, uint32_t timeout_ms, struct mcomp_error *error);
+
+/* ---- rate limiters ---- */
+
 struct mcomp_limit {
     uint32_t count;     /* number of events to admit now, from 1 to `most` */
     uint32_t most;      /* events allowed per period */
@@ -188,6 +269,15 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict 
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                                                      struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
 
+/** Returns what mcomp_dict_allow(), or with `strict` mcomp_dict_allow_strict(), would decide, without counting anything. So allowance->left
+ *  includes limit.count. Requires only the right to read. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, int strict,
+                                                             struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Makes the full limit available again, by removing the key. The key need not exist. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms,
+                                                              struct mcomp_error *error);
+
 /* ---- scanning ---- */
 
 struct mcomp_dict_entry {
@@ -205,6 +295,10 @@ typedef int (*mcomp_dict_visitor)(void *arg, const struct mcomp_dict_entry *entr
  *  to each request, which fetches about 64 KB. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Like mcomp_dict_scan(), but visits only the keys that start with `prefix`, which may be empty. The nodes do the filtering. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *prefix, size_t prefix_bytes, int only_keys,
+                                                                    mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms, struct mcomp_error *error);
 
 /* ---- asynchronous operations ----
  *
@@ -260,6 +354,20 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_add(struct mcomp_txn
 /** Adds a removal to the transaction. The key need not exist. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                                    struct mcomp_error *error);
+
+/* If a condition of the next four functions does not hold, the whole transaction has no effect. mcomp_txn_refused() then returns ABORTED
+ * for a version that differs, and NOT_FOUND for a missing key. */
+
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_put_with(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
+                                                                     struct mcomp_value value, const struct mcomp_put_options *options,
+                                                                     struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_add_if_present(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
+                                                                           struct mcomp_value delta, struct mcomp_value *sum, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_remove_if_version(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key,
+                                                                              size_t key_bytes, uint64_t version, struct mcomp_error *error);
+/** Requires a key to have this version, and changes nothing. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_dict_check(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes,
+                                                                  uint64_t version, struct mcomp_error *error);
 
 #ifdef __cplusplus
 }

@@ -104,7 +104,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
 
-/* The next three functions take a job from mcomp_jobs_take() or mcomp_jobs_scan(), and use only its number and token.
+/* The next four functions take a job from mcomp_jobs_take() or mcomp_jobs_scan(), and use only its number and token.
  * Errors: NOT_FOUND if the caller no longer owns the job: it was completed or returned, or its lease expired and another worker took it. */
 
 /** Renews the lease for `lease_ms` from now, with the limits of mcomp_jobs_take(). Needed only for jobs from mcomp_queue_jobs_take(). */
@@ -120,6 +120,61 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_done(struct mcomp_jobs *
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, int unused,
                                                               uint32_t timeout_ms, struct mcomp_error *error);
 
+#define MCOMP_JOB_KEY_MAX 256u    /* maximum length of a job's key */
+#define MCOMP_JOB_ERROR_MAX 1000u /* maximum length of a failed job's error text */
+
+/** Like mcomp_jobs_retry(), and records why the attempt failed. If it was the last attempt, the failed job keeps `reason`, which is cut to
+ *  MCOMP_JOB_ERROR_MAX bytes; bytes that are not UTF-8 become '?'. Servers of version 0.3 ignore it. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
+                                                                         const char *reason, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** The pause between attempts. Initialize with = {0}; zero selects the default. */
+struct mcomp_backoff {
+    uint64_t pause_ms;     /* pause after the first attempt. Default: 1000 */
+    double factor;         /* by which the pause grows with each attempt. Default: 1, a constant pause */
+    uint64_t max_pause_ms; /* limit of a growing pause. Default: one hour */
+};
+
+/** Returns the delay for retrying a job that has been taken `attempts` times. If the factor is above 1, the delay is random, between half
+ *  and all of min(max_pause_ms, pause_ms * factor^(attempts - 1)). */
+MCOMP_API uint64_t mcomp_backoff_ms(const struct mcomp_backoff *backoff, uint32_t attempts);
+
+/* ---- keys, lookups and cancellation ----
+ *
+ * A key has 1 to MCOMP_JOB_KEY_MAX bytes. Output pointers may be NULL. Errors: UNIMPLEMENTED, from servers of version 0.3. */
+
+/** Adds a job unless its key is in use, which it is until the earlier job is done, is cancelled or has failed. *added receives whether the
+ *  job was added, and *number its number or that of the earlier job. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value,
+                                                                   uint64_t delay_ms, uint64_t *number, int *added, uint32_t timeout_ms,
+                                                                   struct mcomp_error *error);
+
+/** Adds a job unless one with this key was added in the current period, so that any number of processes can schedule the same periodic job.
+ *  Call it again after *next_ms milliseconds, when the next period starts. Other outputs are as in mcomp_jobs_put_unique(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_put_periodic(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value,
+                                                                     uint64_t period_ms, uint64_t *number, int *added, uint64_t *next_ms, uint32_t timeout_ms,
+                                                                     struct mcomp_error *error);
+
+/** A job with its details. Initialize it with = {0}, reuse it as often as you like, and free job.value with mcomp_value_free(). */
+struct mcomp_job_info {
+    struct mcomp_job job;
+    uint64_t failed_at_ms;               /* when the job failed, in milliseconds since 1970; 0 if it has not, or if that is unknown */
+    size_t key_bytes;                    /* 0 if the job has no key */
+    char key[MCOMP_JOB_KEY_MAX + 1];     /* NUL-terminated */
+    char error[MCOMP_JOB_ERROR_MAX + 1]; /* why the job failed, or empty */
+};
+
+/** Look up a job by its number, or the newest job with a key. Errors: NOT_FOUND if there is no such job, for example because it is done. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_get(struct mcomp_jobs *jobs, uint64_t number, struct mcomp_job_info *info, uint32_t timeout_ms,
+                                                            struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_get_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_job_info *info,
+                                                                   uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Remove a waiting, delayed or failed job. Errors: NOT_FOUND if there is no such job; FAILED_PRECONDITION if a worker has it. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_cancel(struct mcomp_jobs *jobs, uint64_t number, uint32_t timeout_ms, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_cancel_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, uint32_t timeout_ms,
+                                                                      struct mcomp_error *error);
+
 /* ---- scanning ---- */
 
 /** Scan callback. Returns 0 to continue, nonzero to stop. It may call any function except mcomp_jobs_close(). `job` is valid only during the call. */
@@ -129,6 +184,75 @@ typedef int (*mcomp_jobs_visitor)(void *arg, const struct mcomp_job *job);
  *  `timeout_ms` applies to each request, which fetches about 64 KB. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *jobs, int only_failed, mcomp_jobs_visitor visitor, void *arg,
                                                              uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Callback of mcomp_jobs_list(). It may call any function except mcomp_jobs_close(). `info` is valid only during the call. */
+typedef void (*mcomp_job_info_visitor)(void *arg, const struct mcomp_job_info *info);
+
+/** Visits one page of all jobs, or of the failed ones, like mcomp_jobs_scan(). Start with *cursor = 0; it receives the cursor of the next
+ *  page, or 0 after the last, which may be empty. Every other page has `limit` jobs; servers of version 0.3 may return more. If `limit` is 0,
+ *  one page has all jobs. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_list(struct mcomp_jobs *jobs, int only_failed, uint32_t limit, uint64_t *cursor,
+                                                             mcomp_job_info_visitor visitor, void *arg, uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Retry or remove all failed jobs; each at most once, even if it fails again meanwhile. *count, which may be NULL, receives how many,
+ *  also after an error. `timeout_ms` applies to each request. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms,
+                                                                     struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_remove_failed(struct mcomp_jobs *jobs, uint64_t *count, uint32_t timeout_ms,
+                                                                      struct mcomp_error *error);
+
+/* ---- workers ----
+ *
+ * A worker takes jobs from one or more queues, and can be stopped gracefully:
+ *
+ *      static void on_signal(int number) { mcomp_worker_stop(worker); }
+ *
+ *      mcomp_worker_open((struct mcomp_jobs *[]){urgent, normal}, 2, NULL, &worker, &error);
+ *      signal(SIGTERM, on_signal);
+ *      mcomp_worker_run(worker, send_mail, NULL, &error);
+ *
+ * Only one thread at a time may use a worker, except for mcomp_worker_stop() and mcomp_worker_time_left_ms(). */
+
+/** Options for mcomp_worker_open(). Initialize with = {0}; zero selects the default. */
+struct mcomp_worker_options {
+    uint32_t lease_ms;            /* as in mcomp_jobs_take() */
+    uint32_t grace_ms;            /* time that the running job gets after mcomp_worker_stop(). Default: 8000 */
+    struct mcomp_backoff backoff; /* for mcomp_worker_run() */
+};
+
+struct mcomp_worker;
+
+/** Creates a worker for `count` queues, given in order of priority. They must have been opened through one grid handle. `options` may be NULL.
+ *  Owns:   on OK, the caller closes *worker with mcomp_worker_close(), before the queues.
+ *  Errors: INVALID_ARGUMENT, RESOURCE_EXHAUSTED */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t count, const struct mcomp_worker_options *options,
+                                                               struct mcomp_worker **worker, struct mcomp_error *error);
+
+/** Frees the worker. No call on it may be in progress, or be made later by a signal handler. Accepts NULL. */
+MCOMP_API void mcomp_worker_close(struct mcomp_worker *worker);
+
+/** Like mcomp_jobs_take(), from the first queue that has a job. *queue receives that queue's index; complete or return the job there. A
+ *  queue whose node is down does not hold up the others.
+ *  Errors: CANCELLED      the worker was stopped; a job that arrived just then was returned without counting the attempt
+ *          NOT_FOUND      no job was available
+ *          UNIMPLEMENTED  servers of version 0.3 cannot wait for several queues */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms, struct mcomp_job *job, size_t *queue,
+                                                               uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Processes a job from the queue with index `queue`. Returns NULL on success, or else the reason, which must stay valid until the next call. */
+typedef const char *(*mcomp_worker_handler)(void *arg, const struct mcomp_job *job, size_t queue);
+
+/** Calls `handler` for one job after another, and completes each job or retries it after the backoff. Waits out any outage. Returns OK once
+ *  the worker has been stopped. If the grace period ends before the handler returns, the job goes back to its queue without counting the
+ *  attempt, and another worker may start it. A handler that runs long should therefore poll mcomp_worker_time_left_ms(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_worker_run(struct mcomp_worker *worker, mcomp_worker_handler handler, void *arg,
+                                                              struct mcomp_error *error);
+
+/** Stops the worker for good: it takes no more jobs, and the grace period starts. A second call ends that period. Async-signal-safe. */
+MCOMP_API void mcomp_worker_stop(struct mcomp_worker *worker);
+
+/** Returns the time left of the grace period, 0 if it is over, or MCOMP_NO_TIMEOUT if the worker has not been stopped. */
+MCOMP_API uint32_t mcomp_worker_time_left_ms(const struct mcomp_worker *worker);
 
 /* ---- asynchronous operations, on a call queue (mcomp_queue_open()) ----
  *
@@ -166,6 +290,14 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_jobs_done(struct mcomp_tx
 /** Returns the job to the queue as part of the transaction, under the same condition as mcomp_txn_jobs_done(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job,
                                                                   uint64_t delay_ms, struct mcomp_error *error);
+
+/** Like mcomp_txn_jobs_retry(), with a reason as in mcomp_jobs_retry_with_error(). */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_jobs_retry_with_error(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job,
+                                                                             uint64_t delay_ms, const char *reason, struct mcomp_error *error);
+/** Adds mcomp_jobs_put_unique() to the transaction. A key that is in use does not prevent the commit, which sets the outputs. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_txn_jobs_put_unique(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const void *key, size_t key_bytes,
+                                                                       struct mcomp_value value, uint64_t delay_ms, uint64_t *number, int *added,
+                                                                       struct mcomp_error *error);
 
 #ifdef __cplusplus
 }
