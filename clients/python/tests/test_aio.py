@@ -49,16 +49,18 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertLess((await self.grid.status(0)).connections_accepted, accepted + 5)  # if the node is silent for a second, the client tries another one
 
     async def test_a_cancelled_read_leaves_its_buffer_alone(self):
-        await self.grid.write(0, b"x" * 40000)
-        accepted = (await self.grid.status(0)).connections_accepted
-        with stopped(self.real.servers[0]):
+        server = self.enterContext(real.Grid(segment_size="64KiB"))  # a single node, which no other node connects to
+        grid = await self.enterAsyncContext(mcomp.aio.Grid(server.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S))
+        await grid.write(0, b"x" * 40000)
+        accepted = (await grid.status(0)).connections_accepted
+        with stopped(server.servers[0]):
             buffer = bytearray(40000)
-            task = asyncio.create_task(self.grid.readinto(0, buffer))
+            task = asyncio.create_task(grid.readinto(0, buffer))
             with self.assertRaises(asyncio.TimeoutError):
                 await asyncio.wait_for(task, 0.05)
-        self.assertEqual(await self.grid.read(0, 40000), b"x" * 40000)  # its answer comes behind that of the cancelled one
+        self.assertEqual(await grid.read(0, 40000), b"x" * 40000)  # its answer comes behind that of the cancelled one
         self.assertEqual(buffer, bytes(40000))
-        self.assertEqual((await self.grid.status(0)).connections_accepted, accepted)
+        self.assertEqual((await grid.status(0)).connections_accepted, accepted)
 
     async def test_money_is_neither_made_nor_lost(self):
         """Transfers between accounts of both nodes, while calls are cancelled and run out of time and a server is killed."""

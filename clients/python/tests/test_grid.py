@@ -344,15 +344,17 @@ class Failures(unittest.TestCase):
                 signal.raise_signal(signal.SIGUSR1)
             return wait(session, seconds)
         self.enterContext(mock.patch.object(_Session, "wait", signal_and_wait))
-        self.grid.write(0, b"hello")
+        server = self.enterContext(real.Grid(segment_size="64KiB"))  # a single node, which no other node connects to
+        grid = self.enterContext(mcomp.Grid(server.config, timeout=PATIENCE_S, connect_timeout=PATIENCE_S))
+        grid.write(0, b"hello")
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, interrupt))
-        accepted = self.grid.status(0).connections_accepted
-        for call in (lambda: self.grid.read(0, 5), lambda: self.grid.multi([(0, 5), (8, 5)]), lambda: self.grid.fetch_add(8, 1)):
-            with stopped(self.real.servers[0]):
+        accepted = grid.status(0).connections_accepted
+        for call in (lambda: grid.read(0, 5), lambda: grid.multi([(0, 5), (8, 5)]), lambda: grid.fetch_add(8, 1)):
+            with stopped(server.servers[0]):
                 armed.set()
                 self.assertRaises(Interrupted, call)
-            self.assertEqual(self.grid.read(0, 5), b"hello")
-        self.assertEqual(self.grid.status(0).connections_accepted, accepted)  # what was waited for was given up in order
+            self.assertEqual(grid.read(0, 5), b"hello")
+        self.assertEqual(grid.status(0).connections_accepted, accepted)  # what was waited for was given up in order
 
     def test_more_threads_than_sessions_wait_for_each_other(self):
         with mcomp.Grid(self.real.config, max_sessions=1, timeout=PATIENCE_S) as few:

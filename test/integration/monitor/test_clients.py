@@ -250,11 +250,14 @@ class Metrics(unittest.TestCase):
             grid.start()
             mcomp(grid, "write", "0", "--text", "12345", environment=dict(os.environ, **authority.user("ana").environment()))
             context = tls_context(dict(os.environ, **authority.admin("root").environment()))
-            with urllib.request.urlopen(f"https://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S, context=context) as response:
-                text = response.read().decode()
+
+            def scrape() -> str:
+                with urllib.request.urlopen(f"https://127.0.0.1:{port.number}/metrics", timeout=PATIENCE_S, context=context) as response:
+                    return str(response.read().decode())
+            wait_until(lambda: '\nmcomp_user_connections{user="user ana"} 0\n' in scrape(), what="the server to notice that the command has exited")
+            text = scrape()
             self.assertIn('\nmcomp_user_bytes_total{user="user ana",direction="write"} 5\n', text)
             self.assertIn('\nmcomp_user_operations_total{user="user ana",direction="write"} 1\n', text)
-            self.assertIn('\nmcomp_user_connections{user="user ana"} 0\n', text)
 
 
 class TwoCopies(unittest.TestCase):
