@@ -28,6 +28,7 @@ from ._data.watch_state import Change, ChangeKind
 from ._structures.dicts import Allowance, Dictionary, Limiter
 from ._structures.jobs import Job, JobCounts, Queue
 from ._structures.logs import Log, LogEntry, LogState
+from ._structures.values import Serializer
 from ._version import VERSION
 from .config import Config, Endpoint, NodeConfig
 from .snapshot import Snapshot, SnapshotHeader
@@ -48,8 +49,8 @@ __all__ = [
     "ConnectedUser", "DataLoss", "Diagnosis", "Dictionary", "Endpoint", "Error", "FailedPrecondition", "Grid", "Hook", "hooks", "InvalidArgument", "Job",
     "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch", "NodeConfig",
     "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
-    "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Snapshot", "SnapshotHeader", "Span", "Status",
-    "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
+    "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Serializer", "Snapshot", "SnapshotHeader", "Span",
+    "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
 
 _LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "SnapshotArray": "mcomp._arrays.variants",
          "Restored": "mcomp._snapshots.restore", "SnapshotFile": "mcomp._snapshots.files",

@@ -24,6 +24,7 @@ from ._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from ._base.hooks import Hook, HookScope
 from ._base.portable import large_temp_directory
 from ._base.status import NodeStatus, PreparedTransaction
+from ._base.units import Duration, Size, to_bytes, to_seconds
 from ._base.url import File, Url, is_url, parse
 from ._client.discover import SeedConfig, discover
 from ._client.grid import Grid as BlockingGrid
@@ -286,8 +287,9 @@ class Transaction(TransactionItems):
         super().__init__(grid.config, region)
         self._grid: Grid = grid
 
-    async def commit(self, *, attempts: int = 0, wait: float = 0.0, timeout: float | None = None) -> Committed:
+    async def commit(self, *, attempts: int = 0, wait: Duration = 0.0, timeout: Duration | None = None) -> Committed:
         """As :meth:`mcomp.Transaction.commit`."""
+        wait = to_seconds(wait)
         if self._steps:
             return await self._grid._steps_within(self._commit_steps(attempts, wait), timeout)
         if wait and timeout is None:
@@ -307,7 +309,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
     the loop until they answer. :meth:`connect` does not.
     """
 
-    def __init__(self, config: ConfigSource = None, *, timeout: float | None = None, connect_timeout: float | None = None,
+    def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  client_name: str | None = None, ca: File = None, cert: File = None, key: File = None, same_memory: bool = False,
                  retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
         self._options = Options(config, timeout, connect_timeout, client_name, (ca, cert, key), same_memory, retry_writes, hooks)
@@ -376,16 +378,16 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         """As :attr:`mcomp.Grid.total_nodes`."""
         return self.config.total_nodes
 
-    async def refresh_nodes(self, *, timeout: float | None = None) -> int:
+    async def refresh_nodes(self, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Grid.refresh_nodes`."""
         return await self._run(growth.refresh_nodes(), timeout)
 
-    async def _try_refresh_nodes(self, timeout: float | None) -> None:
+    async def _try_refresh_nodes(self, timeout: Duration | None) -> None:
         """Refreshes the node list with a short timeout and ignores errors, since snapshot operations must work while all servers are down."""
         with contextlib.suppress(Error):
             await self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 
-    async def _run(self, call: Call[T], timeout: float | None) -> T:
+    async def _run(self, call: Call[T], timeout: Duration | None) -> T:
         if self._options.hooks and not call.is_told:
             with HookScope.for_call(self._options.hooks, self.config, call):
                 return await self._run(call, timeout)
@@ -408,28 +410,28 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
                 if driver is not None:
                     driver.close()
 
-    async def read(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+    async def read(self, address: int, length: int, *, timeout: Duration | None = None) -> bytes:
         """As :meth:`mcomp.Grid.read`."""
         return await self._run(calls.read(self.config, address, length), timeout)
 
-    async def readinto(self, address: int, buffer: Data, *, timeout: float | None = None) -> None:
+    async def readinto(self, address: int, buffer: Data, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.readinto`."""
         await self._run(calls.move(self.config, address, calls.view_of(buffer, True), False), timeout)
 
-    async def write(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+    async def write(self, address: int, data: Data, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.write`. The data must not change before it is done."""
         await self._run(calls.move(self.config, address, calls.view_of(data), True), timeout)
 
     async def multi(self, reads: Iterable[tuple[int, int]] = (), writes: Iterable[tuple[int, Data]] = (), *,
-                    timeout: float | None = None) -> list[bytes]:
+                    timeout: Duration | None = None) -> list[bytes]:
         """As :meth:`mcomp.Grid.multi`."""
         return await self._run(calls.read_and_write(self.config, reads, writes), timeout)
 
-    async def fetch_add(self, address: int, delta: int, *, timeout: float | None = None) -> int:
+    async def fetch_add(self, address: int, delta: int, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Grid.fetch_add`."""
         return await self._run(calls.fetch_add(self.config, address, delta), timeout)
 
-    async def compare_and_swap(self, address: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
+    async def compare_and_swap(self, address: int, expected: int, desired: int, *, timeout: Duration | None = None) -> Swap:
         """As :meth:`mcomp.Grid.compare_and_swap`."""
         return await self._run(calls.compare_and_swap(self.config, address, expected, desired), timeout)
 
@@ -437,51 +439,51 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         """As :meth:`mcomp.Grid.transaction`; ``commit`` is to be awaited."""
         return Transaction(self)
 
-    async def read_atomic(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+    async def read_atomic(self, address: int, length: int, *, timeout: Duration | None = None) -> bytes:
         """As :meth:`mcomp.Grid.read_atomic`."""
         return await self._run(calls.read_atomic(self.config, address, length), timeout)
 
-    async def write_atomic(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+    async def write_atomic(self, address: int, data: Data, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.write_atomic`."""
         await self._run(calls.write_atomic(self.config, address, data), timeout)
 
-    async def mcas(self, words: Iterable[tuple[int, int, int]], *, timeout: float | None = None) -> bool:
+    async def mcas(self, words: Iterable[tuple[int, int, int]], *, timeout: Duration | None = None) -> bool:
         """As :meth:`mcomp.Grid.mcas`."""
         return await self._run(calls.mcas(self.config, words), timeout)
 
-    async def status(self, node: int, *, timeout: float | None = None) -> NodeStatus:
+    async def status(self, node: int, *, timeout: Duration | None = None) -> NodeStatus:
         """As :meth:`mcomp.Grid.status`."""
         return await self._run(calls.status(self.config, node), timeout)
 
-    async def prepared(self, node: int, *, timeout: float | None = None) -> list[PreparedTransaction]:
+    async def prepared(self, node: int, *, timeout: Duration | None = None) -> list[PreparedTransaction]:
         """As :meth:`mcomp.Grid.prepared`."""
         return await self._run(calls.prepared(self.config, node), timeout)
 
-    async def stats(self, node: int, *, timeout: float | None = None) -> list[OperationStats]:
+    async def stats(self, node: int, *, timeout: Duration | None = None) -> list[OperationStats]:
         """As :meth:`mcomp.Grid.stats`."""
         return await self._run(calls.stats(self.config, node), timeout)
 
-    async def diagnose(self, node: int, *, timeout: float | None = None) -> Diagnosis:
+    async def diagnose(self, node: int, *, timeout: Duration | None = None) -> Diagnosis:
         """As :meth:`mcomp.Grid.diagnose`."""
         return await self._run(calls.diagnose(self.config, node), timeout)
 
-    async def map(self, address: int, length: int, cell_bytes: int, *, since_round: int = 0, timeout: float | None = None) -> WriteMap:
+    async def map(self, address: int, length: int, cell_bytes: Size, *, since_round: int = 0, timeout: Duration | None = None) -> WriteMap:
         """As :meth:`mcomp.Grid.map`."""
-        return await self._run(calls.write_map(self.config, address, length, cell_bytes, since_round), timeout)
+        return await self._run(calls.write_map(self.config, address, length, to_bytes(cell_bytes, "cell_bytes"), since_round), timeout)
 
-    async def take_snapshot(self, *, timeout: float | None = None) -> SnapshotFile:
+    async def take_snapshot(self, *, timeout: Duration | None = None) -> SnapshotFile:
         """As :meth:`mcomp.Grid.take_snapshot`. If the task is cancelled, the snapshot may be taken all the same."""
         await self._try_refresh_nodes(timeout)
         with self._options.hook_scope("take_snapshot"):
             return await snapshots.take_snapshot(self._options, self._options.resolve_timeout(timeout))
 
-    async def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
+    async def snapshots(self, *, timeout: Duration | None = None) -> SnapshotList:
         """As :meth:`mcomp.Grid.snapshots`."""
         await self._try_refresh_nodes(timeout)
         with self._options.hook_scope("snapshots"):
             return await snapshots.list_snapshots(self._options, self._options.resolve_timeout(timeout))
 
-    async def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
+    async def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: Duration | None = None) -> str:
         """As :meth:`mcomp.Grid.fetch_snapshot`."""
         name, path = snapshots.resolve_paths(file, path, self.config.grid)
         await self._try_refresh_nodes(timeout)
@@ -489,7 +491,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
             await snapshots.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout))
         return path
 
-    async def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: float | None = None) -> Restored:
+    async def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: Duration | None = None) -> Restored:
         """As :meth:`mcomp.Grid.restore_snapshot`."""
         if not isinstance(snapshot, (Snapshot, str, os.PathLike)):
             with tempfile.TemporaryDirectory(prefix="mcomp-", dir=large_temp_directory()) as folder:
@@ -514,12 +516,12 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         """
         return Watch(self, address, length)
 
-    def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: float | None = None,
-             lost: Callable[[Lock], None] | None = None, timeout: float = math.inf) -> Taking:
+    def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: Duration | None = None,
+             lost: Callable[[Lock], None] | None = None, timeout: Duration = math.inf) -> Taking:
         """As :meth:`mcomp.Grid.lock`, for ``async with grid.lock(...) as lock`` or ``lock = await grid.lock(...)``. It is kept while the loop stands still."""
         async def take(end: float | None = None) -> Lock:
             address = await self.find_lock(place)
-            locks.check_options(name, lease)
+            locks.check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
             if self._closed:
                 raise Closed("the grid is closed")
@@ -527,7 +529,7 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
                 self._locker = Locker(self._options)
             loop = asyncio.get_running_loop()
             future: asyncio.Future[locks.Ticket | Error] = loop.create_future()
-            ticket = locks.Ticket(address, shared, wait, name, lease, lost)
+            ticket = locks.Ticket(address, shared, wait, name, to_seconds(lease), lost)
 
             def set_result(found: locks.Ticket | Error) -> None:
                 if not future.done():
@@ -550,19 +552,19 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
             return await take(end)  # the name may lead elsewhere now
         return Taking(take())
 
-    def election(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Taking:
+    def election(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Taking:
         """As :meth:`mcomp.Grid.election`."""
         return self.lock(place, name=name, timeout=timeout, **options)
 
-    def membership(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Taking:
+    def membership(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Taking:
         """As :meth:`mcomp.Grid.membership`."""
         return self.lock(place, shared=True, name=name, timeout=timeout, **options)
 
-    async def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: float = 60.0, timeout: float | None = None) -> LockState:
+    async def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """As :meth:`mcomp.Grid.watch_lock`."""
         return await self._run(locks.query_holders(self.config, await self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
 
-    async def find_lock(self, place: str | int, *, timeout: float | None = None) -> int:
+    async def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Grid.find_lock`."""
         return await self._steps(locks.resolve_address(self.config, place), timeout)
 
@@ -585,26 +587,26 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
 
     # ---- regions ----
 
-    async def region(self, name: str, *, timeout: float | None = None) -> Region:
+    async def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.region`."""
         return Region(self, await self._steps(named.look_up(self.config, name), timeout))
 
-    async def regions(self, *, timeout: float | None = None) -> list[RegionInfo]:
+    async def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """As :meth:`mcomp.Grid.regions`."""
         return await self._steps(named.list_regions(self.config), timeout)
 
-    async def create_region(self, name: str, length: int | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
-                            alignment: int | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
-                            timeout: float | None = None) -> Region:
+    async def create_region(self, name: str, length: Size | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
+                            alignment: Size | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
+                            timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.create_region`."""
-        wanted = named.region_spec(self.config, name, length, dtype, shape, alignment, node, at)
+        wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
         return Region(self, await self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
-    async def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
+    async def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """As :meth:`mcomp.Grid.grow_region`."""
-        return Region(self, await self._steps(grow_region(self, name, length), timeout))
+        return Region(self, await self._steps(grow_region(self, name, to_bytes(length, "length")), timeout))
 
-    async def drop_region(self, name: str, *, timeout: float | None = None) -> None:
+    async def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Grid.drop_region`."""
         await self._steps(named.drop(self.config, name), timeout)
 
@@ -612,10 +614,10 @@ class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
         """Returns a blocking grid with the same options and its own connections, for a background thread."""
         return BlockingGrid._from_options(self._options)
 
-    async def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
+    async def _steps(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         return await named.run_async(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)
 
-    async def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
+    async def _steps_within(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         """All of them within the time-out."""
         return await named.run_async(steps, self._run, self._options.resolve_timeout(timeout), for_all=True)
 
@@ -656,9 +658,10 @@ class Watch:
         """As :attr:`mcomp.Watch.bytes`."""
         return bytes(self._watched.bytes)
 
-    async def next(self, *, timeout: float = math.inf) -> Change:
+    async def next(self, *, timeout: Duration = math.inf) -> Change:
         """As :meth:`mcomp.Watch.next`."""
-        until, looked = time.monotonic() + self._grid._options.resolve_timeout(timeout), False
+        timeout = self._grid._options.resolve_timeout(timeout)
+        until, looked = time.monotonic() + timeout, False
         while True:
             if self._closed or self._grid._closed:
                 raise Closed("the watch was closed" if self._closed else "the grid was closed")
@@ -697,23 +700,23 @@ class Region(named.RegionBase):
         super().__init__(info)
         self.grid = grid
 
-    async def read(self, offset: int = 0, length: int | None = None, *, timeout: float | None = None) -> bytes:
+    async def read(self, offset: int = 0, length: int | None = None, *, timeout: Duration | None = None) -> bytes:
         """As :meth:`mcomp.Region.read`."""
         length = self._length_or_remainder(offset, length)
         found: bytes = await self.grid._steps_within(epochs.fetch(self, self.address(offset, length), length), timeout)
         return found
 
-    async def write(self, offset: int, data: Data, *, timeout: float | None = None) -> None:
+    async def write(self, offset: int, data: Data, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Region.write`."""
         view = calls.view_of(data)
         await self.grid._steps_within(epochs.transfer(self, [(self.address(offset, len(view)), view)], True), timeout)
 
-    async def fetch_add(self, offset: int, delta: int, *, timeout: float | None = None) -> int:
+    async def fetch_add(self, offset: int, delta: int, *, timeout: Duration | None = None) -> int:
         """As :meth:`mcomp.Region.fetch_add`."""
         before: int = await self.grid._steps_within(epochs.fetch_add(self, offset, delta), timeout)
         return before
 
-    async def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
+    async def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: Duration | None = None) -> Swap:
         """As :meth:`mcomp.Region.compare_and_swap`."""
         swap: Swap = await self.grid._steps_within(epochs.compare_and_swap(self, offset, expected, desired), timeout)
         return swap
@@ -722,7 +725,7 @@ class Region(named.RegionBase):
         """As :meth:`mcomp.Region.transaction`."""
         return Transaction(self.grid, self)
 
-    async def wait(self, offset: int, expected: Data | int, *, timeout: float | None = None) -> None:
+    async def wait(self, offset: int, expected: Data | int, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Region.wait`."""
         await self.grid._steps_within(epochs.wait(self, offset, expected, timeout), timeout)
 
@@ -737,6 +740,6 @@ class Region(named.RegionBase):
         info = self.info
         return AsyncGridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", self)
 
-    async def refresh(self, *, timeout: float | None = None) -> None:
+    async def refresh(self, *, timeout: Duration | None = None) -> None:
         """As :meth:`mcomp.Region.refresh`."""
         self._update_info((await self.grid.region(self.info.name, timeout=timeout)).info)

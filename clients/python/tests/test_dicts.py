@@ -61,7 +61,7 @@ class Dictionaries(unittest.TestCase):
 
     def test_old_server_gives_upgrade_hint(self) -> None:
         with real.Grid(segment_size=8 * MIB, tls=False) as grid, OldReleaseRelay(grid, "open_part"), mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
-            with self.assertRaisesRegex(mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade it") as caught:
+            with self.assertRaisesRegex(mcomp.Error, "the server of node 0 is of an earlier release.*: upgrade the servers first") as caught:
                 client.dict("x")["key"] = 1
             self.assertIs(caught.exception.status, mcomp.Status.UNIMPLEMENTED)
             self.assertEqual(client.regions(), [])

@@ -18,6 +18,7 @@ from .._base.diagnostics import Diagnosis, OperationStats, WriteMap
 from .._base.hooks import Hook, HookScope
 from .._base.portable import large_temp_directory
 from .._base.status import NodeStatus, PreparedTransaction
+from .._base.units import Duration, Size, to_bytes, to_seconds
 from .._base.url import File, Url, is_url
 from .._conn.line_locks import HOLD_MAX_S, LineLockRequest, LineLocks
 from .._data import calls
@@ -63,9 +64,9 @@ class Grid(DictMixin, QueueMixin, LogMixin):
     **Threads**: any number may use it at once. Each call under way has connections of its own, at most ``max_sessions`` at a time; more calls wait. Those that
     wait for others, as ``commit(wait=...)`` and ``watch_lock(seen=...)`` do, do not count. A process that is forked makes its own.
 
-    **Time-outs** are seconds from the call to the return, ``math.inf`` for none; ``timeout`` is that of calls that give none, by default 10,
-    ``connect_timeout`` that of one attempt to connect, by default 2. **Errors** are subclasses of :class:`Error`, which tells what is done, not done, or
-    unknown.
+    **Time-outs** are seconds, or a ``timedelta``, from the call to the return, ``math.inf`` for none; ``timeout`` is that of calls that give none,
+    by default 10, ``connect_timeout`` that of one attempt to connect, by default 2. **Errors** are subclasses of :class:`Error`, which tells what is done,
+    not done, or unknown.
 
     **Secured grids** (section ``security`` of mcomp.cfg) need a certificate of yours: ``cert`` and ``key`` are the paths of its files, by default
     ``$MCOMP_CERT`` and ``$MCOMP_KEY``, else ``GRID.crt`` and ``GRID.key`` in ``~/.config/mcomp``. ``ca`` is that of the CA's certificate, by default
@@ -87,7 +88,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
     _watches: set[weakref.ref[Watch]]
     _locker: Locker | None
 
-    def __init__(self, config: ConfigSource = None, *, timeout: float | None = None, connect_timeout: float | None = None,
+    def __init__(self, config: ConfigSource = None, *, timeout: Duration | None = None, connect_timeout: Duration | None = None,
                  max_sessions: int = SESSIONS_MAX, client_name: str | None = None, ca: File = None, cert: File = None, key: File = None,
                  same_memory: bool = False, retry_writes: bool = False, hooks: Iterable[Hook] = ()) -> None:
         if max_sessions < 1:
@@ -148,34 +149,34 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         """The number of nodes in :attr:`total_size`."""
         return self.config.total_nodes
 
-    def refresh_nodes(self, *, timeout: float | None = None) -> int:
+    def refresh_nodes(self, *, timeout: Duration | None = None) -> int:
         """Ask the grid which nodes have been added, and return :attr:`total_nodes`. Regions and structures do this themselves. Call it before using raw
         addresses on a node that the configuration does not list."""
         return self._run(growth.refresh_nodes(), timeout)
 
-    def _try_refresh_nodes(self, timeout: float | None) -> None:
+    def _try_refresh_nodes(self, timeout: Duration | None) -> None:
         """Refreshes the node list with a short timeout and ignores errors, since snapshot operations must work while all servers are down."""
         with contextlib.suppress(Error):
             self.refresh_nodes(timeout=min(self._options.resolve_timeout(timeout), self._options.connect_timeout))
 
     # ---- bytes ----
 
-    def read(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+    def read(self, address: int, length: int, *, timeout: Duration | None = None) -> bytes:
         """The bytes at [address, address+length)."""
         return self._run(calls.read(self.config, address, length), timeout)
 
-    def readinto(self, address: int, buffer: Data, *, timeout: float | None = None) -> None:
+    def readinto(self, address: int, buffer: Data, *, timeout: Duration | None = None) -> None:
         """Fill a buffer (a bytearray, a numpy array, …) with the bytes at the address, without a copy. Its content is undefined when this raises."""
         self._run(calls.move(self.config, address, calls.view_of(buffer, True), False), timeout)
 
-    def write(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+    def write(self, address: int, data: Data, *, timeout: Duration | None = None) -> None:
         """Write the bytes of data. On return they are in the nodes' memory, and survive the death of the servers' processes.
 
         A write that was sent and not answered is not repeated, except with ``retry_writes``: its range is in the error's ``unknown``.
         """
         self._run(calls.move(self.config, address, calls.view_of(data), True), timeout)
 
-    def multi(self, reads: Iterable[tuple[int, int]] = (), writes: Iterable[tuple[int, Data]] = (), *, timeout: float | None = None) -> list[bytes]:
+    def multi(self, reads: Iterable[tuple[int, int]] = (), writes: Iterable[tuple[int, Data]] = (), *, timeout: Duration | None = None) -> list[bytes]:
         """Several ranges in one call: reads are (address, length), writes (address, data). Returns what was read.
 
         There is one request for each node, as far as ``max_message`` and 1024 ranges allow. Each request is atomic, and its reads show the state before
@@ -185,12 +186,12 @@ class Grid(DictMixin, QueueMixin, LogMixin):
 
     # ---- 64-bit numbers ----
 
-    def fetch_add(self, address: int, delta: int, *, timeout: float | None = None) -> int:
+    def fetch_add(self, address: int, delta: int, *, timeout: Duration | None = None) -> int:
         """Add to the 64-bit little-endian integer at the address, modulo 2^64, and return its value before (0 … 2^64-1). Atomic, and done once, also
         when a connection or server is lost meanwhile. The 8 bytes lie on one node, and need not be aligned."""
         return self._run(calls.fetch_add(self.config, address, delta), timeout)
 
-    def compare_and_swap(self, address: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
+    def compare_and_swap(self, address: int, expected: int, desired: int, *, timeout: Duration | None = None) -> Swap:
         """If the 64-bit little-endian integer at the address is the expected one, store the desired one. The result is true if so, and has the value that
         was found. Otherwise as :meth:`fetch_add`."""
         return self._run(calls.compare_and_swap(self.config, address, expected, desired), timeout)
@@ -204,43 +205,43 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         """
         return Transaction(self)
 
-    def read_atomic(self, address: int, length: int, *, timeout: float | None = None) -> bytes:
+    def read_atomic(self, address: int, length: int, *, timeout: Duration | None = None) -> bytes:
         """A range as it was at one instant, on however many nodes it lies, at most ``max_message`` bytes on each."""
         return self._run(calls.read_atomic(self.config, address, length), timeout)
 
-    def write_atomic(self, address: int, data: Data, *, timeout: float | None = None) -> None:
+    def write_atomic(self, address: int, data: Data, *, timeout: Duration | None = None) -> None:
         """Write a range at one instant, on however many nodes it lies, at most ``max_message`` bytes on each. Unlike :meth:`write` it is repeated when a
         connection is lost, and takes effect once."""
         self._run(calls.write_atomic(self.config, address, data), timeout)
 
-    def mcas(self, words: Iterable[tuple[int, int, int]], *, timeout: float | None = None) -> bool:
+    def mcas(self, words: Iterable[tuple[int, int, int]], *, timeout: Duration | None = None) -> bool:
         """Compare-and-swap of several 64-bit numbers, (address, expected, desired) each, on any nodes, at one instant. Returns whether it swapped."""
         return self._run(calls.mcas(self.config, words), timeout)
 
     # ---- nodes ----
 
-    def status(self, node: int, *, timeout: float | None = None) -> NodeStatus:
+    def status(self, node: int, *, timeout: Duration | None = None) -> NodeStatus:
         """What a node says of itself."""
         return self._run(calls.status(self.config, node), timeout)
 
-    def prepared(self, node: int, *, timeout: float | None = None) -> list[PreparedTransaction]:
+    def prepared(self, node: int, *, timeout: Duration | None = None) -> list[PreparedTransaction]:
         """The transactions that a node has prepared and that are not decided there, the oldest 100."""
         return self._run(calls.prepared(self.config, node), timeout)
 
-    def stats(self, node: int, *, timeout: float | None = None) -> list[OperationStats]:
+    def stats(self, node: int, *, timeout: Duration | None = None) -> list[OperationStats]:
         """What a node's server has done since it started, and how long that took."""
         return self._run(calls.stats(self.config, node), timeout)
 
-    def diagnose(self, node: int, *, timeout: float | None = None) -> Diagnosis:
+    def diagnose(self, node: int, *, timeout: Duration | None = None) -> Diagnosis:
         """What usually goes wrong, as a node sees it. It tries to reach all others, and needs a second for that if one is away."""
         return self._run(calls.diagnose(self.config, node), timeout)
 
     # ---- what was written, and what changes ----
 
-    def map(self, address: int, length: int, cell_bytes: int, *, since_round: int = 0, timeout: float | None = None) -> WriteMap:
+    def map(self, address: int, length: int, cell_bytes: Size, *, since_round: int = 0, timeout: Duration | None = None) -> WriteMap:
         """Which memory was written to, when and how often: a cell for each ``cell_bytes`` of the range, which lies on one node. All three are multiples of
         4096. ``since_round``: of a snapshot, from which ``pages_changed`` counts."""
-        return self._run(calls.write_map(self.config, address, length, cell_bytes, since_round), timeout)
+        return self._run(calls.write_map(self.config, address, length, to_bytes(cell_bytes, "cell_bytes"), since_round), timeout)
 
     def watch(self, address: int, length: int) -> Watch:
         """Tell each change of the bytes at [address, address+length), at most 16 MiB, as long as this is iterated over::
@@ -255,8 +256,8 @@ class Grid(DictMixin, QueueMixin, LogMixin):
 
     # ---- locks ----
 
-    def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: float | None = None,
-             lost: Callable[[Lock], None] | None = None, timeout: float = math.inf) -> Lock:
+    def lock(self, place: str | int, *, shared: bool = False, wait: bool = True, name: str | None = None, lease: Duration | None = None,
+             lost: Callable[[Lock], None] | None = None, timeout: Duration = math.inf) -> Lock:
         """Take a lock, and wait in line for it. It frees itself when its holder is gone::
 
             with grid.lock("billing") as lock:
@@ -269,9 +270,9 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         end: float | None = None
         while True:
             address = self.find_lock(place)
-            check_options(name, lease)
+            check_options(name, to_seconds(lease))
             end = time.monotonic() + self._options.resolve_timeout(timeout) if end is None else end
-            locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, lease, lost)
+            locker, ticket = self._get_locker(), locks.Ticket(address, shared, wait, name, to_seconds(lease), lost)
             with self._options.hook_scope("lock", [(address, 8)]):
                 try:
                     locker.acquire(ticket, end - time.monotonic())
@@ -281,19 +282,19 @@ class Grid(DictMixin, QueueMixin, LogMixin):
                     if not (isinstance(error, NotFound) and isinstance(place, str)):  # else the name may lead elsewhere now
                         raise
 
-    def election(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Lock:
+    def election(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Lock:
         """Wait until we lead: who holds the lock does. The options are those of :meth:`lock`. :meth:`watch_lock` tells who leads."""
         return self.lock(place, name=name, timeout=timeout, **options)
 
-    def membership(self, place: str | int, *, name: str | None = None, timeout: float = math.inf, **options: Any) -> Lock:
+    def membership(self, place: str | int, *, name: str | None = None, timeout: Duration = math.inf, **options: Any) -> Lock:
         """Join a group, until the lock is released or we are gone: who shares the lock is a member. :meth:`watch_lock` tells who is."""
         return self.lock(place, shared=True, name=name, timeout=timeout, **options)
 
-    def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: float = 60.0, timeout: float | None = None) -> LockState:
+    def watch_lock(self, place: str | int, *, seen: LockState | None = None, wait: Duration = 60.0, timeout: Duration | None = None) -> LockState:
         """Who has a lock: the leader, or the members. ``seen``: wait until it is another state than this, at most 60 s."""
         return self._run(locks.query_holders(self.config, self.find_lock(place), seen.version if seen else 0, wait if seen else 0), timeout)
 
-    def find_lock(self, place: str | int, *, timeout: float | None = None) -> int:
+    def find_lock(self, place: str | int, *, timeout: Duration | None = None) -> int:
         """The address of a lock. If there is no region of that name, one of 64 bytes is created."""
         return self._steps(locks.resolve_address(self.config, place), timeout)
 
@@ -308,7 +309,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
 
     # ---- snapshots ----
 
-    def take_snapshot(self, *, timeout: float | None = None) -> SnapshotFile:
+    def take_snapshot(self, *, timeout: Duration | None = None) -> SnapshotFile:
         """Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told. The time-out is how long the
         snapshot processes may be silent, not how long they take."""
         from .._snapshots import exchange, files  # they need asyncio
@@ -316,14 +317,14 @@ class Grid(DictMixin, QueueMixin, LogMixin):
         with self._options.hook_scope("take_snapshot"):
             return exchange.run_blocking(files.take_snapshot(self._options, self._options.resolve_timeout(timeout)))
 
-    def snapshots(self, *, timeout: float | None = None) -> SnapshotList:
+    def snapshots(self, *, timeout: Duration | None = None) -> SnapshotList:
         """The snapshot files that the nodes have, the newest first."""
         from .._snapshots import exchange, files
         self._try_refresh_nodes(timeout)
         with self._options.hook_scope("snapshots"):
             return exchange.run_blocking(files.list_snapshots(self._options, self._options.resolve_timeout(timeout)))
 
-    def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: float | None = None) -> str:
+    def fetch_snapshot(self, file: SnapshotRef, path: str | os.PathLike[str] = ".", *, timeout: Duration | None = None) -> str:
         """Copy a file that :meth:`snapshots` lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If the grid
         has a journal, a ``datetime`` names the data of that moment."""
         from .._snapshots import exchange, files
@@ -333,7 +334,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
             exchange.run_blocking(files.fetch_snapshot(self._options, name, path, self._options.resolve_timeout(timeout)))
         return path
 
-    def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: float | None = None) -> Restored:
+    def restore_snapshot(self, snapshot: Snapshot | SnapshotRef | os.PathLike[str], *, timeout: Duration | None = None) -> Restored:
         """Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is the path of a
         file, or what :meth:`fetch_snapshot` takes, which is fetched first. In a grid of another shape, regions keep their names; if there is no room for
         the names, a RuntimeWarning says so.
@@ -376,39 +377,39 @@ class Grid(DictMixin, QueueMixin, LogMixin):
 
     # ---- regions ----
 
-    def region(self, name: str, *, timeout: float | None = None) -> Region:
+    def region(self, name: str, *, timeout: Duration | None = None) -> Region:
         """The region of this name. Raises :class:`NotFound`, with the nearest name there is. Here and below, the time-out is that of each request."""
         return Region(self, self._steps(named.look_up(self.config, name), timeout))
 
-    def regions(self, *, timeout: float | None = None) -> list[RegionInfo]:
+    def regions(self, *, timeout: Duration | None = None) -> list[RegionInfo]:
         """All regions in the order of their addresses."""
         return self._steps(named.list_regions(self.config), timeout)
 
-    def create_region(self, name: str, length: int | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
-                      alignment: int | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
-                      timeout: float | None = None) -> Region:
+    def create_region(self, name: str, length: Size | None = None, *, dtype: Any = None, shape: int | Sequence[int] | None = None,
+                      alignment: Size | None = None, node: int | None = None, at: int | None = None, exist_ok: bool = False,
+                      timeout: Duration | None = None) -> Region:
         """Give a name to ``length`` bytes that are zero and have none, or to as many as an array of this type and shape takes.
 
         ``node``: keep it on this one. ``at``: name the bytes that are there, whatever they are; they stay, also when the region is dropped.
         ``exist_ok``: if there is such a region, with the same length, type and shape, that is the one. Raises :class:`AlreadyExists`,
         :class:`ResourceExhausted` if there is no room, :class:`InvalidArgument`.
         """
-        wanted = named.region_spec(self.config, name, length, dtype, shape, alignment, node, at)
+        wanted = named.region_spec(self.config, name, to_bytes(length, "length"), dtype, shape, to_bytes(alignment, "alignment"), node, at)
         return Region(self, self._steps(named.create(self.config, wanted, node, exist_ok), timeout))
 
-    def grow_region(self, name: str, length: int, *, timeout: float | None = None) -> Region:
+    def grow_region(self, name: str, length: Size, *, timeout: Duration | None = None) -> Region:
         """Extend the region to ``length`` bytes. An array grows along its first dimension. If the bytes after the region are not free, the servers move a
         dictionary, queue or log to where it fits. Raises :class:`ResourceExhausted` if there is no space."""
-        return Region(self, self._steps(grow_region(self, name, length), timeout))
+        return Region(self, self._steps(grow_region(self, name, to_bytes(length, "length")), timeout))
 
-    def drop_region(self, name: str, *, timeout: float | None = None) -> None:
+    def drop_region(self, name: str, *, timeout: Duration | None = None) -> None:
         """Remove it, and overwrite its bytes with zeros unless it was created with ``at``."""
         self._steps(named.drop(self.config, name), timeout)
 
-    def _steps(self, steps: named.Steps[T], timeout: float | None) -> T:
+    def _steps(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=False)
 
-    def _steps_within(self, steps: named.Steps[T], timeout: float | None) -> T:
+    def _steps_within(self, steps: named.Steps[T], timeout: Duration | None) -> T:
         """All of them within the time-out."""
         return named.run(steps, self._run, self._options.resolve_timeout(timeout), for_all=True)
 
@@ -570,7 +571,7 @@ class Grid(DictMixin, QueueMixin, LogMixin):
                 self._sessions.discard(session)
                 held[0] = None
 
-    def _run(self, call: Call[T], timeout: float | None) -> T:
+    def _run(self, call: Call[T], timeout: Duration | None) -> T:
         if self._options.hooks and not call.is_told:
             with HookScope.for_call(self._options.hooks, self.config, call):
                 return self._run(call, timeout)

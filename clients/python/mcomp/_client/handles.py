@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from .._base.units import Duration, to_seconds
 from .._data import epochs
 from .._data.calls import Committed, Data, Swap, view_of
 from .._data.regions import RegionBase, RegionInfo
@@ -23,7 +24,7 @@ class Transaction(TransactionItems):
         super().__init__(grid.config, region)
         self._grid: Grid = grid
 
-    def commit(self, *, attempts: int = 0, wait: float = 0.0, timeout: float | None = None) -> Committed:
+    def commit(self, *, attempts: int = 0, wait: Duration = 0.0, timeout: Duration | None = None) -> Committed:
         """Commit the transaction. Conflicts are retried until the timeout, or for at most ``attempts`` attempts if that is set.
 
         ``wait``: if a compare fails, the node waits up to this many seconds (at most 60, added to the usual timeout) until all compares match. Use it to
@@ -33,6 +34,7 @@ class Transaction(TransactionItems):
         Raises :class:`CompareFailed`, :class:`StepRefused`, :class:`Conflict`, or another :class:`Error`. Its ``unknown`` is empty unless the outcome is
         unknown.
         """
+        wait = to_seconds(wait)
         if self._steps:
             return self._grid._steps_within(self._commit_steps(attempts, wait), timeout)
         if wait and timeout is None:
@@ -51,23 +53,23 @@ class Region(RegionBase):
         super().__init__(info)
         self.grid = grid
 
-    def read(self, offset: int = 0, length: int | None = None, *, timeout: float | None = None) -> bytes:
+    def read(self, offset: int = 0, length: int | None = None, *, timeout: Duration | None = None) -> bytes:
         """Read ``length`` bytes, by default up to the end of the region."""
         length = self._length_or_remainder(offset, length)
         data: bytes = self.grid._steps_within(epochs.fetch(self, self.address(offset, length), length), timeout)
         return data
 
-    def write(self, offset: int, data: Data, *, timeout: float | None = None) -> None:
+    def write(self, offset: int, data: Data, *, timeout: Duration | None = None) -> None:
         """Like :meth:`mcomp.Grid.write`, at an offset in the region."""
         view = view_of(data)
         self.grid._steps_within(epochs.transfer(self, [(self.address(offset, len(view)), view)], True), timeout)
 
-    def fetch_add(self, offset: int, delta: int, *, timeout: float | None = None) -> int:
+    def fetch_add(self, offset: int, delta: int, *, timeout: Duration | None = None) -> int:
         """Add to the 64-bit integer at the offset and return its previous value, like :meth:`mcomp.Grid.fetch_add`."""
         before: int = self.grid._steps_within(epochs.fetch_add(self, offset, delta), timeout)
         return before
 
-    def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: float | None = None) -> Swap:
+    def compare_and_swap(self, offset: int, expected: int, desired: int, *, timeout: Duration | None = None) -> Swap:
         """Replace the 64-bit integer at the offset if it equals ``expected``, like :meth:`mcomp.Grid.compare_and_swap`."""
         swap: Swap = self.grid._steps_within(epochs.compare_and_swap(self, offset, expected, desired), timeout)
         return swap
@@ -79,7 +81,7 @@ class Region(RegionBase):
         """
         return Transaction(self.grid, self)
 
-    def wait(self, offset: int, expected: Data | int, *, timeout: float | None = None) -> None:
+    def wait(self, offset: int, expected: Data | int, *, timeout: Duration | None = None) -> None:
         """Wait until the bytes at the offset equal ``expected``; an int means a 64-bit integer. The bytes must be on one node. Does not slow down writers.
         Raises :class:`TimedOut`."""
         self.grid._steps_within(epochs.wait(self, offset, expected, timeout), timeout)
@@ -96,6 +98,6 @@ class Region(RegionBase):
         info = self.info
         return GridArray(self.grid, info.address, info.shape if info.dtype else info.length, info.dtype or "u1", views, self)
 
-    def refresh(self, *, timeout: float | None = None) -> None:
+    def refresh(self, *, timeout: Duration | None = None) -> None:
         """Reload the region's metadata, to pick up a new length. Raises :class:`NotFound` if it was dropped."""
         self._update_info(self.grid.region(self.info.name, timeout=timeout).info)

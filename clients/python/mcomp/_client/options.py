@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Union
 
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks
 from .._base.portable import call_after_fork
+from .._base.units import Duration, to_seconds
 from .._base.url import Files, find_url
 from .._conn.endpoints import NodeAddresses, NodeHello
 from .._conn.engine import Engine, Watcher
@@ -43,8 +44,9 @@ def program_name() -> str:
 class Options:
     """The resolved options of a blocking or asyncio Grid."""
 
-    def __init__(self, config: ConfigSource, timeout: float | None, connect_timeout: float | None, client_name: str | None, files: Files,
+    def __init__(self, config: ConfigSource, timeout: Duration | None, connect_timeout: Duration | None, client_name: str | None, files: Files,
                  same_memory: bool = False, retry_writes: bool = False, grid_hooks: Iterable[Hook] = ()) -> None:
+        timeout, connect_timeout = to_seconds(timeout), to_seconds(connect_timeout)
         url = find_url(config)
         if url is not None:
             from .discover import fetch_config
@@ -88,10 +90,12 @@ class Options:
         """Returns a context manager that reports an operation to the hooks."""
         return HookScope(self.hooks, self.config, operation, list(ranges)) if self.hooks else NULL_SCOPE
 
-    def resolve_timeout(self, timeout: float | None) -> float:
+    def resolve_timeout(self, timeout: Duration | None) -> float:
         """Validates a call's timeout, and returns it or the default."""
         if timeout is None:
             return self.timeout
+        if not isinstance(timeout, float):  # a float, which each request passes, needs no call
+            timeout = to_seconds(timeout)
         if not timeout >= 0:
             raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
         return timeout

@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from .._base.units import Duration, to_seconds
 from .._data.watch_state import TRANSIENT_ERRORS, Change, WatchState
 from ..errors import Closed, Error, InvalidArgument, TimedOut
 from .session import WakeableSession
@@ -62,8 +63,9 @@ class Watch:
         """The contents of the range as reported so far. Parts not yet received are zero."""
         return bytes(self._watched.bytes)
 
-    def next(self, *, timeout: float = math.inf) -> Change:
+    def next(self, *, timeout: Duration = math.inf) -> Change:
         """Return the next change. Raises :class:`TimedOut` if there is none within ``timeout`` seconds, or :class:`Closed`."""
+        timeout = to_seconds(timeout)
         if not timeout >= 0:
             raise InvalidArgument(f"timeout {timeout} is not a number of seconds from 0 on; math.inf means none")
         if self._reader not in (None, threading.get_ident()):

@@ -27,7 +27,8 @@ REPEATABLE = frozenset((wire.OPEN_SESSION, wire.RESTORE_BEGIN, wire.RESTORE_DATA
                         wire.KEEP_OWNER, wire.OPEN_PART))
 WAITING, SENT, GHOST, GONE = range(4)
 CHANGE_NOTHING = frozenset((wire.READ, wire.STATUS, wire.LIST_TRANSACTIONS, wire.MAP, wire.WATCH, wire.STATS, wire.DIAGNOSE, wire.HOLDERS, wire.DICT_GET,
-                            wire.DICT_SCAN, wire.JOB_SCAN, wire.LOG_READ))
+                            wire.DICT_SCAN, wire.JOB_SCAN, wire.LOG_READ, wire.DICT_GET_MANY, wire.DICT_PEEK, wire.JOB_GET, wire.JOB_WAIT))
+PLAIN_WRITES = frozenset((wire.WRITE, wire.MULTI, wire.DICT_PUT_MANY, wire.DICT_REMOVE_MANY))  # no session: repeated only with retry_writes
 DIRECT_BYTES = 4096  # from here on the data of a read is received straight into its place
 Epochs = Mapping[int, int]  # of a region that is read or written (_epochs.py): Request.region_epoch for each node
 NO_EPOCHS: Epochs = {}  # these are addresses
@@ -88,7 +89,7 @@ class Piece:
     def may_repeat(self) -> bool:
         """It may be sent again though it may have been obeyed."""
         return self.changes_nothing or self.kind in REPEATABLE or (
-            self.kind in (wire.WRITE, wire.MULTI) and self.op is not None and self.op.engine.retry_writes)
+            self.kind in PLAIN_WRITES and self.op is not None and self.op.engine.retry_writes)
 
 
 class Op:

@@ -9,6 +9,7 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
+from .._base.units import Duration
 from .._base.wire import WORD_BYTES
 from .._conn.ops import Epochs
 from .._txn.plan import WAIT_MAX_S
@@ -161,7 +162,7 @@ def compare_and_swap(region: RegionBase, offset: int, expected: int, desired: in
     return execute(region, [(address, WORD_BYTES)], lambda: calls.compare_and_swap(region.grid.config, address, expected, desired))
 
 
-def wait(region: RegionBase, offset: int, expected: Any, timeout: float | None) -> Steps[None]:
+def wait(region: RegionBase, offset: int, expected: Any, timeout: Duration | None) -> Steps[None]:
     """Waits until the bytes at the offset equal `expected`. Raises TimedOut."""
     end = time.monotonic() + region.grid._options.resolve_timeout(timeout)
     items = Items(region.grid.config, region).compare(offset, expected)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import dataclasses
 import operator
 import weakref
-from typing import TYPE_CHECKING, Any, Callable
+from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
 from .._base import wire
 from .._base.portable import boot_time as now
+from .._base.units import Duration, to_seconds
 from .._conn.ops import NodeOp
 from .._txn.plan import check_word
 from ..config import Config, _size
@@ -68,6 +69,9 @@ class Lock:
     def __del__(self) -> None:
         if not self._released:
             self.release()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a held lock cannot be pickled or copied: pass its name, and let the other process acquire it")
 
     def __repr__(self) -> str:
         return f"<mcomp.Lock at {self.address:#x}, {'held' if self.is_held else 'not held'}{', shared' if self.shared else ''}>"
@@ -133,10 +137,10 @@ def _parse_lock_state(message: Any) -> LockState:
     return LockState(message.version, message.value >> 16, is_shared, holders, message.total, message.waiting, message.unclaimed)
 
 
-def query_holders(config: Config, address: int, seen: int, wait: float) -> Call[LockState]:
+def query_holders(config: Config, address: int, seen: int, wait: Duration) -> Call[LockState]:
     """Returns a call that gets the lock's state, after waiting up to `wait` seconds for its version to differ from `seen`."""
     node = check_lock(config, address) // config.segment_size
-    spec = {"address": address, "seen": seen, "wait_ms": max(0, min(int(wait * 1000), 60000))}
+    spec = {"address": address, "seen": seen, "wait_ms": max(0, min(int(to_seconds(wait) * 1000), 60000))}
     call = Call((), lambda engine, timeout: NodeOp(engine, timeout + spec["wait_ms"] / 1000, node, wire.HOLDERS, spec, lambda _: True).begin(),
                 lambda op: _parse_lock_state(result(op))).named("watch_lock")
     call.waits = spec["wait_ms"] > 0

@@ -8,10 +8,11 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
 from .._base import wire
+from .._base.units import Duration, Size
 from .._data.regions import LOG_PREFIX, Steps
 from ..errors import Error, FailedPrecondition, InvalidArgument, OutOfRange
 from .parts import Structure
-from .values import decode, encode
+from .values import Serializer
 from .waits import Wait, back_off
 
 
@@ -36,8 +37,8 @@ class LogState(NamedTuple):
 class LogOps(Structure):
     """The operations on a log, shared by both interfaces."""
 
-    def __init__(self, grid: Any, name: str, size: int | str | None) -> None:
-        super().__init__(grid, LOG_PREFIX, name, size, {"log": {}})
+    def __init__(self, grid: Any, name: str, size: Size | None, serializer: Serializer | None) -> None:
+        super().__init__(grid, LOG_PREFIX, name, size, {"log": {}}, serializer)
         self.position = 0, 0  # (number, time_ms) of the last entry read, so that a later read that resumes there is verified too
 
     def check_state(self, found: Any) -> Any:
@@ -47,7 +48,7 @@ class LogOps(Structure):
 
     def append(self, value: Any) -> Steps[int]:
         """Appends an entry and returns its number."""
-        number: int = (yield from self.step("log_append", {"value": encode(value)})).number
+        number: int = (yield from self.step("log_append", {"value": self.codec.encode(value)})).number
         return number
 
     def state(self) -> Steps[LogState]:
@@ -59,7 +60,7 @@ class LogOps(Structure):
 class _Reader:
     """The position of one read(). The node compares the time of the entry there, to detect a log that was replaced or restored."""
 
-    def __init__(self, events: LogOps, after: int, wait: float | None) -> None:
+    def __init__(self, events: LogOps, after: int, wait: Duration | None) -> None:
         if not 0 <= after < 1 << 64:
             raise InvalidArgument(f"after {after}: use the number of an entry, or 0 for the oldest")
         self.events, self.seconds = events, math.inf if wait is None else wait
@@ -95,7 +96,10 @@ class _Reader:
     def advance(self, entry: Any) -> LogEntry:
         """Moves past an entry, and converts it to a LogEntry."""
         self.events.position = self.after, self.time_ms = entry.number, entry.time_ms
-        return LogEntry(entry.number, entry.time_ms / 1000, decode(entry.value))
+        try:
+            return LogEntry(entry.number, entry.time_ms / 1000, self.events.codec.decode(entry.value))
+        except FailedPrecondition as error:
+            raise FailedPrecondition(f"entry {entry.number} of {self.events.name}: {error}, or skip it with after={entry.number}") from error.__cause__
 
     def restart_wait(self) -> None:
         """Starts the wait for the next entry."""
@@ -116,7 +120,7 @@ class Log:
         number: int = self._grid._steps_within(self._events.append(value), None)
         return number
 
-    def read(self, after: int = 0, *, wait: float | None = None) -> Iterator[LogEntry]:
+    def read(self, after: int = 0, *, wait: Duration | None = None) -> Iterator[LogEntry]:
         """Yield the entries after number ``after``, the oldest first, then wait for new ones. Stops when none arrives for ``wait`` seconds: 0 does not wait,
         and None waits forever. Also waits that long for a node that is down.
 
@@ -151,7 +155,7 @@ class AsyncLog:
         number: int = await self._grid._steps_within(self._events.append(value), None)
         return number
 
-    async def read(self, after: int = 0, *, wait: float | None = None) -> AsyncIterator[LogEntry]:
+    async def read(self, after: int = 0, *, wait: Duration | None = None) -> AsyncIterator[LogEntry]:
         """Like :meth:`mcomp.Log.read`."""
         import asyncio  # imported lazily, since it is slow to load
         reader = _Reader(self._events, after, wait)
@@ -175,7 +179,7 @@ class AsyncLog:
 class LogMixin:
     """Mixin that adds log() to :class:`mcomp.Grid`."""
 
-    def log(self, name: str, size: int | str | None = None) -> Log:
+    def log(self, name: str, size: Size | None = None, *, serializer: Serializer | None = None) -> Log:
         """Return the log with this name, which is created on first use::
 
             orders = grid.log("orders")
@@ -183,14 +187,14 @@ class LogMixin:
             for entry in orders.read(after=seen):
                 print(entry.number, entry.data)
 
-        ``size``: size of a new log, in bytes or as "1GiB". It retains as many of the newest entries as fit.
+        ``size``: size of a new log, in bytes or as "1GiB". It retains as many of the newest entries as fit. ``serializer``: as for :meth:`dict`.
         """
-        return Log(self, LogOps(self, name, size))
+        return Log(self, LogOps(self, name, size, serializer))
 
 
 class AsyncLogMixin:
     """Mixin that adds log() to :class:`mcomp.aio.Grid`."""
 
-    def log(self, name: str, size: int | str | None = None) -> AsyncLog:
+    def log(self, name: str, size: Size | None = None, *, serializer: Serializer | None = None) -> AsyncLog:
         """Like :meth:`mcomp.Grid.log`."""
-        return AsyncLog(self, LogOps(self, name, size))
+        return AsyncLog(self, LogOps(self, name, size, serializer))

@@ -10,6 +10,7 @@ import time
 from typing import TYPE_CHECKING, Any, Callable
 
 from .._base import wire
+from .._base.units import Duration, Size, to_bytes, to_seconds
 from .._data import regions
 from .._data.calls import result, run_plan
 from .._data.regions import Steps
@@ -18,14 +19,15 @@ from .._txn.plan import Plan, Share
 from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted
 from .layout import Layout, PartLocation
 from .opening import Opener
-from .placement import KIB, LENGTH_MIN, MIB, grow_region, round_up
-from .requests import Message, part_request
+from .placement import LENGTH_MIN, grow_region, round_up
+from .requests import Message, explain_old_server, part_request
+from .values import Codec, Serializer
 
 if TYPE_CHECKING:
     from ..config import Config
 
 SECONDS_MAX = (1 << 42) / 1000  # the nodes' limit for expiry times, periods and delays
-UNITS = {"": 1, "KiB": KIB, "MiB": MIB, "GiB": 1 << 30, "TiB": 1 << 40}
+SIZE_MIN = 1000000  # "1MB" is accepted, and rounded up to LENGTH_MIN
 FULL, NO_JOB, JOB_LOST, TYPE, RANGE = 4, 5, 6, 7, 8  # enum Refusal
 Step, StepResult = wire.MESSAGES["mcomp.v1.Step"], wire.MESSAGES["mcomp.v1.StepResult"]
 STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPTOR.oneofs_by_name["step"].fields}  # protobuf tag of each kind of step
@@ -33,20 +35,11 @@ STEP_TAGS = {one.name: wire.varint(one.number << 3 | 2) for one in Step.DESCRIPT
 
 # ---- arguments ----
 
-def parse_size(size: int | str | None) -> int | None:
-    """Converts a size, given as a number or a string such as "512MiB", to bytes."""
-    if not isinstance(size, str):
-        return size
-    digits = size.rstrip("KMGTiB")
-    if not digits.isdecimal() or size[len(digits):] not in UNITS:
-        raise InvalidArgument(f"{size!r} is no size: write it as 512MiB or 1GiB")
-    return int(digits) * UNITS[size[len(digits):]]
-
-
-def milliseconds(seconds: float | None) -> int:
-    """Converts an expiry from seconds to milliseconds. None becomes 0, which means never."""
-    if seconds is None:
+def milliseconds(duration: Duration | None) -> int:
+    """Converts an expiry to milliseconds. None becomes 0, which means never."""
+    if duration is None:
         return 0
+    seconds = to_seconds(duration)
     if not 0 < seconds <= SECONDS_MAX:
         raise InvalidArgument(f"{seconds} is not a valid duration: use seconds above 0, up to {SECONDS_MAX}")
     return math.ceil(seconds * 1000)
@@ -130,12 +123,15 @@ class Structure:
 
     nodes = 1  # number of parts for a newly created structure
 
-    def __init__(self, grid: Any, prefix: str, name: str, size: int | str | None, options: dict[str, Any]) -> None:
+    def __init__(self, grid: Any, prefix: str, name: str, size: Size | None, options: dict[str, Any], serializer: Serializer | None = None) -> None:
         self.grid, self.name, self.options = grid, name, options  # options are the fields for OpenPart
         self.region = regions.check_name(prefix + name)
-        self.length = parse_size(size)
-        if self.length is not None and self.length < LENGTH_MIN:
-            raise InvalidArgument(f"{self.length} bytes are too few for {name}: use 1 MiB or more")
+        self.length = to_bytes(size)
+        if self.length is not None:
+            if self.length < SIZE_MIN:
+                raise InvalidArgument(f"{self.length} bytes are too few for {name}: use 1 MiB or more")
+            self.length = max(self.length, LENGTH_MIN)
+        self.codec = Codec(serializer)
         self.layout: Layout | None = None
         self.suspects: set[int] = set()  # the first hashes of the parts on which a request has failed since they were last opened
 
@@ -165,6 +161,8 @@ class Structure:
                 return (yield call)
             except NotFound:  # the part has grown, moved, been split or been replaced since it was opened
                 self.forget(layout, part)
+            except Error as error:
+                raise explain_old_server(error, part.address // self.grid.config.segment_size, f"operation {call.operation}") from None
 
     def step(self, kind: str, message: Message, wait: float = 0, key: bytes = b"") -> Steps[Any]:
         """Executes one step on the part that stores `key`, and returns its StepResult. Grows a full region if possible. The node may wait `wait` seconds for
@@ -191,6 +189,8 @@ class Structure:
                 yield from self.grow_part(layout, part)
             except NotFound:
                 self.forget(layout, part)
+            except Error as error:
+                raise explain_old_server(error, plan.share.node, f"operation {kind}") from None
 
     def get_layout(self) -> Steps[Layout]:
         """Returns the cached layout, opening the structure if needed. Other threads and tasks may invalidate the cache at any time."""

@@ -48,11 +48,11 @@ def part_request(config: Config, part: PartLocation, kind: int, message: Message
     return node_request(node, kind, part.field + rest, epochs.get(node, 0))
 
 
-def explain_old_server(error: Error, node: int) -> Error:
+def explain_old_server(error: Error, node: int, missing: str = "dictionaries, queues and logs") -> Error:
     """Replaces an UNIMPLEMENTED error with one that asks for a server upgrade. Returns other errors unchanged."""
     if error.status is not Status.UNIMPLEMENTED:
         return error
-    return make_error(error.status, f"the server of node {node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it", node=node)
+    return make_error(error.status, f"the server of node {node} is of an earlier release, which has no {missing}: upgrade the servers first", node=node)
 
 
 def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: dict[str, Any]) -> Steps[Any]:

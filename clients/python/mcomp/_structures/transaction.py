@@ -228,7 +228,7 @@ class TransactionItems(calls.Items):
 
     def append(self: SelfT, log: AnyLog, value: Any) -> SelfT:
         """Append an entry to a log, like :meth:`Log.append`."""
-        return self._step(log._events, "log_append", {"value": encode(value)}, f"append to {log._events.name}", lambda found: found.number)
+        return self._step(log._events, "log_append", {"value": log._events.codec.encode(value)}, f"append to {log._events.name}", lambda found: found.number)
 
     def done(self: SelfT, job: AnyJob) -> SelfT:
         """Remove a job that this process has taken. If another worker has it by now, the whole transaction has no effect."""

@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Conversion between Python objects and the values of dictionaries, queues and logs.
 
-Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a scan or a worker."""
+Encoding refuses what another client could not read unchanged. Decoding never fails, so a malformed value cannot stop a scan or a worker.
+Only an application's own serializer may fail."""
 from __future__ import annotations
 
+import importlib
 import json
-from typing import Any
+from types import ModuleType
+from typing import Any, Protocol
 
 from .._base import wire
-from ..errors import InvalidArgument
+from ..errors import FailedPrecondition, InvalidArgument
 
 VALUE_BYTES_MAX = 1 << 20
 JSON_DEPTH_MAX = 512  # maximum nesting of arrays and objects, in all clients
@@ -96,3 +99,51 @@ def decode(value: Any) -> Any:
         return json.loads(value.json.decode())
     except (ValueError, RecursionError):
         return value.json
+
+
+class Serializer(Protocol):
+    """Converts values to bytes or text and back, as the modules ``pickle`` and ``msgpack`` do. ``loads`` is called only for stored bytes and text, so
+    ``dumps`` may return a number unchanged, to which ``add()`` can then add."""
+
+    def dumps(self, value: Any, /) -> Any:
+        """Return what to store for the value."""
+
+    def loads(self, stored: Any, /) -> Any:
+        """Return the value for stored bytes or text."""
+
+
+class Codec:
+    """The functions encode(), pack() and decode() of one handle, which apply its serializer if it has one."""
+
+    def __init__(self, serializer: Serializer | None) -> None:
+        self.serializer = serializer
+        self.encode, self.pack, self.decode = encode, pack, decode
+        if serializer is None:
+            return
+        if not callable(getattr(serializer, "dumps", None)) or not callable(getattr(serializer, "loads", None)):
+            raise TypeError(f"serializer={serializer!r} has no functions dumps() and loads(): pass an object that has both, such as the module pickle")
+        dumps = serializer.dumps
+        self.encode = lambda value: encode(dumps(value))
+        self.pack = lambda value: pack(dumps(value))
+        self.decode = self._decode
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        if isinstance(self.serializer, ModuleType):  # modules cannot be pickled
+            return _import_codec, (self.serializer.__name__,)
+        return Codec, (self.serializer,)
+
+    def _decode(self, value: Any) -> Any:
+        assert self.serializer is not None
+        stored = value.data
+        if not stored:
+            stored = decode(value)
+            if value.WhichOneof("value") not in ("data", "text"):
+                return stored
+        try:
+            return self.serializer.loads(stored)
+        except Exception as error:  # wrapped, since a KeyError from loads() would look like a missing key
+            raise FailedPrecondition(f"the serializer cannot load the stored value ({error!r}): use the serializer that stored it") from error
+
+
+def _import_codec(module: str) -> Codec:
+    return Codec(importlib.import_module(module))

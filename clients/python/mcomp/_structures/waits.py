@@ -6,6 +6,7 @@ import threading
 import time
 
 from .._base.hooks import logger
+from .._base.units import Duration, to_seconds
 from ..errors import Conflict, Error, InvalidArgument, TimedOut, Unavailable
 
 REQUEST_WAIT_S = 20.0  # longest time that a node waits in one request
@@ -21,7 +22,8 @@ def back_off(seconds: float) -> None:
 class Wait:
     """A wait of `seconds`, which may be math.inf. `subject` names the queue or log in messages."""
 
-    def __init__(self, seconds: float, subject: str) -> None:
+    def __init__(self, seconds: Duration, subject: str) -> None:
+        seconds = to_seconds(seconds)
         if not seconds >= 0:
             raise InvalidArgument(f"wait {seconds} is not a number of seconds from 0 on")
         self.end = time.monotonic() + seconds
