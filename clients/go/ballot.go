@@ -120,13 +120,18 @@ func (b *ballot) settle(ctx context.Context, g *Grid) verdict {
 	if b.outcome == 0 && b.life.Err() != nil {
 		b.why = failf(Cancelled, "the grid was closed")
 	}
-	b.late, b.txn = b.txn.late, nil
+	wait := b.txn.wait
+	if b.txn = nil; wait != nil {
+		b.late = wait.late
+	}
 	told := b.verdict
 	if b.over {
 		b.giveLanes()
 	} else if g.beginBallot() {
+		settled := wait.outliveCaller()
 		go func() {
 			defer g.ballots.Done()
+			defer settled()
 			if b.drive(b.life); b.over {
 				b.giveLanes()
 			}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"strings"
 	"time"
 )
 
@@ -24,11 +25,13 @@ type Dict struct{ dictBase }
 
 // A DictOption overrides a default of Dict, Cache, Put or Add.
 type DictOption struct {
-	expire *time.Duration
-	size   uint64
-	nodes  int
-	strict bool
-	only   pbRefusal // condition that makes a Put fail
+	expire     *time.Duration
+	size       uint64
+	nodes      int
+	strict     bool
+	only       pbRefusal // condition that makes a Put fail
+	version    uint64    // required version, if `only` is REFUSAL_VERSION
+	keepExpiry bool
 }
 
 // Expire sets the time to live of entries. Passed to Dict or Cache, it applies to every entry stored through that Dict.
@@ -43,11 +46,14 @@ const AllNodes = -1
 // DictNodes shards a new dictionary across count nodes, for more throughput. Programs that open it later do not need this option.
 func DictNodes(count int) DictOption { return DictOption{nodes: count} }
 
-// Conditions for Put. If the condition does not hold, Put fails with AlreadyExists or NotFound, respectively.
+// Conditions for Put. If the condition does not hold, Put fails with AlreadyExists or NotFound, respectively. Add also accepts IfPresent.
 var (
 	IfAbsent  = DictOption{only: pbRefusal_REFUSAL_PRESENT}
 	IfPresent = DictOption{only: pbRefusal_REFUSAL_ABSENT}
 )
+
+// KeepExpiry makes Put leave the expiry of an existing entry as it is. Expire then applies only to a new entry.
+var KeepExpiry = DictOption{keepExpiry: true}
 
 // StrictLimit makes a Limiter allow at most its limit in any period. Servers of version 0.3 return Unimplemented.
 var StrictLimit = DictOption{strict: true}
@@ -69,16 +75,25 @@ func (g *Grid) Cache(name string, size uint64, options ...DictOption) *Dict {
 // *any receives a string, []byte, int64, float64, or the result of encoding/json, except that JSON integers beyond 2^53 stay exact: they become int64, uint64
 // or json.Number, whichever fits first. If into is nil, Get only checks that the key exists.
 func (d *Dict) Get(ctx context.Context, key string, into any) (found bool, err error) {
+	entry, err := d.read(ctx, key)
+	if entry == nil {
+		return false, err
+	}
+	return true, decodeValue("dict_get", key, entry.Value, into)
+}
+
+// read returns the key's entry, or nil if it is missing or on error.
+func (d *Dict) read(ctx context.Context, key string) (*pbDictEntry, error) {
 	response, err := d.query(ctx, "dict_get", partSelector{key: key}, func(region *partRegion) *pbRequest {
 		return &pbRequest{Op: &pbRequest_DictGet{DictGet: &pbDictGet{Part: region.part, Key: []byte(key)}}}
 	}, func(r *pbResponse) bool { return r.GetDictGet() != nil })
-	if err != nil || response.GetDictGet().Entry == nil {
-		return false, err
+	if err != nil {
+		return nil, err
 	}
-	return true, decodeValue("dict_get", key, response.GetDictGet().Entry.Value, into)
+	return response.GetDictGet().Entry, nil
 }
 
-// Put stores a value, replacing any existing one. Options: Expire, IfAbsent, IfPresent.
+// Put stores a value, replacing any existing one. Options: Expire, KeepExpiry, and one of IfAbsent, IfPresent and IfVersion.
 func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOption) error {
 	put, fail := d.newPutStep(key, value, options)
 	if fail != nil {
@@ -91,7 +106,7 @@ func (d *Dict) Put(ctx context.Context, key string, value any, options ...DictOp
 // newPutStep builds the step for Put, with one allocation for its nested messages.
 func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep, *Error) {
 	encoded, fail := encodeValue(value)
-	expireMs, only, problem := d.resolveOptions(options)
+	resolved, problem := d.resolveOptions(options)
 	if fail == nil {
 		fail = problem
 	}
@@ -102,8 +117,13 @@ func (d *Dict) newPutStep(key string, value any, options []DictOption) (*pbStep,
 	})
 	put := &whole.put
 	whole.step.Step, whole.is.DictPut = &whole.is, put
-	put.Key, put.Value, put.ExpireMs = []byte(key), encoded, expireMs
-	switch only {
+	put.Key, put.Value, put.ExpireMs = []byte(key), encoded, resolved.expireMs
+	if resolved.keepExpiry {
+		whole.step.Step = &pbStep_DictPutKeepExpiry{DictPutKeepExpiry: put}
+	}
+	switch resolved.only {
+	case pbRefusal_REFUSAL_VERSION:
+		put.Only = &pbDictPut_IfVersion{IfVersion: resolved.version}
 	case pbRefusal_REFUSAL_PRESENT:
 		put.Only = &pbDictPut_IfAbsent{IfAbsent: true}
 	case pbRefusal_REFUSAL_ABSENT:
@@ -140,7 +160,7 @@ func (d *Dict) executeAndDecode(ctx context.Context, op, key string, step *pbSte
 }
 
 // Add adds delta to an integer and returns the sum. A missing key counts as 0, and Expire applies only in that case. Errors: FailedPrecondition if the value is
-// not an integer, InvalidArgument if the sum overflows 64 bits.
+// not an integer, InvalidArgument if the sum overflows 64 bits, NotFound if the key is missing and IfPresent is given.
 func (d *Dict) Add(ctx context.Context, key string, delta int64, options ...DictOption) (int64, error) {
 	sum, err := d.add(ctx, key, &pbDictAdd{Delta: &pbDictAdd_Integer{Integer: delta}}, options)
 	return sum.GetInteger(), err
@@ -153,13 +173,25 @@ func (d *Dict) AddFloat(ctx context.Context, key string, delta float64, options 
 }
 
 func (d *Dict) add(ctx context.Context, key string, add *pbDictAdd, options []DictOption) (*pbValue, error) {
-	var fail *Error
-	if add.ExpireMs, _, fail = d.resolveOptions(options); fail != nil {
+	add.Key = []byte(key)
+	step, fail := d.newAddStep(add, options)
+	if fail != nil {
 		return nil, fail.of("dict_add", nil, nil)
 	}
-	add.Key = []byte(key)
-	result, err := d.step(ctx, "dict_add", key, &pbStep{Step: &pbStep_DictAdd{DictAdd: add}})
+	result, err := d.step(ctx, "dict_add", key, step)
 	return result.GetSum(), err
+}
+
+func (d *Dict) newAddStep(add *pbDictAdd, options []DictOption) (*pbStep, *Error) {
+	resolved, fail := d.resolveOptions(options)
+	add.ExpireMs = resolved.expireMs
+	switch resolved.only {
+	case pbRefusal_REFUSAL_ABSENT:
+		return &pbStep{Step: &pbStep_DictAddIfPresent{DictAddIfPresent: add}}, fail
+	case pbRefusal_REFUSAL_VERSION:
+		fail = failf(InvalidArgument, "Add does not accept IfVersion: use Put or Update")
+	}
+	return &pbStep{Step: &pbStep_DictAdd{DictAdd: add}}, fail
 }
 
 // Renew resets an entry's time to live, and decodes its value as Get does.
@@ -171,15 +203,40 @@ func (d *Dict) Renew(ctx context.Context, key string, expire time.Duration, into
 	return d.executeAndDecode(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key), ExpireMs: expireMs}}}, into)
 }
 
+// TTL returns an entry's remaining time to live, or 0 if it never expires.
+func (d *Dict) TTL(ctx context.Context, key string) (left time.Duration, found bool, err error) {
+	entry, found, err := d.Entry(ctx, key)
+	return entry.Left, found, err
+}
+
+// Persist removes an entry's expiry, and reports whether the key exists.
+func (d *Dict) Persist(ctx context.Context, key string) (found bool, err error) {
+	return d.executeAndDecode(ctx, "dict_renew", key, &pbStep{Step: &pbStep_DictRenew{DictRenew: &pbDictRenew{Key: []byte(key)}}}, nil)
+}
+
 // Len returns the number of entries that have not expired.
 func (d *Dict) Len(ctx context.Context) (uint64, error) {
 	found, err := d.open(ctx, true)
 	return found.GetDict().GetEntries(), err
 }
 
-// Clear removes all existing keys. Keys that other clients add concurrently may remain.
-func (d *Dict) Clear(ctx context.Context) (err error) {
-	d.scan(ctx, true, func(e DictEntry, problem error) bool {
+// Clear removes all existing keys, with one atomic request to each part of the dictionary. Keys that other clients add concurrently may remain. On servers of
+// version 0.3, it removes the keys one by one.
+func (d *Dict) Clear(ctx context.Context) error {
+	for at := (partSelector{}); ; { // walking the hash ranges in order also covers parts that split meanwhile
+		_, region, err := d.stepInRegion(ctx, "dict_clear", at, &pbStep{Step: &pbStep_DictClear{DictClear: new(pbDictClear)}}, nil)
+		if errors.Is(err, Unimplemented) {
+			return d.deleteEachKey(ctx)
+		}
+		if err != nil || region.hashes.last == allHashes.last {
+			return err
+		}
+		at.hash = region.hashes.last + 1
+	}
+}
+
+func (d *Dict) deleteEachKey(ctx context.Context) (err error) {
+	d.scan(ctx, "", true, func(e DictEntry, problem error) bool {
 		if err = problem; err == nil {
 			_, err = d.Delete(ctx, e.Key)
 		}
@@ -188,11 +245,16 @@ func (d *Dict) Clear(ctx context.Context) (err error) {
 	return err
 }
 
-// A DictEntry is an entry returned by All.
+// A DictEntry is an entry returned by Entry, All or Scan.
 type DictEntry struct {
-	Key   string
-	Left  time.Duration // remaining time to live, or 0 if the entry never expires
-	value *pbValue
+	Key     string
+	Left    time.Duration // remaining time to live, or 0 if the entry never expires
+	Version uint64        // changes whenever the value is stored; never 0 for an existing entry
+	value   *pbValue
+}
+
+func newDictEntry(key string, from *pbDictEntry) DictEntry {
+	return DictEntry{key, fromMs(from.GetLeftMs()), from.GetVersion(), from.GetValue()}
 }
 
 // Decode decodes the entry's value as Get does.
@@ -205,7 +267,19 @@ func (e *DictEntry) Decode(into any) error { return decodeValue("dict_scan", e.K
 //
 // Before Go 1.23, call the returned function with a callback that returns false to stop.
 func (d *Dict) All(ctx context.Context) func(yield func(DictEntry, error) bool) {
-	return func(yield func(DictEntry, error) bool) { d.scan(ctx, false, yield) }
+	return d.Scan(ctx, "")
+}
+
+// Scan is like All, for the keys that start with prefix. The nodes filter the entries, but they have to inspect all of them.
+func (d *Dict) Scan(ctx context.Context, prefix string) func(yield func(DictEntry, error) bool) {
+	return func(yield func(DictEntry, error) bool) { d.scan(ctx, prefix, false, yield) }
+}
+
+// Keys is like Scan, but does not transfer the values.
+func (d *Dict) Keys(ctx context.Context, prefix string) func(yield func(string, error) bool) {
+	return func(yield func(string, error) bool) {
+		d.scan(ctx, prefix, true, func(e DictEntry, err error) bool { return yield(e.Key, err) })
+	}
 }
 
 // A scanRange has the keys that a scan has yet to return: those with these hashes, from the cursor on.
@@ -215,12 +289,12 @@ type scanRange struct {
 }
 
 // scan walks the hash ranges in order. The halves of a split part keep its slots, so both continue at the same cursor.
-func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, error) bool) {
+func (d *Dict) scan(ctx context.Context, prefix string, onlyKeys bool, yield func(DictEntry, error) bool) {
 	for pending := []scanRange{{allHashes, 0}}; len(pending) > 0; {
 		r, scanned := pending[len(pending)-1], hashRange{}
 		response, err := d.query(ctx, "dict_scan", partSelector{hash: r.first}, func(region *partRegion) *pbRequest {
 			scanned = region.hashes
-			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: region.part, From: r.cursor, OnlyKeys: onlyKeys}}}
+			return &pbRequest{Op: &pbRequest_DictScan{DictScan: &pbDictScan{Part: region.part, From: r.cursor, OnlyKeys: onlyKeys, Prefix: []byte(prefix)}}}
 		}, func(r *pbResponse) bool { return r.GetDictScan() != nil })
 		if err != nil {
 			yield(DictEntry{}, err)
@@ -237,7 +311,7 @@ func (d *Dict) scan(ctx context.Context, onlyKeys bool, yield func(DictEntry, er
 			if scanned != r.hashRange && !r.contains(crc32.ChecksumIEEE(e.Key)) { // a restore has undone a split
 				continue
 			}
-			if !yield(DictEntry{string(e.Key), time.Duration(e.LeftMs) * time.Millisecond, e.Value}, nil) {
+			if key := string(e.Key); strings.HasPrefix(key, prefix) && !yield(newDictEntry(key, e), nil) { // servers of version 0.3 ignore the prefix
 				return
 			}
 		}
@@ -280,18 +354,48 @@ func (l *Limiter) Allow(ctx context.Context, key string) (Allowance, error) {
 
 // AllowN counts `count` events if the limit permits all of them, and otherwise none.
 func (l *Limiter) AllowN(ctx context.Context, key string, count uint32) (Allowance, error) {
-	periodMs, fail := ttlMilliseconds(l.per)
+	allow, fail := l.newAllow(key, count)
 	if fail != nil {
 		return Allowance{}, fail.of("dict_allow", nil, nil)
 	}
-	allow := &pbDictAllow{Key: []byte(key), Count: count, Limit: l.limit, PeriodMs: periodMs}
 	step := &pbStep{Step: &pbStep_DictAllow{DictAllow: allow}}
 	if l.strict {
 		step.Step = &pbStep_DictAllowStrict{DictAllowStrict: allow}
 	}
 	result, err := l.step(ctx, "dict_allow", key, step)
-	a := result.GetAllowance()
-	return Allowance{a.GetAllowed(), a.GetLeft(), time.Duration(a.GetRetryAfterMs()) * time.Millisecond}, err
+	return newAllowance(result.GetAllowance()), err
+}
+
+// Peek reports whether Allow would succeed, without counting anything.
+func (l *Limiter) Peek(ctx context.Context, key string) (Allowance, error) {
+	return l.PeekN(ctx, key, 1)
+}
+
+// PeekN reports whether AllowN would succeed, without counting anything.
+func (l *Limiter) PeekN(ctx context.Context, key string, count uint32) (Allowance, error) {
+	allow, fail := l.newAllow(key, count)
+	if fail != nil {
+		return Allowance{}, fail.of("dict_peek", nil, nil)
+	}
+	response, err := l.query(ctx, "dict_peek", partSelector{key: key}, func(region *partRegion) *pbRequest {
+		return &pbRequest{Op: &pbRequest_DictPeek{DictPeek: &pbDictPeek{Part: region.part, Allow: allow, Strict: l.strict}}}
+	}, func(r *pbResponse) bool { return r.GetDictPeek() != nil })
+	return newAllowance(response.GetDictPeek()), err
+}
+
+// Reset forgets the events of a key, so that its whole limit is available again.
+func (l *Limiter) Reset(ctx context.Context, key string) error {
+	_, err := l.step(ctx, "dict_remove", key, &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(key)}}})
+	return err
+}
+
+func (l *Limiter) newAllow(key string, count uint32) (*pbDictAllow, *Error) {
+	periodMs, fail := ttlMilliseconds(l.per)
+	return &pbDictAllow{Key: []byte(key), Count: count, Limit: l.limit, PeriodMs: periodMs}, fail
+}
+
+func newAllowance(a *pbAllowance) Allowance {
+	return Allowance{a.GetAllowed(), a.GetLeft(), fromMs(a.GetRetryAfterMs())}
 }
 
 // ---- shared by Dict and Limiter ----
@@ -328,30 +432,45 @@ func ttlMilliseconds(after time.Duration) (uint64, *Error) {
 	return uint64((after-1)/time.Millisecond) + 1, nil
 }
 
+// callOptions are the combined options of one call.
+type callOptions struct {
+	expireMs, version uint64
+	only              pbRefusal
+	keepExpiry        bool
+}
+
 // resolveOptions resolves the options of a call, falling back to the dictionary's defaults.
-func (e *dictBase) resolveOptions(options []DictOption) (expireMs uint64, only pbRefusal, fail *Error) {
+func (e *dictBase) resolveOptions(options []DictOption) (resolved callOptions, fail *Error) {
 	expire := e.expire
 	for _, o := range options {
 		if o.expire != nil {
 			expire = o.expire
 		}
 		if o.only != 0 {
-			only = o.only
+			resolved.only, resolved.version = o.only, o.version
 		}
+		resolved.keepExpiry = resolved.keepExpiry || o.keepExpiry
 	}
 	if expire != nil {
-		expireMs, fail = ttlMilliseconds(*expire)
+		resolved.expireMs, fail = ttlMilliseconds(*expire)
 	}
-	return expireMs, only, fail
+	return resolved, fail
 }
 
-// toError converts the refusal to an error for the caller.
-func (r refusalError) toError(key string) *Error {
+// toError converts the refusal of a step to an error for the caller.
+func (r refusalError) toError(key string, step *pbStep) *Error {
+	if requiresVersion(step) && (pbRefusal(r) == pbRefusal_REFUSAL_PRESENT || pbRefusal(r) == pbRefusal_REFUSAL_ABSENT) {
+		r = refusalError(pbRefusal_REFUSAL_VERSION)
+	}
 	switch pbRefusal(r) {
 	case pbRefusal_REFUSAL_PRESENT:
 		return failf(AlreadyExists, "there is a key %q already", key)
 	case pbRefusal_REFUSAL_ABSENT:
 		return failf(NotFound, "there is no key %q", key)
+	case pbRefusal_REFUSAL_VERSION:
+		fail := failf(Aborted, "the entry %q has changed since its version was read", key)
+		fail.Err = ErrVersionMismatch
+		return fail
 	case pbRefusal_REFUSAL_TYPE:
 		return failf(FailedPrecondition, "the value of %q has another type; nothing was changed: integers are added to integers, and floats to floats", key)
 	case pbRefusal_REFUSAL_RANGE:
@@ -368,7 +487,7 @@ func (e *dictBase) step(ctx context.Context, op, key string, step *pbStep) (*pbS
 	}
 	var reason refusalError
 	if errors.As(err, &reason) {
-		err = reason.toError(key).of(op, nil, nil)
+		err = reason.toError(key, step).of(op, nil, nil)
 	}
 	return nil, err
 }

@@ -17,9 +17,32 @@ const valueBytesMax = 1 << 20
 func encodeValue(value any) (*pbValue, *Error) {
 	encoded, err := encodeAny(value)
 	if n := valueBytes(encoded); n > valueBytesMax {
-		return nil, failf(InvalidArgument, "a value of %d bytes: values have up to 1 MiB. Store it in parts, or in a region", n)
+		return nil, valueTooLong(n)
 	}
 	return encoded, err
+}
+
+func valueTooLong(bytes int) *Error {
+	return failf(InvalidArgument, "a value of %d bytes: values have up to 1 MiB. Store it in parts, or in a region", bytes)
+}
+
+// checkValueBytes returns an error if a value is too long for this grid.
+func (g *Grid) checkValueBytes(bytes int) *Error {
+	if bytes > valueBytesMax {
+		return valueTooLong(bytes)
+	}
+	if most := g.config.MaxMessage; uint64(bytes) > most {
+		return failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Use 2MiB or more", bytes, most)
+	}
+	return nil
+}
+
+func hasMarshaler(value any) bool {
+	switch value.(type) {
+	case json.Marshaler, encoding.TextMarshaler:
+		return true
+	}
+	return false
 }
 
 func valueBytes(value *pbValue) int {

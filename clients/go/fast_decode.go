@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 // Hand-written decoders for the most common dictionary responses. The generated code is several times slower and allocates more.
@@ -91,6 +92,8 @@ func fastDecodeResponse(body []byte) *pbResponse {
 		return fastDecodeStep(id, fieldReader{rest: data})
 	case field == 64:
 		return fastDecodeEntry(id, fieldReader{rest: data})
+	case field == getManyKind.field:
+		return fastDecodeEntries(id, data)
 	}
 	return nil
 }
@@ -134,11 +137,11 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	}
 	data = append(make([]byte, 0, len(data)), data...)
 	switch field {
-	case 1:
+	case valueDataField:
 		a.value.Value = &pbValue_Data{Data: data}
-	case 2:
+	case valueTextField:
 		a.value.Value = &pbValue_Text{Text: data}
-	case 5:
+	case valueJSONField:
 		a.value.Value = &pbValue_Json{Json: data}
 	default:
 		return nil
@@ -146,4 +149,62 @@ func fastDecodeEntry(id uint64, f fieldReader) *pbResponse {
 	a.entry.Value, a.result.Entry, a.has.DictGet = &a.value, &a.entry, &a.result
 	a.response.Id, a.response.Status, a.response.Result = id, pbStatus_STATUS_OK, &a.has
 	return &a.response
+}
+
+// A batchEntry holds the messages of one entry of a DictGetMany response, so that all entries need only one allocation.
+type batchEntry struct {
+	entry pbDictEntry
+	value pbValue
+	data  pbValue_Data
+	text  pbValue_Text
+}
+
+// fastDecodeEntries decodes a DictGetManyResult. Its values share one copy of the message.
+func fastDecodeEntries(id uint64, message []byte) *pbResponse {
+	count := 0
+	for f := (fieldReader{rest: message}); len(f.rest) > 0; count, f.last = count+1, 0 {
+		if field, _, data := f.next(); field != 1 || data == nil {
+			return nil
+		}
+	}
+	all, entries := make([]batchEntry, count), make([]*pbDictEntry, count)
+	f := fieldReader{rest: append([]byte(nil), message...)}
+	for i := range all {
+		_, _, data := f.next()
+		if f.last = 0; !all[i].decode(data) {
+			return nil
+		}
+		entries[i] = &all[i].entry
+	}
+	return &pbResponse{Id: id, Status: pbStatus_STATUS_OK, Result: &pbResponse_DictGetMany{DictGetMany: &pbDictGetManyResult{Entries: entries}}}
+}
+
+// decode decodes a DictEntry, or returns false if the generated decoder must handle it.
+func (e *batchEntry) decode(message []byte) bool {
+	if len(message) == 0 { // a missing key
+		return true
+	}
+	f := fieldReader{rest: message}
+	field, _, value := f.next()
+	e.entry.Value, e.entry.Version = &e.value, f.varint(3)
+	if len(f.rest) > 0 {
+		e.entry.LeftMs = f.varint(4)
+	}
+	if field != 2 || value == nil || len(f.rest) > 0 {
+		return false
+	}
+	f = fieldReader{rest: value}
+	switch field, _, data := f.next(); {
+	case data == nil || len(f.rest) > 0: // a number
+		return proto.Unmarshal(value, &e.value) == nil
+	case field == valueDataField:
+		e.value.Value, e.data.Data = &e.data, data
+	case field == valueTextField:
+		e.value.Value, e.text.Text = &e.text, data
+	case field == valueJSONField:
+		e.value.Value = &pbValue_Json{Json: data}
+	default:
+		return false
+	}
+	return true
 }

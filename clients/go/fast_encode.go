@@ -15,6 +15,34 @@ func appendBytes(b []byte, number protowire.Number, data []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), data)
 }
 
+// appendHeader appends the tag and length of a length-delimited field.
+func appendHeader(b []byte, number protowire.Number, size int) []byte {
+	if number < 16 && size < 128 {
+		return append(b, byte(number)<<3|byte(protowire.BytesType), byte(size))
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, number, protowire.BytesType), uint64(size))
+}
+
+// The length-delimited fields of Value.
+const (
+	valueDataField protowire.Number = 1
+	valueTextField protowire.Number = 2
+	valueJSONField protowire.Number = 5
+)
+
+// valuePayload returns the field and the bytes of a value. The field is 0 for a number.
+func valuePayload(value *pbValue) (protowire.Number, []byte) {
+	switch v := value.Value.(type) {
+	case *pbValue_Data:
+		return valueDataField, v.Data
+	case *pbValue_Text:
+		return valueTextField, v.Text
+	case *pbValue_Json:
+		return valueJSONField, v.Json
+	}
+	return 0, nil
+}
+
 // appendNumber appends a varint field, unless its value is 0.
 func appendNumber(b []byte, number protowire.Number, value uint64) []byte {
 	if value == 0 {
@@ -68,30 +96,20 @@ func appendPut(b []byte, put *pbDictPut) []byte {
 	if len(put.Key) > 0 {
 		b = appendBytes(b, 1, put.Key)
 	}
-	var data []byte
-	tag := protowire.Number(0)
-	switch v := put.Value.Value.(type) {
-	case *pbValue_Data:
-		tag, data = 1, v.Data
-	case *pbValue_Text:
-		tag, data = 2, v.Text
-	case *pbValue_Json:
-		tag, data = 5, v.Json
-	}
-	if tag == 0 { // numeric value
+	if field, data := valuePayload(put.Value); field == 0 {
 		data, _ = proto.Marshal(put.Value)
 		b = appendBytes(b, 2, data)
 	} else {
-		size := 1 + protowire.SizeBytes(len(data))
-		b = protowire.AppendVarint(protowire.AppendTag(b, 2, protowire.BytesType), uint64(size))
-		b = appendBytes(b, tag, data)
+		b = appendBytes(appendHeader(b, 2, 1+protowire.SizeBytes(len(data))), field, data)
 	}
 	b = appendNumber(b, 3, put.ExpireMs)
-	switch put.Only.(type) {
+	switch only := put.Only.(type) {
 	case *pbDictPut_IfAbsent:
 		b = appendNumber(b, 4, 1)
 	case *pbDictPut_IfPresent:
 		b = appendNumber(b, 5, 1)
+	case *pbDictPut_IfVersion: // encoded even if it is 0
+		b = protowire.AppendVarint(protowire.AppendTag(b, 6, protowire.VarintType), only.IfVersion)
 	}
 	return b
 }

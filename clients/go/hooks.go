@@ -30,7 +30,7 @@ type Call struct {
 	Node    int     // target node, or -1 if there are several
 	Address string  // "host:port" of the target node
 
-	wait time.Duration // how long the node may wait for a transaction's compares or for log entries
+	wait time.Duration // how long the node may wait for a transaction's compares, log entries or jobs
 }
 
 // A Range is a range of bytes in the grid.

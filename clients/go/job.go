@@ -20,10 +20,33 @@ const (
 // jobReleaseTimeout limits how long Close spends returning jobs to their queues.
 var jobReleaseTimeout = closeTimeout
 
-// A Job is a job taken from a Queue. Its lease is renewed until Done or Retry is called, the Grid is closed, or the Job is garbage collected.
+// A JobState is the state of a job at the time when it was taken, listed or looked up.
+type JobState int
+
+// The states of a job, as in JobCounts.
+const (
+	JobWaiting JobState = iota + 1
+	JobDelayed
+	JobTaken
+	JobFailed
+)
+
+func (s JobState) String() string {
+	if s < JobWaiting || s > JobFailed {
+		return fmt.Sprintf("JobState(%d)", int(s))
+	}
+	return [...]string{"waiting", "delayed", "taken", "failed"}[s-JobWaiting]
+}
+
+// A Job is a job of a Queue. If it was taken, its lease is renewed until Done or Retry is called, the Grid is closed, or the Job is garbage collected.
 type Job struct {
 	Number   uint64 // sequence number in the queue, starting at 1
 	Attempts int    // number of times the job was taken, including this one
+	Queue    string // name of the queue
+	State    JobState
+	Key      string    // key with which the job was put; set only if the job was listed or looked up
+	Error    string    // error of a failed job's last attempt
+	FailedAt time.Time // when the job failed; zero if it has not, or if the time is unknown
 	value    *pbValue
 	hold     *jobHold
 }
@@ -31,7 +54,26 @@ type Job struct {
 func (q *Queue) newJob(from *pbJob) *Job {
 	h := &jobHold{queue: q, number: from.Number, token: from.Token}
 	h.life, h.stop = context.WithCancel(q.grid.life)
-	return &Job{from.Number, int(from.Attempts), from.Value, h}
+	return &Job{Number: from.Number, Attempts: int(from.Attempts), Queue: q.name, State: JobTaken, value: from.Value, hold: h}
+}
+
+// newListedJob returns a job that this program has not taken.
+func (q *Queue) newListedJob(from *pbJob) *Job {
+	job := q.newJob(from)
+	job.hold.stop()
+	job.Key, job.Error = string(from.Key), string(from.Error)
+	if from.FailedAtMs > 0 {
+		job.FailedAt = time.UnixMilli(int64(from.FailedAtMs))
+	}
+	switch {
+	case from.Phase == pbJobPhase_JOB_PHASE_FAILED:
+		job.State = JobFailed
+	case from.DueMs == 0: // this includes a job whose lease has expired
+		job.State = JobWaiting
+	case from.Phase != pbJobPhase_JOB_PHASE_TAKEN:
+		job.State = JobDelayed
+	}
+	return job
 }
 
 func (j *Job) String() string { return fmt.Sprintf("job %d of %s", j.Number, j.hold.queue.name) }
@@ -47,8 +89,17 @@ func (j *Job) Done(ctx context.Context) (found bool, err error) {
 
 // Retry returns the job to the queue, to become available after delay. A failed job starts over. found has the same meaning as for Done.
 func (j *Job) Retry(ctx context.Context, delay time.Duration) (found bool, err error) {
+	return j.RetryWithError(ctx, delay, nil)
+}
+
+// RetryWithError is like Retry. If this was the last attempt, the failed job keeps the first 1000 bytes of the reason's text.
+func (j *Job) RetryWithError(ctx context.Context, delay time.Duration, reason error) (found bool, err error) {
 	j.hold.isDone.Store(false)
-	return j.finish(func() (bool, error) { return j.hold.queue.sendRetry(ctx, j.Number, j.hold.token, delay, false) })
+	return j.finish(func() (bool, error) { return j.hold.queue.updateJob(ctx, "job_retry", j.newRetryStep(delay, reason)) })
+}
+
+func (j *Job) newRetryStep(delay time.Duration, reason error) *pbStep {
+	return &pbStep{Step: &pbStep_JobRetry{JobRetry: &pbJobRetry{Number: j.Number, Token: j.hold.token, DelayMs: delayMs(delay), Error: failureText(reason)}}}
 }
 
 // Lost returns a channel that is closed when this program no longer holds the job, because it is finished or another worker may have taken it.
@@ -173,7 +224,7 @@ func (g *Grid) releaseJobs() {
 			if h.isDone.Load() {
 				h.queue.sendDone(ctx, h.number, h.token)
 			} else {
-				h.queue.sendRetry(ctx, h.number, h.token, 0, true)
+				h.queue.sendUnused(ctx, h.number, h.token)
 			}
 		}(h)
 	}

@@ -8,15 +8,16 @@ import (
 	"fmt"
 	"log"
 	"math"
-	"sort"
+	"sync"
 	"time"
 )
 
 const (
-	jobLease   = 30 * time.Second // default for JobOptions.Lease
-	jobPause   = 10 * time.Second // default for JobOptions.Pause
-	jobWait    = 20 * time.Second // maximum wait for a job in a single request
-	jobForever = time.Duration(math.MaxInt64)
+	jobLease    = 30 * time.Second // default for JobOptions.Lease
+	jobPause    = 10 * time.Second // default for JobOptions.Pause
+	jobMaxPause = time.Hour        // default for JobOptions.MaxPause
+	jobWait     = 20 * time.Second // maximum wait for a job in a single request
+	jobForever  = time.Duration(math.MaxInt64)
 )
 
 // jobGracePeriod is how long a worker may take to complete or return its job after its context is done.
@@ -42,8 +43,9 @@ var jobGracePeriod = 10 * time.Second
 // it. A job's value has the same types as in a Dict, and is limited to 1 MiB.
 type Queue struct {
 	structure
-	lease, pause time.Duration
-	failed       func(*Job, error)
+	lease, pause, maxPause time.Duration
+	backoff                float64
+	failed                 func(*Job, error)
 }
 
 // JobOptions configures a queue. Zero values select the defaults.
@@ -53,9 +55,13 @@ type JobOptions struct {
 	Pause    time.Duration // delay before a job is retried after an error. Default 10 s; negative for no delay
 	Size     uint64        // size of a new queue in bytes. Default as for a Dict
 
-	// Failed is called by Work for each error from the worker's function, and when another worker may repeat a completed job. If it is nil, the errors are
-	// logged with package log.
+	// Failed is called by Work and Worker.Run for each error from the worker's function, and when another worker may repeat a completed job. If it is nil,
+	// the errors are logged with package log.
 	Failed func(job *Job, err error)
+
+	// Backoff is the factor by which Pause grows with each attempt, up to MaxPause. Above 1, each delay is random, between half and all of that value.
+	Backoff  float64       // default 1, a constant pause
+	MaxPause time.Duration // default 1 h
 }
 
 // JobCounts holds the number of jobs in each state.
@@ -72,12 +78,18 @@ func (g *Grid) Jobs(name string, options *JobOptions) *Queue {
 		options = new(JobOptions)
 	}
 	q := &Queue{structure{grid: g, name: name, region: jobsPrefix + name, size: options.Size, jobs: &pbJobOptions{Attempts: options.Attempts},
-		cache: new(partCache)}, options.Lease, options.Pause, options.Failed}
+		cache: new(partCache)}, options.Lease, options.Pause, options.MaxPause, options.Backoff, options.Failed}
 	if q.lease == 0 {
 		q.lease = jobLease
 	}
 	if q.pause == 0 {
 		q.pause = jobPause
+	}
+	if q.maxPause == 0 {
+		q.maxPause = jobMaxPause
+	}
+	if q.backoff == 0 {
+		q.backoff = 1
 	}
 	if q.failed == nil {
 		q.failed = func(job *Job, err error) { log.Printf("mcomp: %v, attempt %d: %v", job, job.Attempts, err) }
@@ -109,57 +121,36 @@ func (q *Queue) Counts(ctx context.Context) (JobCounts, error) {
 	return JobCounts{state.GetWaiting(), state.GetDelayed(), state.GetTaken(), state.GetFailed()}, err
 }
 
-// Failed returns the failed jobs, oldest first. Call Retry to restart one, or Done to remove it.
-func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
-	for from, more := uint64(0), true; more; more = from > 0 {
-		response, err := q.query(ctx, "job_scan", partSelector{}, func(region *partRegion) *pbRequest {
-			return &pbRequest{Op: &pbRequest_JobScan{JobScan: &pbJobScan{Part: region.part, From: from}}}
-		}, func(r *pbResponse) bool { return r.GetJobScan() != nil })
-		if err != nil {
-			return nil, err
-		}
-		for _, one := range response.GetJobScan().Jobs {
-			if one.Phase == pbJobPhase_JOB_PHASE_FAILED {
-				job := q.newJob(one)
-				job.hold.release()
-				failed = append(failed, job)
-			}
-		}
-		from = response.GetJobScan().Next
-	}
-	sort.Slice(failed, func(i, j int) bool { return failed[i].Number < failed[j].Number })
-	return failed, nil
-}
-
 // Take returns the next job, waiting up to `wait` for one, or fails with NotFound. The job's lease is renewed until Done or Retry is called. If the node is
 // down, Take keeps trying for the whole wait, even beyond Config.Timeout. Most workers should use Work instead.
 func (q *Queue) Take(ctx context.Context, wait time.Duration) (*Job, error) {
-	if taking, end, ok := q.grid.beginTake(ctx); ok {
-		defer end()
-		job, err := q.take(taking, wait)
-		if !errors.Is(err, Cancelled) || ctx.Err() != nil {
-			return job, err
-		}
-	}
-	return nil, failf(Cancelled, "the grid was closed").of("job_take", nil, nil)
+	return q.grid.takeUnlessClosed(ctx, func(ctx context.Context) (*Job, error) { return q.take(ctx, wait, nil) })
 }
 
-func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
+func takeCancelled(ctx context.Context) error {
+	return failf(ended(ctx), "%s", cancelled(ctx)).within(ctx).of("job_take", nil, nil)
+}
+
+// take implements Take. If unsettled is not nil, it counts a cancelled request until the job that it may still receive has been requeued.
+func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.WaitGroup) (*Job, error) {
 	leaseMs, fail := q.leaseMs()
+	if fail == nil {
+		fail = q.checkBackoff()
+	}
 	if fail != nil {
 		return nil, fail.of("job_take", nil, nil)
 	}
 	take := &pbStep{Step: &pbStep_JobTake{JobTake: &pbJobTake{LeaseMs: leaseMs}}}
 	for begin := time.Now(); ; {
 		if ctx.Err() != nil {
-			return nil, failf(ended(ctx), "%s", cancelled(ctx)).within(ctx).of("job_take", nil, nil)
+			return nil, takeCancelled(ctx)
 		}
 		left := wait - time.Since(begin)
 		part := left
 		if part > jobWait {
 			part = jobWait
 		}
-		result, err := q.step(ctx, "job_take", partSelector{}, take, &stepWait{time.Now().Add(part), q.requeue})
+		result, err := q.step(ctx, "job_take", partSelector{}, take, &stepWait{time.Now().Add(part), q.requeueTaken, unsettled})
 		var reason refusalError
 		switch {
 		case errors.As(err, &reason) && left > part:
@@ -173,24 +164,29 @@ func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
 		}
 		job := q.newJob(result.Jobs[0])
 		if !job.hold.start(job) {
-			q.requeue(result)
+			q.requeueTaken(result)
 			return nil, failf(Cancelled, "the grid was closed").of("job_take", nil, nil)
 		}
 		return job, nil
 	}
 }
 
-// requeue returns a job to the queue that arrived after the caller had stopped waiting.
-func (q *Queue) requeue(taken *pbStepResult) {
-	ctx, cancel := context.WithTimeout(q.grid.life, jobGracePeriod)
-	defer cancel()
+// requeueTaken returns a job to the queue that arrived after the caller had stopped waiting.
+func (q *Queue) requeueTaken(taken *pbStepResult) {
 	for _, one := range taken.Jobs {
-		q.sendRetry(ctx, one.Number, one.Token, 0, true) // on failure, the job is released when its lease expires
+		q.requeue(one.Number, one.Token)
 	}
 }
 
+// requeue returns a job to the queue without counting the attempt. On failure, the job is released when its lease expires.
+func (q *Queue) requeue(number, token uint64) {
+	ctx, cancel := context.WithTimeout(q.grid.life, jobGracePeriod)
+	defer cancel()
+	q.sendUnused(ctx, number, token)
+}
+
 // Work takes jobs one at a time and calls `do` for each. It returns an error when ctx is done or the queue becomes unusable, but waits for a node that is down.
-// To process jobs in parallel, call it from several goroutines.
+// To process jobs in parallel, call it from several goroutines. A Worker also serves several queues, and lets the running job finish when ctx is done.
 //
 // If `do` returns nil, the job is done. If it returns an error, the job is retried after JobOptions.Pause, or fails if it is out of attempts. The context
 // passed to `do` is cancelled with ctx and when the job is lost, but not when `do` finishes the job itself. If `do` returns an error after ctx is done, the job
@@ -236,15 +232,14 @@ func (q *Queue) processJob(ctx context.Context, job *Job, do func(context.Contex
 		}
 		return err
 	}
-	pause := q.pause
-	if stopped {
-		pause = 0
-	} else {
+	retry := newUnusedStep(job.Number, job.hold.token)
+	if !stopped {
 		q.failed(job, reason)
+		retry = job.newRetryStep(q.pauseAfter(job.Attempts), reason)
 	}
-	_, err := q.sendRetry(ctx, job.Number, job.hold.token, pause, stopped)
+	_, err := q.updateJob(ctx, "job_retry", retry)
 	for awaitRetry(ctx, err) {
-		_, err = q.sendRetry(ctx, job.Number, job.hold.token, pause, stopped)
+		_, err = q.updateJob(ctx, "job_retry", retry)
 	}
 	return err
 }
@@ -265,9 +260,13 @@ func (q *Queue) sendDone(ctx context.Context, number, token uint64) (found bool,
 	return q.updateJob(ctx, "job_done", &pbStep{Step: &pbStep_JobDone{JobDone: &pbJobDone{Number: number, Token: token}}})
 }
 
-func (q *Queue) sendRetry(ctx context.Context, number, token uint64, delay time.Duration, unused bool) (found bool, err error) {
-	retry := &pbJobRetry{Number: number, Token: token, DelayMs: delayMs(delay), Unused: unused}
-	return q.updateJob(ctx, "job_retry", &pbStep{Step: &pbStep_JobRetry{JobRetry: retry}})
+// sendUnused returns a job to the queue without counting the attempt.
+func (q *Queue) sendUnused(ctx context.Context, number, token uint64) (found bool, err error) {
+	return q.updateJob(ctx, "job_retry", newUnusedStep(number, token))
+}
+
+func newUnusedStep(number, token uint64) *pbStep {
+	return &pbStep{Step: &pbStep_JobRetry{JobRetry: &pbJobRetry{Number: number, Token: token, Unused: true}}}
 }
 
 func (q *Queue) leaseMs() (uint32, *Error) {
@@ -276,6 +275,14 @@ func (q *Queue) leaseMs() (uint32, *Error) {
 		ms = math.MaxUint32 // the node will reject this value
 	}
 	return uint32(ms), fail
+}
+
+// fromMs converts milliseconds, saturating at the longest Duration.
+func fromMs(ms uint64) time.Duration {
+	if ms > uint64(jobForever/time.Millisecond) {
+		return jobForever
+	}
+	return time.Duration(ms) * time.Millisecond
 }
 
 func delayMs(delay time.Duration) uint64 {

@@ -188,7 +188,7 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 		if job := take(t, mails); job.Attempts != 1 {
 			t.Error(what, job.Attempts)
 		} else {
-			mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
+			mails.sendUnused(ctx, job.Number, job.hold.token)
 		}
 	}
 	working, stop := context.WithCancel(ctx)
@@ -217,9 +217,9 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 			ended <- job
 		}()
 		go stop()
-		mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
+		mails.sendUnused(ctx, job.Number, job.hold.token)
 		if job := <-ended; job != nil {
-			mails.sendRetry(ctx, job.Number, job.hold.token, 0, true)
+			mails.sendUnused(ctx, job.Number, job.hold.token)
 		}
 	}
 	again("a context that ended while a job was taken")
@@ -372,7 +372,7 @@ func TestJobsLost(t *testing.T) {
 	defer stop()
 	mails.Work(working, func(ctx context.Context, job *Job) error {
 		if job.Number == 1 {
-			_, err := mails.sendRetry(working, 1, job.hold.token, 1000*time.Hour, false)
+			_, err := mails.updateJob(working, "job_retry", job.newRetryStep(1000*time.Hour, nil))
 			check(t, err)
 			<-ctx.Done()
 			_, err = mails.Put(working, "y")

@@ -19,6 +19,7 @@ type StepError struct {
 	Item   int    // zero-based index of the rejected item
 	Status Status // such as AlreadyExists if the key exists, or NotFound if the key is missing or another worker has the job
 	text   string
+	reason error // ErrVersionMismatch, or nil
 }
 
 func (e *StepError) Error() string {
@@ -26,7 +27,9 @@ func (e *StepError) Error() string {
 }
 
 // Is makes errors.Is(err, mcomp.NotFound) work.
-func (e *StepError) Is(target error) bool { return target == Aborted || target == e.Status }
+func (e *StepError) Is(target error) bool {
+	return target == Aborted || target == e.Status || (e.reason != nil && target == e.reason)
+}
 
 // A stepItem is a transaction item that modifies a dictionary, queue or log.
 type stepItem struct {
@@ -51,8 +54,8 @@ func PutEntry(d *Dict, key string, value any, options ...DictOption) Item {
 // AddToEntry is Dict.Add or Dict.AddFloat as an item of Transact. The result is stored in *sum unless sum is nil.
 func AddToEntry[N int | int64 | float64](d *Dict, key string, delta N, sum *N, options ...DictOption) Item {
 	change := &pbDictAdd{Key: []byte(key)}
-	s := &stepItem{target: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictAdd{DictAdd: change}}, text: key}
-	change.ExpireMs, _, s.fail = d.resolveOptions(options)
+	s := &stepItem{target: &d.structure, selector: partSelector{key: key}, text: key}
+	s.step, s.fail = d.newAddStep(change, options)
 	if _, real := any(delta).(float64); real {
 		change.Delta = &pbDictAdd_Real{Real: float64(delta)}
 	} else {
@@ -76,11 +79,33 @@ func DeleteEntry(d *Dict, key string) Item {
 	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: &pbStep{Step: &pbStep_DictRemove{DictRemove: remove}}, text: key}).item()
 }
 
+// DeleteEntryIfVersion is like DeleteEntry, but aborts the transaction as CheckEntry does.
+func DeleteEntryIfVersion(d *Dict, key string, version uint64) Item {
+	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: newRemoveIfVersionStep(key, version), text: key}).item()
+}
+
+// CheckEntry is an item of Transact that changes nothing. Unless the entry has this version, the transaction aborts with a StepError that matches
+// ErrVersionMismatch. Version 0 requires that the key is missing.
+func CheckEntry(d *Dict, key string, version uint64) Item {
+	return (&stepItem{target: &d.structure, selector: partSelector{key: key}, step: newCheckStep(key, version), text: key}).item()
+}
+
 // PutJob is Queue.PutAfter as an item of Transact. With a delay of 0, the job is available immediately.
 func PutJob(q *Queue, delay time.Duration, value any) Item {
 	encoded, fail := encodeValue(value)
 	put := &pbJobPut{Value: encoded, DelayMs: delayMs(delay)}
 	return (&stepItem{target: &q.structure, step: &pbStep{Step: &pbStep_JobPut{JobPut: put}}, fail: fail, text: q.name}).item()
+}
+
+// PutUniqueJob is Queue.PutUnique as an item of Transact. A key that is in use does not abort the transaction. Whether the job was added is stored in *added
+// unless added is nil.
+func PutUniqueJob(q *Queue, key string, delay time.Duration, value any, added *bool) Item {
+	s := &stepItem{target: &q.structure, text: q.name}
+	s.step, s.fail = newPutUniqueStep(key, delay, 0, value)
+	if added != nil {
+		s.onResult = func(result *pbStepResult) { *added = !result.Found }
+	}
+	return s.item()
 }
 
 // AppendToLog appends an entry to a log in a transaction.
@@ -97,8 +122,11 @@ func EndJob(job *Job) Item {
 }
 
 // RetryJob is Job.Retry as an item of Transact. Like EndJob, it fails if another worker now holds the job.
-func RetryJob(job *Job, delay time.Duration) Item {
-	return job.item(&pbStep{Step: &pbStep_JobRetry{JobRetry: &pbJobRetry{Number: job.Number, Token: job.hold.token, DelayMs: delayMs(delay)}}})
+func RetryJob(job *Job, delay time.Duration) Item { return RetryJobWithError(job, delay, nil) }
+
+// RetryJobWithError is Job.RetryWithError as an item of Transact.
+func RetryJobWithError(job *Job, delay time.Duration, reason error) Item {
+	return job.item(job.newRetryStep(delay, reason))
 }
 
 func (j *Job) item(step *pbStep) Item {
@@ -231,7 +259,7 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 					s.job.markFinished()
 				}
 			}
-			return err
+			return withUpgradeAdvice(err)
 		}
 	}
 }
@@ -244,10 +272,10 @@ func (s *stepItem) lockAddress() uint64 {
 // toError converts a refusal to a StepError.
 func (s *stepItem) toError(reason refusedStep) error {
 	if reason.refusal == pbRefusal_REFUSAL_JOB_LOST {
-		return &StepError{reason.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended"}
+		return &StepError{reason.item, NotFound, s.text + " is done, or was given to another worker after its lease had ended", nil}
 	}
-	fail := refusalError(reason.refusal).toError(s.text)
-	return &StepError{reason.item, fail.Status, fail.Text}
+	fail := refusalError(reason.refusal).toError(s.text, s.step)
+	return &StepError{reason.item, fail.Status, fail.Text, fail.Err}
 }
 
 // addSteps adds each step to the share of its node.

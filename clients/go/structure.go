@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -19,8 +20,18 @@ func (r refusalError) Error() string { return pbRefusal(r).String() }
 
 // A stepWait configures a step that blocks on the node until it can be executed.
 type stepWait struct {
-	until time.Time
-	late  func(*pbStepResult) // receives the result if the step commits after the caller has returned
+	until     time.Time
+	late      func(*pbStepResult) // receives the result if the step commits after the caller has returned
+	unsettled *sync.WaitGroup     // if not nil, counts the step from then on, until its outcome is known and `late` has returned
+}
+
+// outliveCaller records that the step continues in the background, until the returned function is called. w may be nil.
+func (w *stepWait) outliveCaller() (settled func()) {
+	if w == nil || w.unsettled == nil {
+		return func() {}
+	}
+	w.unsettled.Add(1)
+	return w.unsettled.Done
 }
 
 // ms returns the remaining time, for Execute.wait_ms.
@@ -41,30 +52,62 @@ func (w *stepWait) ms() uint32 {
 // step executes a step, reopening the structure if it has moved and growing it if it is full. If w is nil, the step does not wait. A rejected step returns a
 // refusalError.
 func (s *structure) step(ctx context.Context, op string, at partSelector, step *pbStep, w *stepWait) (*pbStepResult, error) {
-	if n, most := valueBytes(step.GetDictPut().GetValue())+valueBytes(step.GetJobPut().GetValue()), s.grid.config.MaxMessage; uint64(n) > most {
-		return nil, failf(InvalidArgument, "a value of %d bytes: server.max_message = %d is too small. Use 2MiB or more", n, most).of(op, nil, nil)
+	result, _, err := s.stepInRegion(ctx, op, at, step, w)
+	return result, err
+}
+
+// stepInRegion is like step, and also returns the region in which the step succeeded.
+func (s *structure) stepInRegion(ctx context.Context, op string, at partSelector, step *pbStep, w *stepWait) (*pbStepResult, *partRegion, error) {
+	if fail := s.grid.checkValueBytes(valueBytes(valueOfStep(step))); fail != nil {
+		return nil, nil, fail.of(op, nil, nil)
 	}
 	for {
 		region, err := s.partRegion(ctx, at)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		step.Part = region.part
 		result, err := s.grid.step(ctx, op, step, w)
 		if err == nil {
-			return result, nil
+			return result, region, nil
 		}
 		var reason refusalError
 		switch {
 		case errors.As(err, &reason) && pbRefusal(reason) == pbRefusal_REFUSAL_FULL:
 			if err = s.grow(ctx, region); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		case !errors.Is(err, NotFound):
-			return result, err
+			return result, nil, withUpgradeAdvice(err)
 		}
 		s.invalidate(region)
 	}
+}
+
+// valueOfStep returns the value that a step stores in a dictionary or queue, or nil.
+func valueOfStep(step *pbStep) *pbValue {
+	switch s := step.Step.(type) {
+	case *pbStep_DictPut:
+		return s.DictPut.Value
+	case *pbStep_DictPutKeepExpiry:
+		return s.DictPutKeepExpiry.Value
+	case *pbStep_JobPut:
+		return s.JobPut.Value
+	case *pbStep_JobPutUnique:
+		return s.JobPutUnique.Value
+	}
+	return nil
+}
+
+// withUpgradeAdvice adds the remedy to a node's error about a request or step that it does not know.
+func withUpgradeAdvice(err error) error {
+	fail, is := err.(*Error)
+	if !is || fail.Status != Unimplemented {
+		return err
+	}
+	advised := *fail
+	advised.Text += ": upgrade the servers first"
+	return &advised
 }
 
 // query sends a read-only request to the structure, reopening it if it has moved.
@@ -77,7 +120,7 @@ func (s *structure) query(ctx context.Context, op string, at partSelector, query
 		}
 		response, err := s.grid.askNode(ctx, op, int(region.part.Address/s.grid.config.SegmentSize), query(region), accept)
 		if !errors.Is(err, NotFound) {
-			return response, err
+			return response, withUpgradeAdvice(err)
 		}
 		s.invalidate(region)
 	}
@@ -90,10 +133,7 @@ func (g *Grid) step(ctx context.Context, op string, step *pbStep, w *stepWait) (
 		one [1]share
 	})
 	t.one[0] = share{node: g.nodeAt(step.Part.Address), step: step}
-	t.shares, t.waitMs = t.one[:], w.ms()
-	if w != nil {
-		t.late = w.late
-	}
+	t.shares, t.waitMs, t.wait = t.one[:], w.ms(), w
 	if g.hooks.Load() == nil {
 		err := g.attemptStep(ctx, op, &t.transaction)
 		return t.result, err

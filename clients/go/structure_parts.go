@@ -99,12 +99,21 @@ func (s partSelector) find(parts []*partRegion) *partRegion {
 
 // partRegion returns the region of the selected part, opening the structure if it is not cached.
 func (s *structure) partRegion(ctx context.Context, at partSelector) (*partRegion, error) {
+	all, err := s.partRegions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return at.find(all), nil
+}
+
+// partRegions returns the regions of all parts, opening the structure if it is not cached.
+func (s *structure) partRegions(ctx context.Context) ([]*partRegion, error) {
 	for {
 		s.cache.mu.Lock()
 		all := s.cache.parts
 		s.cache.mu.Unlock()
 		if all != nil {
-			return at.find(all), nil
+			return all, nil
 		}
 		if _, err := s.open(ctx, false); err != nil {
 			return nil, err

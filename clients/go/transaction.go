@@ -67,7 +67,8 @@ func Wait(most time.Duration) Item {
 // Transact does all of the items at one instant, on however many nodes, or nothing: if each Compare finds the bytes that it expects, each Read is filled and
 // all is written and added. Reads show the state before. Nobody ever sees a part of it, and no death of a client or server leaves one.
 //
-// Items may also change dictionaries, queues of jobs and logs: PutEntry, AddToEntry, DeleteEntry, PutJob, EndJob, RetryJob, AppendToLog.
+// Items may also change dictionaries, queues of jobs and logs: PutEntry, AddToEntry, DeleteEntry, CheckEntry, PutJob, PutUniqueJob, EndJob, RetryJob,
+// AppendToLog and their variants.
 //
 // It is tried again where others are in the way, until ctx ends; those of this Grid that want the same bytes take turns. Errors: *CompareError; *StepError;
 // Aborted if there were conflicts at each attempt; InvalidArgument if written ranges overlap, or one node has more than 1024 ranges or Config.MaxMessage bytes.
@@ -87,7 +88,7 @@ type transaction struct {
 	refusal  pbRefusal     // of a step
 	refused  int           // the number of its item
 	result   *pbStepResult // the same
-	late     func(*pbStepResult)
+	wait     *stepWait
 }
 
 func (g *Grid) transact(ctx context.Context, op string, items []Item) error {

@@ -5,16 +5,22 @@ package mcomp
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 )
 
 // outagePause is the time before a worker or a log reader repeats a request during an outage.
 const outagePause = 200 * time.Millisecond
 
+// isOutage reports whether err may mean that a node is down. DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the
+// data while it waits for another node.
+func isOutage(err error) bool {
+	return !errors.Is(err, Cancelled) && (errors.Is(err, Unavailable) || errors.Is(err, DeadlineExceeded) || errors.Is(err, Aborted))
+}
+
 // awaitRetry reports whether a request that failed with err should be retried, and pauses first if so. It retries if a node was down and ctx is not done.
-// DeadlineExceeded then comes from Config.Timeout, and Aborted from a transaction that locks the data while it waits for another node.
 func awaitRetry(ctx context.Context, err error) bool {
-	if ctx.Err() != nil || errors.Is(err, Cancelled) || !(errors.Is(err, Unavailable) || errors.Is(err, DeadlineExceeded) || errors.Is(err, Aborted)) {
+	if ctx.Err() != nil || !isOutage(err) {
 		return false
 	}
 	timer := time.NewTimer(outagePause)
@@ -24,6 +30,18 @@ func awaitRetry(ctx context.Context, err error) bool {
 	case <-ctx.Done(): // the next request reports the cancellation
 	}
 	return true
+}
+
+// takeUnlessClosed calls take with a context that Close cancels.
+func (g *Grid) takeUnlessClosed(ctx context.Context, take func(context.Context) (*Job, error)) (*Job, error) {
+	if taking, end, ok := g.beginTake(ctx); ok {
+		defer end()
+		job, err := take(taking)
+		if !errors.Is(err, Cancelled) || ctx.Err() != nil {
+			return job, err
+		}
+	}
+	return nil, failf(Cancelled, "the grid was closed").of("job_take", nil, nil)
 }
 
 // beginTake registers a call of Take, and returns a context that Close cancels. The caller must call end. ok is false if the grid is being closed.
@@ -56,15 +74,35 @@ func (g *Grid) cancelTakes() {
 		cancel()
 	}
 	g.mu.Unlock()
+	waitAtMost(&g.taking, jobReleaseTimeout)
+}
+
+func waitAtMost(group *sync.WaitGroup, timeout time.Duration) {
 	returned := make(chan struct{})
 	go func() {
-		g.taking.Wait()
+		group.Wait()
 		close(returned)
 	}()
-	timer := time.NewTimer(jobReleaseTimeout)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-returned:
 	case <-timer.C:
 	}
+}
+
+// concurrently calls do with each number below count, and waits for all calls. The first call runs in the caller's goroutine.
+func concurrently(count int, do func(i int)) {
+	var others sync.WaitGroup
+	for i := 1; i < count; i++ {
+		others.Add(1)
+		go func(i int) {
+			defer others.Done()
+			do(i)
+		}(i)
+	}
+	if count > 0 {
+		do(0)
+	}
+	others.Wait()
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sort"
 	"time"
 
 	mcomp "mcomp.internal/mcomp.git/clients/go"
@@ -17,18 +18,22 @@ import (
 const timeout = 5 * time.Minute
 
 type step struct {
-	Op, Name               string
-	Key, Value             any
-	Grid, Nodes            int
-	Cache, Strict          bool
-	Attempts, Limit, Count uint32
-	After                  uint64
-	Steps                  []step
-	IfAbsent               bool `json:"if_absent"`
-	IfPresent              bool `json:"if_present"`
-	ExpireMs               int  `json:"expire_ms"`
-	DelayMs                int  `json:"delay_ms"`
-	PerMs                  int  `json:"per_ms"`
+	Op, Name, Second          string
+	Key, Value, Prefix, Error any
+	Keys, Values              []any
+	Grid, Nodes, Page         int
+	Cache, Strict             bool
+	Attempts, Limit, Count    uint32
+	After                     uint64
+	Steps                     []step
+	IfAbsent                  bool `json:"if_absent"`
+	IfPresent                 bool `json:"if_present"`
+	KeepExpiry                bool `json:"keep_expiry"`
+	IfVersion                 bool `json:"if_version"`
+	PeriodMs                  int  `json:"period_ms"`
+	ExpireMs                  int  `json:"expire_ms"`
+	DelayMs                   int  `json:"delay_ms"`
+	PerMs                     int  `json:"per_ms"`
 }
 
 var (
@@ -36,6 +41,8 @@ var (
 	grids   []*mcomp.Grid
 	handles = map[string]any{}
 	jobs    = map[string]*mcomp.Job{} // the job most recently taken from each queue
+	version uint64                    // from the last entry()
+	number  uint64                    // from the last push_unique()
 )
 
 func open[T any](s step, handle T) T {
@@ -60,8 +67,27 @@ func (s step) queue() *mcomp.Queue {
 }
 
 func (s step) log() *mcomp.Log      { return open(s, grids[s.Grid].Log(s.Name)) }
-func (s step) key() string          { return untag(s.Key).(string) }
+func (s step) key() string          { return text(s.Key) }
 func (s step) delay() time.Duration { return milliseconds(s.DelayMs) }
+
+// text returns tagged text or bytes as a string, which is empty for an absent option.
+func text(tree any) string {
+	if tree == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s", untag(tree))
+}
+
+func (s step) keys() (keys []string) {
+	for _, key := range s.Keys {
+		keys = append(keys, text(key))
+	}
+	return keys
+}
+
+func (s step) limiter() *mcomp.Limiter {
+	return grids[s.Grid].Limiter(s.Name, s.Limit, milliseconds(s.PerMs), s.options()...)
+}
 
 func (s step) options() (options []mcomp.DictOption) {
 	if s.ExpireMs != 0 {
@@ -72,6 +98,12 @@ func (s step) options() (options []mcomp.DictOption) {
 	}
 	if s.IfPresent {
 		options = append(options, mcomp.IfPresent)
+	}
+	if s.KeepExpiry {
+		options = append(options, mcomp.KeepExpiry)
+	}
+	if s.IfVersion {
+		options = append(options, mcomp.IfVersion(version))
 	}
 	if s.Strict {
 		options = append(options, mcomp.StrictLimit)
@@ -94,7 +126,7 @@ func runDict(s step) (value any, err error) {
 	switch s.Op {
 	case "put":
 		err = s.dict().Put(ctx, s.key(), untag(s.Value), s.options()...)
-		if errors.Is(err, mcomp.AlreadyExists) || errors.Is(err, mcomp.NotFound) {
+		if errors.Is(err, mcomp.AlreadyExists) || errors.Is(err, mcomp.NotFound) || errors.Is(err, mcomp.ErrVersionMismatch) {
 			return false, nil
 		}
 		return true, err
@@ -105,6 +137,9 @@ func runDict(s step) (value any, err error) {
 	case "renew":
 		err = required(s.dict().Renew(ctx, s.key(), milliseconds(s.ExpireMs), &value))
 	case "remove":
+		if s.IfVersion {
+			return s.dict().DeleteIfVersion(ctx, s.key(), version)
+		}
 		return s.dict().Delete(ctx, s.key())
 	case "add":
 		if delta, is := untag(s.Value).(float64); is {
@@ -115,7 +150,7 @@ func runDict(s step) (value any, err error) {
 		return s.dict().Len(ctx)
 	case "items":
 		items := []any{}
-		s.dict().All(ctx)(func(entry mcomp.DictEntry, failure error) bool {
+		s.dict().Scan(ctx, text(s.Prefix))(func(entry mcomp.DictEntry, failure error) bool {
 			if err = failure; err == nil {
 				items = append(items, []any{entry.Key, decoded(&entry)})
 			}
@@ -124,13 +159,129 @@ func runDict(s step) (value any, err error) {
 		value = items
 	case "clear":
 		err = s.dict().Clear(ctx)
-	case "allow":
-		answer, err := grids[s.Grid].Limiter(s.Name, s.Limit, milliseconds(s.PerMs), s.options()...).AllowN(ctx, s.key(), s.Count)
-		return []any{answer.Allowed, answer.Left}, err
+	case "ttl":
+		left, found, err := s.dict().TTL(ctx, s.key())
+		if left == 0 {
+			return -1, required(found, err)
+		}
+		return int((left + time.Hour - 1) / time.Hour), nil
+	case "persist":
+		return s.dict().Persist(ctx, s.key())
+	case "entry":
+		entry, found, err := s.dict().Entry(ctx, s.key())
+		if version = entry.Version; !found {
+			return nil, required(found, err)
+		}
+		return decoded(&entry), nil
+	case "double":
+		var n int64
+		err := s.dict().Update(ctx, s.key(), &n, func(found bool) error {
+			if n *= 2; !found {
+				n = 1
+			}
+			return nil
+		})
+		return n, err
 	default:
-		return runQueueOrLog(s)
+		return runBatchOrLimiter(s)
 	}
 	return value, err
+}
+
+func runBatchOrLimiter(s step) (any, error) {
+	entries, keys := map[string]any{}, s.keys()
+	switch s.Op {
+	case "get_many":
+		err := s.dict().GetMany(ctx, keys, &entries)
+		all := make([]any, len(keys))
+		for i, key := range keys {
+			all[i] = []any{}
+			if value, found := entries[key]; found {
+				all[i] = []any{value}
+			}
+		}
+		return all, err
+	case "put_many":
+		for i, key := range keys {
+			entries[key] = untag(s.Values[i])
+		}
+		return nil, s.dict().PutMany(ctx, entries, s.options()...)
+	case "remove_many":
+		return s.dict().DeleteMany(ctx, keys)
+	case "allow":
+		answer, err := s.limiter().AllowN(ctx, s.key(), s.Count)
+		return []any{answer.Allowed, answer.Left}, err
+	case "peek":
+		answer, err := s.limiter().PeekN(ctx, s.key(), s.Count)
+		return []any{answer.Allowed, answer.Left}, err
+	case "reset_limit":
+		return nil, s.limiter().Reset(ctx, s.key())
+	}
+	return runJobControl(s)
+}
+
+func runJobControl(s step) (value any, err error) {
+	switch s.Op {
+	case "push_unique":
+		if s.PeriodMs != 0 {
+			value, _, err = s.queue().PutPeriodic(ctx, s.key(), milliseconds(s.PeriodMs), untag(s.Value))
+		} else {
+			number, value, err = s.queue().PutUnique(ctx, s.key(), s.delay(), untag(s.Value))
+		}
+		return value, err
+	case "lookup":
+		var job *mcomp.Job
+		if s.Key != nil {
+			job, _, err = s.queue().GetByKey(ctx, s.key())
+		} else {
+			job, _, err = s.queue().Get(ctx, number)
+		}
+		if job == nil {
+			return nil, required(false, err)
+		}
+		return []any{decoded(job), int(job.State)}, nil
+	case "cancel":
+		if s.Key != nil {
+			return s.queue().CancelByKey(ctx, s.key())
+		}
+		return s.queue().Cancel(ctx, number)
+	case "errors":
+		return listErrors(s.queue(), s.Page)
+	case "retry_failed":
+		return s.queue().RetryFailed(ctx)
+	case "remove_failed":
+		return s.queue().RemoveFailed(ctx)
+	case "take_any":
+		second := s
+		second.Name = s.Second
+		must(second.queue().Counts(ctx)) // a worker skips a queue that takes too long to create
+		must(s.queue().Counts(ctx))
+		working, stop := context.WithCancel(ctx)
+		defer stop()
+		err = grids[s.Grid].Worker(s.queue(), second.queue()).Run(working, func(_ context.Context, job *mcomp.Job) error {
+			stop()
+			return job.Decode(&value)
+		})
+		return value, err
+	}
+	return runQueueOrLog(s)
+}
+
+func listErrors(queue *mcomp.Queue, limit int) (any, error) {
+	var failed []*mcomp.Job
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		page, next, err := queue.FailedPage(ctx, limit, cursor)
+		if err != nil {
+			return nil, err
+		}
+		failed, cursor = append(failed, page...), next
+	}
+	sort.Slice(failed, func(i, j int) bool { return failed[i].Number < failed[j].Number })
+	all := []any{}
+	for _, job := range failed {
+		all = append(all, []any{decoded(job), job.Error, !job.FailedAt.IsZero()})
+	}
+	return all, nil
 }
 
 func runQueueOrLog(s step) (any, error) {
@@ -149,7 +300,7 @@ func runQueueOrLog(s step) (any, error) {
 	case "done":
 		return jobs[s.Name].Done(ctx)
 	case "retry":
-		return jobs[s.Name].Retry(ctx, s.delay())
+		return jobs[s.Name].RetryWithError(ctx, s.delay(), errors.New(text(s.Error)))
 	case "counts":
 		counts, err := s.queue().Counts(ctx)
 		return []any{counts.Waiting, counts.Delayed, counts.Taken, counts.Failed}, err
@@ -189,13 +340,20 @@ func (s step) item() mcomp.Item {
 		}
 		return mcomp.AddToEntry(s.dict(), s.key(), untag(s.Value).(int64), nil, s.options()...)
 	case "remove":
+		if s.IfVersion {
+			return mcomp.DeleteEntryIfVersion(s.dict(), s.key(), version)
+		}
 		return mcomp.DeleteEntry(s.dict(), s.key())
+	case "check":
+		return mcomp.CheckEntry(s.dict(), s.key(), version)
+	case "push_unique":
+		return mcomp.PutUniqueJob(s.queue(), s.key(), s.delay(), untag(s.Value), nil)
 	case "push":
 		return mcomp.PutJob(s.queue(), s.delay(), untag(s.Value))
 	case "done":
 		return mcomp.EndJob(jobs[s.Name])
 	case "retry":
-		return mcomp.RetryJob(jobs[s.Name], s.delay())
+		return mcomp.RetryJobWithError(jobs[s.Name], s.delay(), errors.New(text(s.Error)))
 	case "append":
 		return mcomp.AppendToLog(s.log(), untag(s.Value))
 	}
@@ -205,7 +363,7 @@ func (s step) item() mcomp.Item {
 func run(s step) (any, error) {
 	switch s.Op {
 	case "reset":
-		handles, jobs = map[string]any{}, map[string]*mcomp.Job{}
+		handles, jobs, version, number = map[string]any{}, map[string]*mcomp.Job{}, 0, 0
 		return nil, nil
 	case "transaction":
 		var items []mcomp.Item

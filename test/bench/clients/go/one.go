@@ -29,6 +29,7 @@ const (
 	warm    = 3000 // warm-up calls, which are not counted
 	entries = 100000
 	slots   = 1000
+	batch   = 100 // keys in one call of get_many and put_many
 )
 
 var entry, value = bytes.Repeat([]byte("x"), 100), bytes.Repeat([]byte("x"), 64)
@@ -36,6 +37,15 @@ var entry, value = bytes.Repeat([]byte("x"), 100), bytes.Repeat([]byte("x"), 64)
 type calls map[string]func(ctx context.Context, rng *rand.Rand) error
 
 func key(rng *rand.Rand) string { return fmt.Sprintf("key:%012d", rng.Intn(entries)) }
+
+var batchKeys = func() (keys []string) {
+	for i := 0; i < 10000; i++ {
+		keys = append(keys, fmt.Sprintf("key:%012d", i))
+	}
+	return keys
+}()
+
+func someKeys(rng *rand.Rand) []string { return batchKeys[rng.Intn(len(batchKeys)-batch):][:batch] }
 
 func twoSlots(rng *rand.Rand) (uint64, uint64) {
 	first := rng.Intn(slots)
@@ -63,6 +73,17 @@ func mcompCalls(ctx context.Context) calls {
 			return err
 		},
 		"put": func(ctx context.Context, rng *rand.Rand) error { return texts.Put(ctx, key(rng), entry) },
+		"get_many": func(ctx context.Context, rng *rand.Rand) error {
+			var found map[string][]byte
+			return texts.GetMany(ctx, someKeys(rng), &found)
+		},
+		"put_many": func(ctx context.Context, rng *rand.Rand) error {
+			entries := make(map[string][]byte, batch)
+			for _, key := range someKeys(rng) {
+				entries[key] = entry
+			}
+			return texts.PutMany(ctx, entries)
+		},
 		"read": func(ctx context.Context, rng *rand.Rand) error {
 			return values.Read(ctx, uint64(64*rng.Intn(slots)), make([]byte, 64))
 		},
@@ -84,8 +105,16 @@ func redisCalls() calls {
 	server := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Getenv("REDIS_PORT")})
 	name := func(kind string, rng *rand.Rand) string { return kind + strconv.Itoa(rng.Intn(slots)) }
 	return calls{
-		"get":  func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, key(rng)).Err() },
-		"put":  func(ctx context.Context, rng *rand.Rand) error { return server.Set(ctx, key(rng), entry, 0).Err() },
+		"get":      func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, key(rng)).Err() },
+		"put":      func(ctx context.Context, rng *rand.Rand) error { return server.Set(ctx, key(rng), entry, 0).Err() },
+		"get_many": func(ctx context.Context, rng *rand.Rand) error { return server.MGet(ctx, someKeys(rng)...).Err() },
+		"put_many": func(ctx context.Context, rng *rand.Rand) error {
+			pairs := make([]any, 0, 2*batch)
+			for _, key := range someKeys(rng) {
+				pairs = append(pairs, key, entry)
+			}
+			return server.MSet(ctx, pairs...).Err()
+		},
 		"read": func(ctx context.Context, rng *rand.Rand) error { return server.Get(ctx, name("value:", rng)).Err() },
 		"write": func(ctx context.Context, rng *rand.Rand) error {
 			return server.Set(ctx, name("value:", rng), value, 0).Err()

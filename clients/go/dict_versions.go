@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"time"
+)
+
+// Versions of entries, and changes that depend on them.
+
+// ErrVersionMismatch is matched, with errors.Is, by the error of a call or transaction that found another version than it required. Nothing was changed.
+var ErrVersionMismatch = errors.New("mcomp: the entry has another version")
+
+// IfVersion makes Put fail with ErrVersionMismatch unless the entry still has this version, as returned by Entry. Version 0 requires that the key is missing.
+func IfVersion(version uint64) DictOption {
+	return DictOption{only: pbRefusal_REFUSAL_VERSION, version: version}
+}
+
+// Entry returns a key's value with its version and its remaining time to live. If the key is missing, the entry's version is 0.
+func (d *Dict) Entry(ctx context.Context, key string) (entry DictEntry, found bool, err error) {
+	e, err := d.read(ctx, key)
+	return newDictEntry(key, e), e != nil, err
+}
+
+// DeleteIfVersion removes a key if it still has this version, and reports whether it did.
+func (d *Dict) DeleteIfVersion(ctx context.Context, key string, version uint64) (deleted bool, err error) {
+	result, err := d.step(ctx, "dict_remove", key, newRemoveIfVersionStep(key, version))
+	if errors.Is(err, ErrVersionMismatch) {
+		return false, nil
+	}
+	return result.GetFound(), err
+}
+
+func newRemoveIfVersionStep(key string, version uint64) *pbStep {
+	if version == 0 { // DictRemove would take 0 to mean any version
+		return newCheckStep(key, 0)
+	}
+	return &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(key), IfVersion: version}}}
+}
+
+func newCheckStep(key string, version uint64) *pbStep {
+	return &pbStep{Step: &pbStep_DictCheck{DictCheck: &pbDictCheck{Key: []byte(key), IfVersion: version}}}
+}
+
+// requiresVersion reports whether a step is conditional on a version.
+func requiresVersion(step *pbStep) bool {
+	put := step.GetDictPut()
+	if put == nil {
+		put = step.GetDictPutKeepExpiry()
+	}
+	_, conditional := put.GetOnly().(*pbDictPut_IfVersion)
+	return conditional || step.GetDictCheck() != nil || step.GetDictRemove().GetIfVersion() != 0
+}
+
+// Update changes a value atomically. It decodes the value into the variable that `into` points to, or zeroes the variable if the key is missing, calls change,
+// and stores the variable. If another client has changed the entry meanwhile, it starts over, until ctx is done: change must be safe to call repeatedly. If
+// change returns an error, nothing is stored and Update returns that error. An existing entry keeps its expiry, unless the options include Expire.
+//
+//	var cart Cart
+//	err := sessions.Update(ctx, "ana", &cart, func(found bool) error {
+//		cart.Items = append(cart.Items, 9)
+//		return nil
+//	})
+func (d *Dict) Update(ctx context.Context, key string, into any, change func(found bool) error, options ...DictOption) error {
+	if into == nil {
+		return failf(InvalidArgument, "Update needs a pointer to a variable, not nil").of("dict_put", nil, nil)
+	}
+	if err := checkVariable("dict_put", into); err != nil {
+		return err
+	}
+	ctx, cancel := d.grid.withTimeout(ctx)
+	defer cancel()
+	keepExpiry := true
+	for _, o := range options {
+		keepExpiry = keepExpiry && o.expire == nil
+	}
+	variable := reflect.ValueOf(into).Elem()
+	for longest := conflictFirst; ; {
+		entry, found, err := d.Entry(ctx, key)
+		if err != nil {
+			return err
+		}
+		variable.Set(reflect.Zero(variable.Type())) // decoding JSON would keep fields and map keys of the previous attempt
+		if found {
+			err = decodeValue("dict_get", key, entry.value, into)
+		}
+		if err == nil {
+			err = change(found)
+		}
+		if err != nil {
+			return err
+		}
+		condition := IfVersion(entry.Version)
+		condition.keepExpiry = keepExpiry && found
+		if err = d.Put(ctx, key, updatedValue(variable), append(options[:len(options):len(options)], condition)...); !errors.Is(err, ErrVersionMismatch) {
+			return err
+		}
+		time.Sleep(betweenHalfAndAll(longest))
+		if longest < conflictLast {
+			longest *= 2
+		}
+	}
+}
+
+// updatedValue returns the value of a variable for Put. If only the variable's pointer type has a marshaler, as with big.Int, it returns the pointer.
+func updatedValue(variable reflect.Value) any {
+	if pointer := variable.Addr().Interface(); hasMarshaler(pointer) && !hasMarshaler(variable.Interface()) {
+		return pointer
+	}
+	return variable.Interface()
+}

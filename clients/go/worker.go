@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	workerGrace  = 8 * time.Second // default for Worker.Grace; Docker kills a process 10 s after SIGTERM
+	workerUnwind = time.Second     // time for a cancelled handler to return, before its job is requeued anyway
+)
+
+// workerNodeTimeout is how long a worker waits for a node before it turns to its other queues or, when it stops, returns.
+var workerNodeTimeout = 5 * time.Second
+
+// A Worker processes the jobs of one or more queues, and shuts down gracefully.
+//
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
+//	err := grid.Worker(urgent, mails).Run(ctx, func(ctx context.Context, job *mcomp.Job) error { ... })
+type Worker struct {
+	// Grace is how long a running job may continue after the context of Run is done. Default 8 s; negative for no grace period.
+	Grace time.Duration
+
+	grid   *Grid
+	queues []*Queue
+}
+
+// Worker returns a worker for the queues, given in order of priority: each job comes from the first queue that has one. A queue whose node is down holds up the
+// others for 5 s, and is then skipped until it is back. Servers of version 0.3 cannot wait for several queues.
+func (g *Grid) Worker(queues ...*Queue) *Worker {
+	return &Worker{grid: g, queues: append([]*Queue(nil), queues...)}
+}
+
+// Run takes jobs one at a time and calls `do` for each. Its result completes or retries the job, as in Queue.Work. To process jobs in parallel, call Run from
+// several goroutines.
+//
+// When ctx is done, Run takes no more jobs, and returns nil once the running job has finished. The context passed to `do` is cancelled only after the grace
+// period. If `do` then returns an error, or has not returned a second later, the job is requeued and the attempt does not count.
+//
+// Run waits for nodes that are down. It returns an error if a queue becomes unusable, the grid is closed, or the last job could not be completed.
+func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job) error) error {
+	if len(w.queues) == 0 {
+		return failf(InvalidArgument, "a worker needs at least one queue").of("job_take", nil, nil)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	grace := w.Grace
+	if grace == 0 {
+		grace = workerGrace
+	}
+	working, stopWorking := withGracePeriod(ctx, grace)
+	defer stopWorking()
+	r := &workerRun{Worker: w, ctx: ctx, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
+	defer r.awaitCancelledTakes()
+	go r.requeueOverdueJob(working)
+	for {
+		job, err := w.grid.takeUnlessClosed(ctx, r.nextJob)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case ctx.Err() != nil: // the job arrived just as the worker stopped, and is requeued
+			return job.hold.queue.processJob(ctx, job, do)
+		}
+		if err = job.hold.queue.processJob(working, job, r.runJob); err != nil {
+			return err
+		}
+	}
+}
+
+// A workerRun is the state of one call of Worker.Run.
+type workerRun struct {
+	*Worker
+	ctx       context.Context // done when the worker stops
+	do        func(context.Context, *Job) error
+	states    []queueState
+	wakeups   chan queueWakeup
+	cancelled sync.WaitGroup      // cancelled takes whose job, if any, has yet to be requeued
+	running   atomic.Pointer[Job] // the job that `do` is processing
+}
+
+type queueState struct {
+	watched bool // a goroutine is waiting for a job in the queue, and will send a wakeup
+	down    bool // the queue's node did not respond, so the queue is skipped until the wakeup
+}
+
+// A queueWakeup reports that a queue has a job, or that it cannot be watched.
+type queueWakeup struct {
+	index int
+	err   error
+}
+
+// nextJob waits for a job from the first queue that has one.
+func (r *workerRun) nextJob(ctx context.Context) (*Job, error) {
+	if len(r.queues) == 1 {
+		return r.queues[0].take(ctx, jobForever, &r.cancelled)
+	}
+	for {
+		for len(r.wakeups) > 0 {
+			if err := r.recordWakeup(<-r.wakeups); err != nil {
+				return nil, err
+			}
+		}
+		for i := range r.queues {
+			if job, err := r.tryQueue(ctx, i); job != nil || err != nil {
+				return job, err
+			}
+		}
+		for i := range r.queues {
+			r.watch(i)
+		}
+		select {
+		case wakeup := <-r.wakeups:
+			if err := r.recordWakeup(wakeup); err != nil {
+				return nil, err
+			}
+		case <-ctx.Done():
+			return nil, takeCancelled(ctx)
+		}
+	}
+}
+
+// tryQueue takes a job without waiting for one. It returns nil if the queue is empty or its node is down.
+func (r *workerRun) tryQueue(ctx context.Context, index int) (*Job, error) {
+	if r.states[index].down {
+		return nil, nil
+	}
+	limited, cancel := context.WithTimeout(ctx, workerNodeTimeout)
+	defer cancel()
+	job, err := r.queues[index].take(limited, 0, &r.cancelled)
+	switch {
+	case errors.Is(err, NotFound):
+		return nil, nil
+	case isOutage(err) && ctx.Err() == nil:
+		r.states[index].down = true
+		r.watch(index)
+		return nil, nil
+	}
+	return job, err
+}
+
+// watch starts waiting for a job in a queue, unless an earlier wait is still pending.
+func (r *workerRun) watch(index int) {
+	if !r.states[index].watched {
+		r.states[index].watched = true
+		go func() { r.wakeups <- queueWakeup{index, r.queues[index].awaitJob(r.ctx)} }()
+	}
+}
+
+func (r *workerRun) recordWakeup(wakeup queueWakeup) error {
+	r.states[wakeup.index] = queueState{}
+	return wakeup.err
+}
+
+func (r *workerRun) runJob(ctx context.Context, job *Job) error {
+	r.running.Store(job)
+	defer r.running.Store(nil)
+	return r.do(ctx, job)
+}
+
+// requeueOverdueJob returns the running job to its queue if its handler ignores the end of the grace period, since the process is about to be killed.
+func (r *workerRun) requeueOverdueJob(working context.Context) {
+	<-working.Done()
+	if r.running.Load() == nil {
+		return
+	}
+	time.Sleep(workerUnwind)
+	if job := r.running.Load(); job != nil {
+		job.hold.queue.requeue(job.Number, job.hold.token)
+		job.hold.release()
+	}
+}
+
+// awaitCancelledTakes keeps the process from exiting while the node may have handed it a job, which would lose an attempt.
+func (r *workerRun) awaitCancelledTakes() { waitAtMost(&r.cancelled, workerNodeTimeout) }
+
+// awaitJob blocks until the queue has a job that can be taken. It waits for a node that is down.
+func (q *Queue) awaitJob(ctx context.Context) error {
+	for {
+		response, err := q.query(ctx, "job_wait", partSelector{}, func(region *partRegion) *pbRequest {
+			return &pbRequest{Op: &pbRequest_JobWait{JobWait: &pbJobWait{Part: region.part, WaitMs: uint32(jobWait.Milliseconds())}}}
+		}, func(r *pbResponse) bool { return r.GetJobWait() != nil })
+		if response.GetJobWait().GetReady() || (err != nil && !awaitRetry(ctx, err)) {
+			return err
+		}
+	}
+}
