@@ -52,13 +52,13 @@ static void run_on_block_copy(const struct region *region, const struct dict_ste
     uint8_t *block = malloc(DICT_BLOCK_BYTES);
     MC_ASSERT(block);
     memcpy(block, region_block(region, number < region->dict.used ? number : 0), DICT_BLOCK_BYTES);
-    if (dict_get(block, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
+    if (dict_get(block, region->dict.generation, step->hash, step->key, step->key_bytes, now_us / 1000, &entry) == DICT_DONE)
         visit(&sum, 0, &entry);
     (void)!dict_for_each(&region->dict, block, now_us / 1000, visit, &sum);
     (void)!dict_count_expired(&region->dict, block, now_us / 1000, &(struct dict_expired_counts){0});
     (void)!dict_for_each_piece(block, visit_piece, &sum);
     probe_long_value(&region->dict, block, step, now_us / 1000, &change);
-    if (dict_eval_step(block, step, now_us, &change, &result) == DICT_DONE && result.has_value && result.value.bytes)
+    if (dict_eval_step(block, region->dict.generation, step, now_us, &change, &result) == DICT_DONE && result.has_value && result.value.bytes)
         sum += result.value.data[result.value.bytes - 1];
     free(block);
 }

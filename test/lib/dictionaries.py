@@ -14,8 +14,8 @@ PRESENT, ABSENT, VERSION, FULL, TYPE, RANGE = 1, 2, 3, 4, 7, 8
 
 
 class DictionaryTestCase(unittest.TestCase):
-    def open(self, length: int = MIB, cache: bool = False, **options: Any) -> None:
-        self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
+    def open(self, length: int = MIB, cache: bool = False, segment_size: int = 4 * MIB, **options: Any) -> None:
+        self.grid = self.enterContext(Grid(nodes=1, segment_size=segment_size, **options))
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connect()
         self.part["id"] = self.open_part(cache)["id"]
@@ -52,12 +52,40 @@ class DictionaryTestCase(unittest.TestCase):
         entry = self.call_ok("dict_get", part=self.part, key=key).get("entry")
         return entry and entry["value"]
 
-    def scan(self) -> dict[bytes, Any]:
+    def get_many(self, keys: list[bytes]) -> list[Any]:
+        """Returns the value of each key, or None. Sends the remaining keys again if the node stops early."""
+        values: list[Any] = []
+        while len(values) < len(keys):
+            entries = self.call_ok("dict_get_many", part=self.part, keys=keys[len(values):][:1024])["entries"]
+            self.assertTrue(entries)
+            values += [entry.get("value") for entry in entries]
+        return values
+
+    def put_many(self, items: dict[bytes, Any], **fields: Any) -> int:
+        """Stores all items, and returns how many keys existed."""
+        return self.change_many("dict_put_many", "items", [{"key": key, "value": value} for key, value in items.items()], **fields)
+
+    def remove_many(self, keys: list[bytes]) -> int:
+        return self.change_many("dict_remove_many", "keys", keys)
+
+    def change_many(self, operation: str, name: str, elements: list[Any], **fields: Any) -> int:
+        done = found = 0
+        while done < len(elements):
+            result = self.call_ok(operation, part=self.part, **{name: elements[done:done + 1024]}, **fields)
+            self.assertFalse(result["needs_step"])
+            done, found = done + result["done"], found + result["found"]
+        return found
+
+    def clear(self, txn_id: Any = None) -> None:
+        result = self.call_ok("execute_steps", **({"id": txn_id} if txn_id else {}), items={"steps": [{"part": self.part, "dict_clear": {}}]})
+        self.assertEqual(result["outcome"], COMMITTED, result)
+
+    def scan(self, prefix: bytes = b"") -> dict[bytes, Any]:
         found: list[Any] = []
-        result = self.call_ok("dict_scan", part=self.part)
+        result = self.call_ok("dict_scan", part=self.part, prefix=prefix)
         found += result["entries"]
         while result["next"]:
-            result = self.call_ok("dict_scan", part=self.part, **{"from": result["next"]})
+            result = self.call_ok("dict_scan", part=self.part, prefix=prefix, **{"from": result["next"]})
             found += result["entries"]
         keys = [entry["key"] for entry in found]
         self.assertEqual(len(keys), len(set(keys)))

@@ -44,7 +44,7 @@ static enum mcomp_status count_blocks(struct mcomp *grid, uint64_t address, cons
         status = mcomp_multi(grid, ranges, count, timeout_ms, error);
         for (uint32_t i = 0; i < count && status == MCOMP_OK; i++) {
             struct dict_counts counts;
-            if (!dict_parse_counts(headers[i], &counts)) {
+            if (!dict_parse_counts(dict, headers[i], &counts)) {
                 record_damage(info, ranges[i].address);
                 continue;
             }

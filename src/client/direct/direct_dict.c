@@ -64,7 +64,7 @@ static enum get_outcome try_get(const struct reader *reader, uint64_t offset, co
     bytes = structure_map_block((struct structure_source){read_mapped, &source}, &dict, hash, &block);
     if (!bytes)
         return GET_RETRY;
-    enum dict_status status = dict_get(bytes, hash, key, key_bytes, 0, &found);
+    enum dict_status status = dict_get(bytes, dict.generation, hash, key, key_bytes, 0, &found);
     enum get_outcome outcome = status == DICT_DONE ? copy_value(&found, entry) : status == DICT_REFUSED ? GET_DONE : GET_USE_SERVER;
     entry->found = status == DICT_DONE;
     return reader_view_is_valid(reader, &view) ? outcome : GET_RETRY;

@@ -21,6 +21,7 @@
 #define FORMAT 1u
 #define OPTION_CACHE 1u
 #define OPTION_FOREIGN_KEYS 2u    /* Only with DICT_NEEDS_RANGE. */
+#define OPTION_GENERATION_SHIFT 2u /* The higher bits hold dict.generation. Older programs refuse options that they do not know. */
 #define SLOTS_MIN 8192u           /* Minimum number of slots. The header and a table of this size fit into one block. */
 #define SLOTS_FOR_BLOCK 64u
 #define INITIAL_BLOCKS 16u        /* Blocks that a new dictionary uses. Kept low, so that a small dictionary in a large region touches few pages. */
@@ -41,7 +42,7 @@ struct stored_header {
         };
         struct hash_range range;  /* With DICT_NEEDS_RANGE. */
     };
-    uint32_t options;       /* OPTION_… bits. For a queue, the maximum attempts per job. */
+    uint32_t options;       /* OPTION_… bits and the generation. For a queue, the maximum attempts per job. */
     uint32_t slots;
     uint32_t initial, used; /* As in struct dict. A log stores its current block in `initial`. */
     uint64_t first;
@@ -159,13 +160,13 @@ enum mcomp_status dict_parse_header(const uint8_t header[DICT_HEADER_BYTES], uin
         found.parts = range.first < range.last;
     }
     if (found.format != FORMAT || found.needs & ~(DICT_NEEDS_PIECES | DICT_NEEDS_WINDOWS | DICT_NEEDS_DOUBLINGS) || found.unused_part ||
-        found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & ~OPTION_CACHE))
+        found.parts > (is_queue ? 1 : DICT_PARTS_MAX) || (!is_queue && found.options & OPTION_FOREIGN_KEYS))
         return err_set(err, MCOMP_FAILED_PRECONDITION, NEWER_FORMAT_TEXT);
     *dict = (struct dict){.id = hash_range_toggle_id(range, found.id), .seed = found.id, .range = range, .has_foreign_keys = has_foreign_keys,
                           .first = found.first, .slots = found.slots, .initial = found.initial, .used = found.used,
                           .blocks = count_fitting_blocks(bytes, found.first), .cache = !is_queue && found.options & OPTION_CACHE,
                           .parts = found.parts, .has_pieces = found.needs & DICT_NEEDS_PIECES, .has_windows = found.needs & DICT_NEEDS_WINDOWS,
-                          .attempts = is_queue ? found.options : 0};
+                          .attempts = is_queue ? found.options : 0, .generation = is_queue ? 0 : found.options >> OPTION_GENERATION_SHIFT};
     dict->doublings = (found.needs & DICT_NEEDS_DOUBLINGS) >> DICT_DOUBLINGS_SHIFT;
     if (is_queue && dict->blocks > dict->slots)
         dict->blocks = dict->slots;
@@ -205,6 +206,13 @@ void dict_clear_foreign_keys(uint8_t header[DICT_HEADER_BYTES])
 {
     header[offsetof(struct stored_header, options)] &= (uint8_t)~OPTION_FOREIGN_KEYS;
 }
+
+void dict_next_generation(uint8_t header[DICT_HEADER_BYTES])
+{
+    uint32_t options = le32_get(header + offsetof(struct stored_header, options)) + (1u << OPTION_GENERATION_SHIFT);
+    memcpy(header + offsetof(struct stored_header, options), &options, sizeof options);
+}
+_Static_assert(DICT_GENERATION_MAX == UINT32_MAX >> OPTION_GENERATION_SHIFT, "format");
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes)
 {
@@ -255,13 +263,14 @@ static void fill_entry(const uint8_t *block, uint32_t at, const struct entry_hea
     entry->value = (struct dict_value){entry_type(header), header->value_bytes, key + header->key_bytes};
 }
 
-enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry)
+enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
+                          struct dict_entry *entry)
 {
     struct block_header header;
     struct search_result found;
     if (!block_header_load(block, &header) || !find_key(block, &header, hash, key, key_bytes, false, now_ms, &found))
         return DICT_DAMAGED;
-    if (!found.live)
+    if (!found.live || block_is_cleared(&header, generation))
         return DICT_REFUSED;
     fill_entry(block, found.at, &found.entry, entry);
     return DICT_DONE;
@@ -298,7 +307,7 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
     struct block_header header;
     if (!block_header_load(block, &header))
         return DICT_DAMAGED;
-    uint32_t left = header.entries;
+    uint32_t left = block_is_cleared(&header, dict->generation) ? 0 : header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
@@ -314,13 +323,15 @@ enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, ui
     return left == 0 ? DICT_DONE : DICT_DAMAGED;
 }
 
-bool dict_parse_counts(const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
+bool dict_parse_counts(const struct dict *dict, const uint8_t bytes[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts)
 {
     struct block_header header;
     if (!block_header_load(bytes, &header))
         return false;
     *counts = (struct dict_counts){header.entries - header.pieces, (uint32_t)(header.end - UNITS_BEGIN - header.dead) * UNIT,
                                    header.end * UNIT, header.evicted};
+    if (block_is_cleared(&header, dict->generation))
+        counts->entries = counts->used_bytes = 0;
     return true;
 }
 
@@ -336,7 +347,7 @@ bool dict_count_expired(const struct dict *dict, const uint8_t *block, uint64_t 
     struct block_header header;
     if (!block_header_load(block, &header))
         return false;
-    uint32_t left = header.entries;
+    uint32_t left = block_is_cleared(&header, dict->generation) ? 0 : header.entries;
     for (uint32_t chain = 0; chain < CHAINS && left > 0; chain++) {
         struct entry_header entry;
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
@@ -359,6 +370,7 @@ struct eval_context {
     const struct dict_step *step;
     struct block_header head;
     struct search_result found;
+    bool is_cleared; /* The block must be rewritten before it takes an entry. */
     uint64_t now_us;
     struct dict_change *change;
     struct dict_step_result *result;
@@ -408,7 +420,7 @@ static enum dict_status store_value(struct eval_context *eval, const struct dict
     const struct dict_step *step = eval->step;
     struct dict_change *change = eval->change;
     struct search_result *found = &eval->found;
-    if (value->bytes > DICT_STORED_BYTES_MAX)
+    if (value->bytes > DICT_STORED_BYTES_MAX || eval->is_cleared)
         return DICT_NO_SPACE;
     uint32_t bytes = step->key_bytes + value->bytes, units = entry_units(bytes), at = found->at;
     struct entry_header entry = {.next = found->entry.next, .units = found->entry.units, .key_bytes = (uint16_t)step->key_bytes,
@@ -439,7 +451,7 @@ static enum dict_status store_value(struct eval_context *eval, const struct dict
     return DICT_DONE;
 }
 
-/** Checks the conditions of PUT, REMOVE and CHECK. Returns the refusal, or 0 if they hold. */
+/** Checks the conditions of a step. Returns the refusal, or 0 if they hold. */
 static enum dict_refusal check_conditions(const struct eval_context *eval)
 {
     const struct dict_step *step = eval->step;
@@ -535,7 +547,8 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
         copy_entry_to_result(eval, entry_expiry_ms(&eval->found.entry));
     switch (step->kind) {
     case DICT_PUT:
-        return store_value(eval, &step->value, expiry_after(eval, step->expire_ms));
+        return store_value(eval, &step->value,
+                           step->keep_expiry && eval->found.live ? entry_expiry_ms(&eval->found.entry) : expiry_after(eval, step->expire_ms));
     case DICT_REMOVE:
         return eval_remove(eval);
     case DICT_ADD:
@@ -547,12 +560,13 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
         return eval_renew(eval);
     case DICT_CHECK:
     case DICT_APPEND: /* Only logs support this step. */
+    case DICT_CLEAR:
         break;
     }
     return DICT_DONE;
 }
 
-enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
                                 struct dict_step_result *result)
 {
     struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .result = result};
@@ -562,6 +576,9 @@ enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *st
     if (!block_header_load(block, &eval.head) ||
         !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;
+    eval.is_cleared = block_is_cleared(&eval.head, generation);
+    if (eval.is_cleared && !step->is_piece)
+        eval.found = (struct search_result){0};
     result->found = eval.found.live;
     enum dict_status status = eval_by_kind(&eval);
     bool was_long = eval.found.at && entry_is_long(&eval.found.entry);
@@ -598,7 +615,7 @@ enum dict_status dict_find_owner(const struct dict *dict, const uint8_t *block, 
     if (!block_header_load(block, &header) || !find_owner(block, &header, piece, &found))
         return DICT_DAMAGED;
     *expiry_ms = entry_expiry_ms(&found.entry);
-    return found.at && !entry_is_foreign(dict, block, found.at, &found.entry) ? DICT_DONE : DICT_REFUSED;
+    return found.at && !block_is_cleared(&header, dict->generation) && !entry_is_foreign(dict, block, found.at, &found.entry) ? DICT_DONE : DICT_REFUSED;
 }
 
 enum dict_status dict_drop_owner(const uint8_t *block, const struct dict_piece *piece, uint64_t now_ms, struct dict_change *change)

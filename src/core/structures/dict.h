@@ -7,6 +7,9 @@
  *  A key's hash selects a slot, and a table in the region maps each slot to a block. Apart from the table, a step reads and changes only one block. If that
  *  block is full, dict_free_space() moves entries to another. All zeros is a valid empty table or block.
  *
+ *  Clearing a dictionary only increments the generation in its header. The entries of a block with an older generation count as expired, and
+ *  dict_free_space() must discard them before the block takes a new one.
+ *
  *  All times are readings of the region's own clock (dict_clock.h). */
 #ifndef CORE_STRUCTURES_DICT_H
 #define CORE_STRUCTURES_DICT_H
@@ -14,6 +17,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "base/err.h"
 #include "base/hash_range.h"
@@ -48,6 +52,7 @@ struct dict {
     uint32_t current;  /* For a log, the block that is being filled. */
     struct hash_range range; /* The keys that this part owns. Unset if `parts` in the first region determines them. */
     bool has_foreign_keys;   /* Blocks may still hold entries outside `range`, left by a split. They count as expired. */
+    uint32_t generation;     /* How often the dictionary was cleared. Always 0 for a queue or log. */
 };
 
 enum dict_status {
@@ -135,12 +140,17 @@ static inline bool dict_is_short_of_space(const struct dict *dict)
     return !dict->cache && !dict->is_log && dict->blocks - dict->used < (dict->blocks + UINT64_C(3)) / 4;
 }
 
-/** Size of the prefix of the header that contains all fields that the next two functions change. Steps change only its feature mask. */
+/** Size of the prefix of the header that contains all fields that the next three functions change. */
 #define DICT_RANGE_FIELDS_BYTES 36u
 /** Gives a dictionary's header a hash range, which changes its part id. Set `has_foreign_keys` if the blocks may hold keys outside the new range. */
 void dict_set_range(uint8_t header[DICT_HEADER_BYTES], struct hash_range range, bool has_foreign_keys);
 /** Records in a header that the blocks hold no more keys outside its range. */
 void dict_clear_foreign_keys(uint8_t header[DICT_HEADER_BYTES]);
+
+#define DICT_GENERATION_MAX ((UINT32_C(1) << 30) - 1)
+/** Clears a dictionary by incrementing the generation in its header, which must be below DICT_GENERATION_MAX. Programs that do not know generations refuse
+ *  the header from then on. */
+void dict_next_generation(uint8_t header[DICT_HEADER_BYTES]);
 
 uint64_t dict_hash(const struct dict *dict, const void *key, size_t bytes);
 /** Returns the hash of a piece's key. The pieces of one value are spread evenly over all blocks. */
@@ -242,9 +252,21 @@ struct dict_entry {
     uint64_t expiry_ms; /* Expiry time, or 0 for never. */
 };
 
-/** Looks up a key in its block. Returns DICT_REFUSED if the key is absent. If the block changes during the call, the result is garbage but still points into
- *  the block. */
-MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms, struct dict_entry *entry);
+/** Returns the time to live of an entry that was found: at least 1, or 0 if it never expires. */
+static inline uint64_t dict_entry_left_ms(const struct dict_entry *entry, uint64_t now_us)
+{
+    return entry->expiry_ms == 0 ? 0 : entry->expiry_ms > now_us / 1000 ? entry->expiry_ms - now_us / 1000 : 1;
+}
+
+static inline bool dict_entry_has_prefix(const struct dict_entry *entry, const uint8_t *prefix, size_t bytes)
+{
+    return bytes == 0 || (bytes <= entry->key_bytes && memcmp(entry->key, prefix, bytes) == 0);
+}
+
+/** Looks up a key in its block. `generation` is dict.generation. Returns DICT_REFUSED if the key is absent. If the block changes during the call, the result
+ *  is garbage but still points into the block. */
+MUST_CHECK enum dict_status dict_get(const uint8_t *block, uint32_t generation, uint64_t hash, const void *key, uint32_t key_bytes, uint64_t now_ms,
+                                     struct dict_entry *entry);
 
 /** Prefetch a key's chain head and, once that has arrived, the chain's first entry. The block may change concurrently. */
 void dict_prefetch_chain(const uint8_t *block, uint64_t hash);
@@ -255,15 +277,15 @@ typedef void dict_entry_visitor(void *arg, uint64_t hash, const struct dict_entr
 MUST_CHECK enum dict_status dict_for_each(const struct dict *dict, const uint8_t *block, uint64_t now_ms, dict_entry_visitor *visit, void *arg);
 
 /** Size of a block's header. */
-#define DICT_BLOCK_HEADER_BYTES 24u
+#define DICT_BLOCK_HEADER_BYTES 32u
 struct dict_counts {
     uint32_t entries;    /* Number of entries, including expired ones but not pieces. */
     uint32_t used_bytes; /* Space that entries and pieces occupy. */
     uint32_t end;        /* Offset in the block after the last entry or piece. */
     uint64_t evicted;    /* Entries that the cache evicted before they expired. */
 };
-/** Parses a block's header. Returns false if it is damaged. */
-MUST_CHECK bool dict_parse_counts(const uint8_t header[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts);
+/** Parses a block's header. A block that was cleared has no entries and no used bytes. Returns false if the header is damaged. */
+MUST_CHECK bool dict_parse_counts(const struct dict *dict, const uint8_t header[DICT_BLOCK_HEADER_BYTES], struct dict_counts *counts);
 
 /** Entries that have expired, but still take space. */
 struct dict_expired_counts {
@@ -279,7 +301,8 @@ MUST_CHECK bool dict_count_expired(const struct dict *dict, const uint8_t *block
 enum dict_step_kind {
     DICT_PUT = 2, DICT_REMOVE, DICT_ADD, DICT_ALLOW, DICT_RENEW, DICT_CHECK,
     DICT_APPEND = 13, /* Appends to an event log (event_log.h). */
-    DICT_ALLOW_STRICT /* Has the same parameters and results as DICT_ALLOW. */
+    DICT_ALLOW_STRICT, /* Has the same parameters and results as DICT_ALLOW. */
+    DICT_CLEAR = 17   /* Has no key, and changes only the header (dict_next_generation). */
 };
 
 /** A strict (sliding window) rate limiter stores one record per call that it allowed in the last period, up to this many (limiter.h). */
@@ -295,7 +318,8 @@ struct dict_step {
     bool is_piece;           /* PUT, REMOVE: the key is a struct dict_piece. */
     uint64_t expire_ms;      /* PUT, ADD, RENEW: time to live, at most DICT_EXPIRE_MS_MAX, or 0 for no expiry. */
     bool if_absent;          /* PUT, CHECK: refuse the step if the key exists. */
-    bool if_present;         /* PUT: refuse the step if the key does not exist. */
+    bool if_present;         /* PUT, ADD: refuse the step if the key does not exist. */
+    bool keep_expiry;        /* PUT: expire_ms applies only if the key does not exist. */
     uint64_t if_version;     /* PUT, REMOVE, CHECK: the required version, or 0 for any. */
     bool want_before;        /* PUT, REMOVE: return the previous value. */
     uint32_t count, limit;   /* ALLOW: 1 <= count <= limit */
@@ -352,9 +376,13 @@ struct dict_change {
     uint8_t entry[DICT_ENTRY_HEADER_BYTES + DICT_KEY_BYTES_MAX + DICT_VALUE_BYTES_MAX];
 };
 
-/** Computes the changes and the result of a step, without modifying the block. */
-MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                  struct dict_step_result *result);
+/** Computes the changes and the result of a step, without modifying the block. `generation` is dict.generation. */
+MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                           struct dict_change *change, struct dict_step_result *result);
+
+/** Sets result->allowed and retry_ms to what an ALLOW step would decide, and result->remaining to the calls that are allowed without that step. `state` is
+ *  the key's value, of type DICT_LIMIT, or NULL if the key is absent. */
+void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us, struct dict_step_result *result);
 
 /* ---- freeing space ---- */
 
@@ -401,6 +429,7 @@ struct dict_compaction {
     uint32_t word[DICT_MOVED_SLOTS_MAX];
     uint32_t from_bytes, to_bytes; /* Bytes to store from the start of each block, or 0 to leave it unchanged. */
     bool was_full;                 /* The block was full of live entries: discarding the others did not free enough. */
+    bool was_cleared;              /* The block had an older generation, so it need not have been full at all. */
     uint32_t slot, words;          /* The first slot whose word changes, and the number of words. */
     struct dict_entry_summary listed[2][DICT_BLOCK_ENTRIES_MAX + DICT_PLANNED_MAX];
     struct dict_read_bitmap reads; /* New read bitmap of the full block, valid if `from` is stored. */
@@ -424,8 +453,9 @@ struct dict_full_block {
     bool (*is_pinned)(uint64_t id);           /* For a cache: returns true if this long value is still being stored. May be NULL. */
 };
 
-/** Frees space in a full block. It discards expired and removed entries, moves slots to the other block, and in a cache evicts entries, but never referenced
- *  pieces. The output must be stored atomically. Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
+/** Frees space in a full block. It discards expired, cleared and removed entries, moves slots to the other block, and in a cache evicts entries, but never
+ *  referenced pieces. The output must be stored atomically.
+ *  Returns DICT_DONE if space was freed, though perhaps not yet enough, or DICT_REFUSED if none can be. */
 MUST_CHECK enum dict_status dict_free_space(const struct dict *dict, const struct dict_full_block *full, uint64_t now_ms, struct dict_compaction *compaction);
 
 /** Rewrites full->from_block without its foreign keys and unreferenced pieces, into compaction->from. Sets from_bytes to 0 if it has none. Of `full`, it uses

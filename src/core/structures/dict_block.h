@@ -28,6 +28,8 @@ struct block_header {
     uint16_t entries;   /* Number of entries, including pieces. */
     uint16_t pieces;
     uint64_t evicted;   /* Entries that the cache evicted before they expired. */
+    uint32_t generation; /* dict.generation when the block was last rewritten. */
+    uint32_t unused;
 };
 _Static_assert(sizeof(struct block_header) == DICT_BLOCK_HEADER_BYTES && DICT_BLOCK_HEADER_BYTES <= CHAINS_AT, "format");
 
@@ -80,6 +82,13 @@ static inline bool block_header_load(const uint8_t *block, struct block_header *
     load_once(header, block, sizeof *header);
     header->end = header->end ? header->end : UNITS_BEGIN;
     return block_header_is_valid(header);
+}
+
+/** Returns true if the dictionary was cleared since the block was last rewritten. Its entries then count as expired. Its pieces remain valid, because they may
+ *  belong to a put that is still running. The block's generation may be higher than `generation` if that was read earlier. */
+static inline bool block_is_cleared(const struct block_header *header, uint32_t generation)
+{
+    return __builtin_expect(header->generation < generation, 0);
 }
 
 static inline enum dict_type entry_type(const struct entry_header *entry)

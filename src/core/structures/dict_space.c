@@ -21,6 +21,7 @@ struct entry_list {
     struct dict_entry_summary *listed;
     struct block_header head;
     uint32_t count, units;
+    bool was_cleared;
 };
 
 /** Returns the header of an entry that has already been validated. */
@@ -62,7 +63,7 @@ static bool is_garbage(const struct dict_full_block *full, const uint8_t *block,
     return bsearch(&id, full->released_ids, full->released_count, sizeof id, compare_ids);
 }
 
-/** Lists the block's entries, except expired ones and unreferenced pieces. Returns false if the block is damaged. */
+/** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is damaged. */
 static bool list_entries(struct entry_list *list, const struct dict *dict, const struct dict_full_block *full, const uint8_t *block,
                          struct dict_entry_summary *listed, uint64_t now_ms)
 {
@@ -70,13 +71,16 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
     *list = (struct entry_list){.block = block, .listed = listed};
     if (!block_header_load(block, &list->head))
         return false;
+    list->was_cleared = block_is_cleared(&list->head, dict->generation);
+    list->head.generation = dict->generation;
     uint32_t left = list->head.entries;
     for (uint32_t chain = 0; chain < CHAINS; chain++) {
         struct entry_header entry;
         for (uint32_t at = load_link(block, chain_offset(chain)); at != 0; at = entry.next) {
             if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))
                 return false;
-            if (entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry) || is_garbage(full, block, at, &entry)) {
+            if ((list->was_cleared && !entry_is_piece(&entry)) || entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry) ||
+                is_garbage(full, block, at, &entry)) {
                 record_removal(list, entry.version);
                 continue;
             }
@@ -132,7 +136,7 @@ static void copy_entries(uint8_t *block, struct block_header *header, const stru
 static uint32_t write_block(uint8_t *block, const struct entry_list *own, uint32_t own_count, const struct entry_list *more, uint32_t begin,
                             struct dict_read_bitmap *reads)
 {
-    struct block_header header = {.removed = own->head.removed, .end = UNITS_BEGIN, .evicted = own->head.evicted};
+    struct block_header header = {.removed = own->head.removed, .end = UNITS_BEGIN, .evicted = own->head.evicted, .generation = own->head.generation};
     memset(block, 0, DICT_BLOCK_BYTES);
     copy_entries(block, &header, own, 0, own_count, reads);
     if (more) {
@@ -244,7 +248,7 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
         uint8_t header[DICT_BLOCK_HEADER_BYTES];
         struct dict_counts counts;
         uint32_t block = (uint32_t)((first + i * step) % dict->used);
-        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(header, &counts) || counts.used_bytes >= minimum)
+        if (block == from || !read_header(arg, block, header) || !dict_parse_counts(dict, header, &counts) || counts.used_bytes >= minimum)
             continue;
         best = block;
         minimum = counts.used_bytes;
@@ -264,6 +268,7 @@ enum dict_status dict_free_space(const struct dict *dict, const struct dict_full
     needed += dict->cache ? planned : 0;
     bool is_full = from.units + needed > UNITS_FULL;
     compaction->was_full = is_full;
+    compaction->was_cleared = from.was_cleared;
     if (is_full && full->to_block) {
         if (!list_entries(&to, dict, full, full->to_block, compaction->listed[1], now_ms))
             return DICT_DAMAGED;

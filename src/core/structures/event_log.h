@@ -19,7 +19,7 @@ struct events_block_header {
     uint32_t is_closed; /* The log has continued in another block. */
     uint32_t unused;
 };
-_Static_assert(sizeof(struct events_block_header) == DICT_BLOCK_HEADER_BYTES, "format, and it can be seen through a dict_look");
+_Static_assert(sizeof(struct events_block_header) == 24 && DICT_BLOCK_HEADER_BYTES >= 24, "format, and a dict_header_reader copies all of it");
 
 /** Parses a block's header. Returns false if it is damaged. */
 MUST_CHECK bool events_parse_header(const uint8_t header[DICT_BLOCK_HEADER_BYTES], struct events_block_header *block);

@@ -208,7 +208,7 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
     const struct dict_step entry = {.kind = DICT_PUT, .key = key, .key_bytes = sizeof key, .hash = dict_hash(view->dict, key, sizeof key), .if_absent = true,
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof header + step->value.bytes,
                                               change->value}};
-    enum dict_status status = dict_eval_step(view->block, &entry, view->now_us, &change->block, &result);
+    enum dict_status status = dict_eval_step(view->block, 0, &entry, view->now_us, &change->block, &result);
     announce_job(view, header.due_us, change);
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
@@ -255,7 +255,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
     struct job job;
     jobs_encode_key(step->number, key);
     uint64_t hash = dict_hash(view->dict, key, sizeof key);
-    enum dict_status status = dict_get(view->block, hash, key, sizeof key, 0, &entry);
+    enum dict_status status = dict_get(view->block, 0, hash, key, sizeof key, 0, &entry);
     if (status == DICT_DAMAGED || (status == DICT_DONE && !jobs_parse_entry(&entry, &job)))
         return DICT_DAMAGED;
     if (status == DICT_DONE && job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
@@ -264,7 +264,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
         return refuse_step(change, DICT_JOB_LOST);
     if (step->kind == JOB_DONE) {
         const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
-        status = dict_eval_step(view->block, &removal, view->now_us, &change->block, &result);
+        status = dict_eval_step(view->block, 0, &removal, view->now_us, &change->block, &result);
         change->released = result.released;
         return status;
     }

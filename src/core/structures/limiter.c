@@ -143,3 +143,12 @@ void limiter_allow(const struct dict_step *step, const struct dict_value *before
 {
     (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, result);
 }
+
+void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us, struct dict_step_result *result)
+{
+    struct limiter_state after;
+    *result = (struct dict_step_result){0};
+    limiter_allow(step, state, now_us, &after, result);
+    if (result->allowed) /* Rounding in the token bucket could exceed the limit. */
+        result->remaining = result->remaining < step->limit - step->count ? result->remaining + step->count : step->limit;
+}

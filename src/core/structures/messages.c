@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/messages.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #define US_PER_MS 1000u
@@ -45,12 +46,35 @@ void entry_value_message_init(Mcomp__V1__Value *to, const struct dict_value *val
 
 void entry_message_init(struct entry_message *message, const struct dict_entry *entry, uint64_t now_us, int64_t wall_offset_us)
 {
-    uint64_t now_ms = now_us / US_PER_MS;
     message->entry = (Mcomp__V1__DictEntry)MCOMP__V1__DICT_ENTRY__INIT;
     entry_value_message_init(&message->value, &entry->value, wall_offset_us);
     message->entry.value = &message->value;
     message->entry.version = entry->version;
-    message->entry.left_ms = entry->expiry_ms > now_ms ? entry->expiry_ms - now_ms : entry->expiry_ms ? 1 : 0;
+    message->entry.left_ms = dict_entry_left_ms(entry, now_us);
+}
+
+enum mcomp_status allow_message_parse(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
+{
+    if (!allow)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the request has no allow: it names the key and its limit");
+    step->count = allow->count;
+    step->limit = allow->limit;
+    step->period_ms = allow->period_ms;
+    if (allow->count == 0 || allow->count > allow->limit)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "count %" PRIu32 " and limit %" PRIu32 ": at least 1, and at most the limit, can be allowed at once",
+                       allow->count, allow->limit);
+    if (allow->period_ms == 0 || allow->period_ms > DICT_EXPIRE_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms, DICT_EXPIRE_MS_MAX);
+    return MCOMP_OK;
+}
+
+Mcomp__V1__Allowance allowance_message(const struct dict_step_result *result)
+{
+    Mcomp__V1__Allowance allowance = MCOMP__V1__ALLOWANCE__INIT;
+    allowance.allowed = result->allowed;
+    allowance.left = result->remaining;
+    allowance.retry_after_ms = result->retry_ms;
+    return allowance;
 }
 
 void job_message_init(struct job_message *message, const struct job *job, uint64_t now_us)

@@ -20,6 +20,13 @@ struct entry_message {
 /** Fills in all fields except the key. now_us is the time by the dictionary's clock. */
 void entry_message_init(struct entry_message *message, const struct dict_entry *entry, uint64_t now_us, int64_t wall_offset_us);
 
+/** Validates the count, limit and period of a DictAllow, which may be NULL, and stores them in *step. Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status allow_message_parse(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err);
+
+/** Returns the Allowance message for the result of a rate limiter. */
+Mcomp__V1__Allowance allowance_message(const struct dict_step_result *result);
+#define DICT_NO_LIMITER_TEXT "the key holds a value that is not a rate limiter: use another key, or remove it"
+
 /** A Job message with storage for its value. */
 struct job_message {
     Mcomp__V1__Job job;

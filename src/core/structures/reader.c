@@ -8,12 +8,12 @@ enum structure_status structure_count_block(struct structure_source source, cons
     struct dict_counts stored;
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_HEADER_BYTES, buffer);
     bool reads_entries = bytes && (dict->attempts || time->may_expire || dict->has_foreign_keys) &&
-                         dict_parse_counts(bytes, &stored) && stored.entries > 0;
+                         dict_parse_counts(dict, bytes, &stored) && stored.entries > 0;
     if (reads_entries)
         bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_BYTES, buffer);
     if (!bytes)
         return STRUCTURE_UNREADABLE;
-    bool is_valid = dict_parse_counts(bytes, &stored);
+    bool is_valid = dict_parse_counts(dict, bytes, &stored);
     if (is_valid && reads_entries)
         is_valid = dict->attempts ? jobs_count_block(dict, bytes, time->now_us, time->started_us, &usage->jobs)
                                   : dict_count_expired(dict, bytes, time->now_us / 1000, &expired);

@@ -5,6 +5,7 @@
 
 #include "base/le.h"
 #include "net/wire/dict.h"
+#include "net/wire/key.h"
 #include "net/wire/txn_fields.h"
 
 #define TAG_FIXED64(field) (uint8_t)((field) << 3 | 1)
@@ -188,20 +189,99 @@ static Mcomp__V1__Request *decode_get(struct field_cursor in, struct arena *aren
     return decode_part(&in, &all->part) && decode_blob(&in, TAG_BYTES_2, &all->get.key) && in.at == in.end ? &all->request : NULL;
 }
 
+/** Completes a decoded request on the structure in `part`. */
+static void set_request(struct wire_request *request, enum wire_op op, Mcomp__V1__Request *full, const Mcomp__V1__Part *part)
+{
+    full->id = request->id;
+    full->timeout_ms = request->timeout_ms;
+    full->region_epoch = request->region_epoch;
+    request->op = op;
+    request->address = part->address;
+    request->length = part->length;
+    request->full = full;
+}
+
 bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
 {
     Mcomp__V1__Request *full = low == TAG_DICT_GET_LOW ? decode_get(in, arena) : decode_steps(in, arena);
     if (!full)
         return false;
     const Mcomp__V1__Part *part = low == TAG_DICT_GET_LOW ? full->dict_get->part : full->execute_steps->items->steps[0]->part;
-    full->id = request->id;
-    full->timeout_ms = request->timeout_ms;
-    full->region_epoch = request->region_epoch;
-    request->op = low == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS;
-    request->address = part->address;
-    request->length = part->length;
-    request->full = full;
+    set_request(request, low == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_EXECUTE_STEPS, full, part);
     return true;
+}
+
+/** Returns the number of keys or items at the cursor, or 0 if one is cut off or there are too many. */
+static size_t count_elements(struct field_cursor in)
+{
+    struct field_cursor element;
+    size_t count = 0;
+    for (; cursor_is_at(&in, TAG_BYTES_2); count++)
+        if (count == WIRE_BATCH_KEYS_MAX || !take_bytes(&in, TAG_BYTES_2, &element))
+            return 0;
+    return count;
+}
+
+static bool decode_keys(struct field_cursor in, struct arena *arena, size_t *count, ProtobufCBinaryData **keys)
+{
+    *count = count_elements(in);
+    *keys = *count > 0 ? arena_alloc(arena, *count * sizeof **keys) : NULL;
+    for (size_t i = 0; *keys && i < *count; i++)
+        (void)decode_blob(&in, TAG_BYTES_2, &(*keys)[i]);
+    return *keys && in.at == in.end;
+}
+
+static bool decode_items(struct field_cursor in, struct arena *arena, Mcomp__V1__DictPutMany *put)
+{
+    size_t count = put->n_items = count_elements(in);
+    struct item_storage {
+        Mcomp__V1__DictItem item;
+        Mcomp__V1__Value value;
+    } *storage = count > 0 ? arena_alloc(arena, count * sizeof *storage) : NULL;
+    put->items = storage ? arena_alloc(arena, count * sizeof(void *)) : NULL;
+    for (size_t i = 0; put->items && i < count; i++) {
+        struct field_cursor fields = {0}, value = {0};
+        Mcomp__V1__DictItem *item = put->items[i] = &storage[i].item;
+        *item = (Mcomp__V1__DictItem)MCOMP__V1__DICT_ITEM__INIT;
+        item->value = &storage[i].value;
+        if (!take_bytes(&in, TAG_BYTES_2, &fields) || !decode_blob(&fields, TAG_BYTES_1, &item->key) || !take_bytes(&fields, TAG_BYTES_2, &value) ||
+            fields.at != fields.end || !decode_value(item->value, value))
+            return false;
+    }
+    return put->items && take_varint(&in, TAG_VARINT_3, &put->expire_ms) && in.at == in.end;
+}
+
+bool dict_decode_batch(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena)
+{
+    struct batch_request {
+        Mcomp__V1__Request request;
+        Mcomp__V1__Part part;
+        Mcomp__V1__DictGetMany get;
+        Mcomp__V1__DictPutMany put;
+        Mcomp__V1__DictRemoveMany remove;
+    } *all = arena_alloc(arena, sizeof *all);
+    if (!all)
+        return false;
+    *all = (struct batch_request){MCOMP__V1__REQUEST__INIT, MCOMP__V1__PART__INIT, MCOMP__V1__DICT_GET_MANY__INIT, MCOMP__V1__DICT_PUT_MANY__INIT,
+                                  MCOMP__V1__DICT_REMOVE_MANY__INIT};
+    all->get.part = all->put.part = all->remove.part = &all->part;
+    bool is_decoded = decode_part(&in, &all->part);
+    if (low == TAG_GET_MANY_LOW) {
+        all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_GET_MANY;
+        all->request.dict_get_many = &all->get;
+        is_decoded = is_decoded && decode_keys(in, arena, &all->get.n_keys, &all->get.keys);
+    } else if (low == TAG_PUT_MANY_LOW) {
+        all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_PUT_MANY;
+        all->request.dict_put_many = &all->put;
+        is_decoded = is_decoded && decode_items(in, arena, &all->put);
+    } else {
+        all->request.op_case = MCOMP__V1__REQUEST__OP_DICT_REMOVE_MANY;
+        all->request.dict_remove_many = &all->remove;
+        is_decoded = is_decoded && decode_keys(in, arena, &all->remove.n_keys, &all->remove.keys);
+    }
+    if (is_decoded)
+        set_request(request, op_of_field(all->request.op_case), &all->request, &all->part);
+    return is_decoded;
 }
 
 /* ---- results ---- */

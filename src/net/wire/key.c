@@ -188,6 +188,8 @@ static inline uint64_t zigzag_encode(const uint8_t *number)
 
 static inline uint32_t value_size(const struct wire_dict_entry *found)
 {
+    if (found->type == WIRE_VALUE_LIMITED_UNTIL)
+        return 1 + (uint32_t)varint_size(le64_get(found->data));
     return found->type == WIRE_VALUE_INTEGER ? 1 + (uint32_t)varint_size(zigzag_encode(found->data))
            : found->type == WIRE_VALUE_REAL  ? 1 + FIXED64_BYTES
                                              : delimited_field_size(found->bytes);
@@ -203,6 +205,10 @@ static inline uint8_t *put_value_message(uint8_t *out, enum wire_value_type type
         *out = TAG_FIXED64(4);
         memcpy(out + 1, data, FIXED64_BYTES);
         return out + 1 + FIXED64_BYTES;
+    }
+    if (type == WIRE_VALUE_LIMITED_UNTIL) {
+        *out = WIRE_TAG_VARINT(WIRE_VALUE_LIMITED_UNTIL);
+        return varint_put(out + 1, le64_get(data));
     }
     out = length_put(out, (uint8_t)WIRE_TAG_BYTES((unsigned)type), bytes);
     memcpy(out, data, bytes);
@@ -222,6 +228,40 @@ uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_byte
     out = length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value);
     out = put_value_message(out, found->type, found->bytes, found->data);
     return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
+}
+
+#define BATCH_LENGTH_BYTES 2u /* Space left for each length of a batch's response. The entries are moved if a length needs more or less. */
+
+/** Returns the size of the fields `id` and `status`, and of the result's tag. */
+static size_t batch_envelope_size(uint64_t id)
+{
+    return field_size(id) + field_size(STATUS_OK_ON_WIRE) + 2;
+}
+
+uint8_t *wire_begin_get_many(uint8_t *out, uint64_t id)
+{
+    return out + BATCH_LENGTH_BYTES + batch_envelope_size(id) + BATCH_LENGTH_BYTES;
+}
+
+uint8_t *wire_put_batch_entry(uint8_t *out, const struct wire_dict_entry *found)
+{
+    if (!found)
+        return length_put(out, TAG_BYTES_1, 0);
+    uint32_t value = value_size(found), entry = delimited_field_size(value) + (uint32_t)(field_size(found->version) + field_size(found->left_ms));
+    out = put_value_message(length_put(length_put(out, TAG_BYTES_1, entry), TAG_BYTES_2, value), found->type, found->bytes, found->data);
+    return field_put(field_put(out, TAG_VARINT_3, found->version), TAG_VARINT_4, found->left_ms);
+}
+
+uint8_t *wire_end_get_many(uint8_t *out, uint64_t id, uint8_t *end)
+{
+    const uint8_t *written = wire_begin_get_many(out, id);
+    size_t bytes = (size_t)(end - written), message = batch_envelope_size(id) + varint_size(bytes) + bytes;
+    uint8_t *entries = out + varint_size(message) + (message - bytes);
+    if (entries != written)
+        memmove(entries, written, bytes);
+    out = field_put(field_put(varint_put(out, message), TAG_ID, id), TAG_STATUS, STATUS_OK_ON_WIRE);
+    *out = TAG_GET_MANY_LOW;
+    return length_put(out + 1, TAG_DICT_GET_HIGH, bytes) + bytes;
 }
 
 void wire_put_key_record(uint8_t record[WIRE_KEY_RECORD_BYTES], bool found, uint64_t version, enum wire_value_type type, const uint8_t *sum)

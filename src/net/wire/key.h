@@ -40,6 +40,16 @@ struct wire_dict_entry {
 /** Encodes the response to a get. `found` is NULL if the key does not exist. `out` needs space for WIRE_HEADER_BYTES plus the value. */
 uint8_t *wire_put_get_response(uint8_t *out, const uint8_t *id, uint32_t id_bytes, const struct wire_dict_entry *found);
 
+#define WIRE_BATCH_KEYS_MAX 1024u    /* Keys in one DictGetMany, DictPutMany or DictRemoveMany. */
+#define WIRE_ENTRY_EXTRA_BYTES 48u   /* What wire_put_batch_entry() writes besides the value. */
+
+/** The response to a DictGetMany is built in place. wire_begin_get_many() returns where the entries start, at most WIRE_HEADER_BYTES after `out`.
+ *  wire_put_batch_entry() appends one entry, which is NULL for a missing key. wire_end_get_many() completes the frame, given the end of the entries, and may
+ *  make it WIRE_HEADER_BYTES longer. All return the new end. */
+uint8_t *wire_begin_get_many(uint8_t *out, uint64_t id);
+uint8_t *wire_put_batch_entry(uint8_t *out, const struct wire_dict_entry *found);
+uint8_t *wire_end_get_many(uint8_t *out, uint64_t id, uint8_t *end);
+
 /** The stored result of a committed put or add is a length-prefixed StepResult, padded with zeros to this size. For wire_put_key_record(),
  *  `sum` is the eight bytes of an add's result, or NULL for a put. */
 #define WIRE_KEY_RECORD_BYTES 64u

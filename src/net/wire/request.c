@@ -180,6 +180,8 @@ static bool decode_fast(struct wire_request *request, const uint8_t *body, size_
         return lock_decode(request, low, inner, arena);
     if ((low == TAG_DICT_GET_LOW && high == TAG_DICT_GET_HIGH) || (low == TAG_EXECUTE_STEPS_LOW && high == TAG_EXECUTE_STEPS_HIGH))
         return dict_decode(request, low, inner, arena);
+    if (high == TAG_DICT_GET_HIGH && (low == TAG_GET_MANY_LOW || low == TAG_PUT_MANY_LOW || low == TAG_REMOVE_MANY_LOW))
+        return dict_decode_batch(request, low, inner, arena);
     return low == TAG_RESTORE_DATA_LOW && high == TAG_RESTORE_DATA_HIGH && decode_restore_data(request, inner);
 }
 
@@ -252,6 +254,14 @@ static const Mcomp__V1__Part *part_of(const Mcomp__V1__Request *full)
         return full->open_part->part;
     case MCOMP__V1__REQUEST__OP_DICT_GET:
         return full->dict_get->part;
+    case MCOMP__V1__REQUEST__OP_DICT_GET_MANY:
+        return full->dict_get_many->part;
+    case MCOMP__V1__REQUEST__OP_DICT_PUT_MANY:
+        return full->dict_put_many->part;
+    case MCOMP__V1__REQUEST__OP_DICT_REMOVE_MANY:
+        return full->dict_remove_many->part;
+    case MCOMP__V1__REQUEST__OP_DICT_PEEK:
+        return full->dict_peek->part;
     case MCOMP__V1__REQUEST__OP_DICT_SCAN:
         return full->dict_scan->part;
     case MCOMP__V1__REQUEST__OP_JOB_SCAN:

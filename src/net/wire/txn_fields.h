@@ -19,7 +19,10 @@ enum {
     TAG_EXECUTE_STEPS_LOW = 0xf2, /* bytes field 62 of Request */
     TAG_EXECUTE_STEPS_HIGH = 0x03,
     TAG_PREPARE_STEPS_LOW = 0xa2, /* 68 */
-    TAG_PREPARE_STEPS_HIGH = 0x04
+    TAG_PREPARE_STEPS_HIGH = 0x04,
+    TAG_GET_MANY_LOW = 0xaa, /* 69 to 71; the second byte is TAG_DICT_GET_HIGH */
+    TAG_PUT_MANY_LOW = 0xb2,
+    TAG_REMOVE_MANY_LOW = 0xba
 };
 
 /** The first byte of the operation's tag; one of the four. */
@@ -55,6 +58,9 @@ bool dict_find_raw(const uint8_t *body, size_t bytes, unsigned number, struct wi
 
 /** Decode a DictGet, or an Execute with one put or add, whose tag begins with `low` (dict_node.c). false: another shape, or no memory. */
 bool dict_decode(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena);
+
+/** Like dict_decode(), for DictGetMany, DictPutMany and DictRemoveMany. */
+bool dict_decode_batch(struct wire_request *request, uint8_t low, struct field_cursor in, struct arena *arena);
 
 /** Decode a TransactionResult into response->result and ->txn. */
 bool txn_decode_result(struct wire_response *response, struct field_cursor in, struct arena *arena);

@@ -9,6 +9,8 @@ void traffic_count_simple_request(struct traffic *traffic, const struct wire_req
     case WIRE_OP_READ:
     case WIRE_OP_WATCH:
     case WIRE_OP_DICT_GET:
+    case WIRE_OP_DICT_GET_MANY:
+    case WIRE_OP_DICT_PEEK:
     case WIRE_OP_DICT_SCAN:
     case WIRE_OP_JOB_SCAN:
     case WIRE_OP_LOG_READ:
@@ -20,6 +22,8 @@ void traffic_count_simple_request(struct traffic *traffic, const struct wire_req
     case WIRE_OP_RESTORE_DATA:
     case WIRE_OP_EXECUTE_STEPS:
     case WIRE_OP_PREPARE_STEPS:
+    case WIRE_OP_DICT_PUT_MANY:
+    case WIRE_OP_DICT_REMOVE_MANY:
         traffic_count(traffic, TRAFFIC_WRITES, 1, bytes);
         break;
     default:

@@ -187,6 +187,8 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_READ: return segment_journal_required_position(node->segment, request->address - node->base, request->length);
     case WIRE_OP_MULTI: return is_read_only(request->txn) ? journal_position_of_reads(node, request->txn) : UINT64_MAX;
     case WIRE_OP_DICT_GET:
+    case WIRE_OP_DICT_GET_MANY:
+    case WIRE_OP_DICT_PEEK:
     case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */
     case WIRE_OP_DICT_SCAN: return journal_position_of_part(node, request->full->dict_scan->part);
     case WIRE_OP_JOB_SCAN: return journal_position_of_part(node, request->full->job_scan->part);
@@ -221,6 +223,8 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     case WIRE_OP_READ:
     case WIRE_OP_MAP:
     case WIRE_OP_DICT_GET:
+    case WIRE_OP_DICT_GET_MANY:
+    case WIRE_OP_DICT_PEEK:
     case WIRE_OP_DICT_SCAN:
     case WIRE_OP_JOB_SCAN:
     case WIRE_OP_LOG_READ:

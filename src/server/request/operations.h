@@ -105,9 +105,13 @@ bool txn_is_new(const struct node *node, const struct lane_id *id);
 #define WAIT_MS_MAX 60000u /* Limit for Execute.wait_ms. */
 
 /* op_dict.c */
-operation_check check_open_part, check_dict_get, check_dict_scan;
+operation_check check_open_part, check_dict_get, check_dict_peek, check_dict_scan;
 operation_size dict_get_reply_size, dict_scan_reply_size;
-operation_run run_open_part, run_dict_get, run_dict_scan;
+operation_run run_open_part, run_dict_get, run_dict_peek, run_dict_scan;
+/* op_dict_batch.c */
+operation_check check_dict_get_many, check_dict_put_many, check_dict_remove_many;
+operation_size dict_get_many_reply_size, dict_put_many_payload_size, dict_remove_many_payload_size;
+operation_run run_dict_get_many, run_dict_change_many;
 /* op_jobs.c */
 operation_check check_job_scan;
 operation_run run_job_scan;

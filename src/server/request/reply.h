@@ -29,7 +29,7 @@ struct retained_request;
 struct reply {
     const struct caller *caller; /* in: the client that sent the request */
     uint8_t *at, *limit;         /* in: buffer of at least REPLY_SMALL_BYTES. After EXECUTED_DONE, `at` is the end of the reply. */
-    /** in: enlarges the buffer to `bytes` and rewinds `at`. Returns NULL or an error message. Set only on workers. */
+    /** in: enlarges the buffer to `bytes`, keeps its contents and rewinds `at`. Returns NULL or an error message. Set only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);
     struct retained_request *retained;           /* in: the retained request, if `grow` is set */
     struct wait_condition wait;  /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */

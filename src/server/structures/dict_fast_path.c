@@ -35,6 +35,7 @@ struct key_location {
     uint64_t offset;                 /* Offset of the block in the segment. */
     uint64_t slot_offset;            /* Offset of the key's hash table slot in the segment. Not set for a log. */
     const uint8_t *region;
+    uint32_t generation;             /* The dictionary's generation. */
     struct segment_glance seq_check; /* Sequence numbers that validate the optimistic read of the header and the hash table slot. */
 };
 
@@ -110,6 +111,7 @@ static void locate_key(struct batch *batch, const struct wire_key_request *key, 
     if (!(key->kind == WIRE_STEP_GET ? target->may_read : target->may_write) || key->key_bytes - 1 >= DICT_KEY_BYTES_MAX)
         return;
     location->hash = dict_hash(dict, key->key, key->key_bytes);
+    location->generation = dict->generation;
     location->seq_check = target->seq_check;
     uint32_t slot = dict_slot(dict, location->hash);
     uint64_t word = location->slot_offset = target->structure.offset + dict_slot_offset(slot);
@@ -171,7 +173,7 @@ static bool execute_get(struct batch *batch, const struct request *request, cons
     struct wire_dict_entry found;
     if (!segment_look(segment, &location->seq_check, location->offset, DICT_BLOCK_BYTES))
         return false;
-    enum dict_status status = dict_get(location->block, location->hash, key->key, key->key_bytes, 0, &entry);
+    enum dict_status status = dict_get(location->block, location->generation, location->hash, key->key, key->key_bytes, 0, &entry);
     if (status == DICT_DAMAGED || (status == DICT_DONE && entry.value.type >= DICT_LIMIT)) /* Rate limiters and long values need the general path. */
         return false;
     if (status == DICT_DONE)
@@ -204,7 +206,7 @@ static bool execute_change(const struct batch *batch, const struct fast_step *ch
     struct dict_change changes;
     struct dict_step_result answer;
     if (!segment_stood_still(change->segment, &location->seq_check) || /* The key may have moved to another block. */
-        dict_eval_step(location->block, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.released.id)
+        dict_eval_step(location->block, location->generation, &step, batch->time.now_us, &changes, &answer) != DICT_DONE || answer.released.id)
         return false;
     for (uint32_t i = 0; i < changes.store_count; i++)
         stores[i] = (struct step_store){location->offset + changes.store[i].at, changes.store[i].bytes, changes.store[i].data};

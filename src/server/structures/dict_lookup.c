@@ -232,7 +232,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     struct segment_items items = {.step = &step};
     struct lane_view view;
     state->compaction.referenced_count = 0;
-    state->compaction.was_full = false;
+    state->compaction.was_full = state->compaction.was_cleared = false;
     enum segment_outcome outcome = find_garbage(state);
     if (outcome == SEGMENT_DONE)
         outcome = segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, executor->may_sleep);
@@ -244,7 +244,7 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
         dict_lookup_set_damaged(executor, block_at, lookup->err);
     if (state->status == DICT_REFUSED && state->skipped_block) /* Workers wait for busy blocks, so a worker skips only locked ones. */
         outcome = executor->may_sleep ? SEGMENT_LOCKED : SEGMENT_BUSY;
-    lookup->is_out_of_space = state->status == DICT_REFUSED || ++lookup->attempts == ROOM_ATTEMPTS;
+    lookup->is_out_of_space = state->status == DICT_REFUSED || (!state->compaction.was_cleared && ++lookup->attempts == ROOM_ATTEMPTS);
     bool was_full = state->compaction.was_full;
     free(state);
     return outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK) ? report_shortage(lookup, was_full) : outcome;

@@ -25,8 +25,20 @@ enum execute_result dict_reply_scan(const struct node *node, const struct wire_r
 /** Maximum size of an encoded StepResult with its length prefix, not counting a value that is not a number. */
 #define STEP_RESULT_BYTES 64u
 
+/** Converts a Value message that has passed dict_parse_value(). The data points into the message. */
+static inline struct dict_value dict_value_from_message(const Mcomp__V1__Value *value)
+{
+    enum dict_type type = (enum dict_type)value->value_case;
+    if (type == DICT_INTEGER || type == DICT_REAL) /* The integer and the real are at the same offset in the union. */
+        return (struct dict_value){type, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
+    return (struct dict_value){type, (uint32_t)value->data.len, value->data.data};
+}
+
 /** Validates a Value message of at most bytes_max bytes and converts it. to->data points into the message. */
 MUST_CHECK enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes_max, struct dict_value *to, struct err *err);
+
+/** Validates a time to live, and stores it in *step. */
+MUST_CHECK enum mcomp_status dict_parse_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err);
 
 /** Validates a Step message and converts it. Its part must have passed dict_check_part(). Keys and values point into the message. */
 MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err);
@@ -34,12 +46,18 @@ MUST_CHECK enum mcomp_status step_parse(const struct node *node, const Mcomp__V1
 /** Returns true if the step's result may contain an entry or a job. */
 bool step_returns_value(const Mcomp__V1__Step *message);
 
+struct dict_scan_options {
+    bool only_keys;        /* Long values are not loaded, so the callback must not use values. */
+    const uint8_t *prefix; /* Only keys that start with these bytes are visited. */
+    size_t prefix_bytes;
+};
+#define DICT_SCAN_BLOCK_BYTES (4u << 20) /* A scan stops after reading this many bytes of blocks, however few entries have matched. */
+
 /** Callback for dict_scan(). Returns false if it runs out of memory. */
 typedef bool dict_visit_entry(void *arg, const struct dict_entry *entry);
-/** Visits the entries of some blocks, starting at the cursor *from. Sets *from to the next cursor, or to 0 at the end. With only_keys, long values are not
- *  loaded and `visit` must not use values. */
+/** Visits the entries of some blocks that match `options`, starting at the cursor *from. Sets *from to the next cursor, or to 0 at the end. */
 MUST_CHECK enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
-                                          bool only_keys, dict_visit_entry *visit, void *arg, struct err *err);
+                                          const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err);
 #define DICT_SCAN_REPLY_BYTES (192u << 10) /* Enough for one dict_scan(): an entry is at most a quarter larger in a message than in its block. */
 
 /** Growable array of the messages that a scan has collected. All zeros is an empty array. */

@@ -116,8 +116,9 @@ static enum step_result run_get(struct segment_step *step, const uint8_t *bytes)
     const uint8_t *block = dict_lookup_locked_block(&context->lookup, bytes);
     if (!block)
         return STEP_NOTHING;
-    uint64_t hash = dict_hash(&context->lookup.dict, context->lookup.key, context->lookup.key_bytes);
-    enum dict_status status = dict_get(block, hash, context->lookup.key, context->lookup.key_bytes, context->lookup.now_us / US_PER_MS, &value->entry);
+    const struct dict_lookup *lookup = &context->lookup;
+    uint64_t hash = dict_hash(&lookup->dict, lookup->key, lookup->key_bytes);
+    enum dict_status status = dict_get(block, lookup->dict.generation, hash, lookup->key, lookup->key_bytes, lookup->now_us / US_PER_MS, &value->entry);
     if (status == DICT_DAMAGED) {
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
         return STEP_NOTHING;
@@ -141,7 +142,7 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
         return STEP_NOTHING;
     if (structure_is_sealed(context->lookup.structure, bytes))
         return STEP_SEALED;
-    enum dict_status status = dict_eval_step(block, &context->step->dict, context->lookup.now_us, change, &answer);
+    enum dict_status status = dict_eval_step(block, context->lookup.dict.generation, &context->step->dict, context->lookup.now_us, change, &answer);
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
@@ -189,7 +190,7 @@ static bool try_optimistic_get(struct key_context *context)
     bytes = structure_map_block((struct structure_source){optimistic_source_read, &source}, dict, hash, &lookup->block);
     if (!bytes)
         return false;
-    enum dict_status status = dict_get(bytes, hash, lookup->key, lookup->key_bytes, 0, &value->entry);
+    enum dict_status status = dict_get(bytes, dict->generation, hash, lookup->key, lookup->key_bytes, 0, &value->entry);
     if (status == DICT_DONE)
         memcpy(value->bytes, value->entry.value.data, value->entry.value.bytes);
     if (status == DICT_DAMAGED || !segment_stood_still(segment, &glance))
@@ -357,7 +358,7 @@ enum segment_outcome dictionary_read_run(const struct executor *executor, const 
             return outcome;
         if (trim_run(run, answer) != block)
             return dictionary_read_run(executor, structure, run, err); /* The slot has moved meanwhile. */
-        if (!dict_parse_counts(answer + words_bytes, &counts))
+        if (!dict_parse_counts(&run->dict, answer + words_bytes, &counts))
             break;
         if (counts.entries == 0)
             return SEGMENT_DONE;

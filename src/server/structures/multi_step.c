@@ -249,7 +249,7 @@ static uint32_t used_bytes(const struct step_state *state, const uint8_t *block)
     struct events_block_header events;
     if (is_append(state))
         return events_parse_header(block, &events) ? events.end : DICT_BLOCK_BYTES;
-    return dict_parse_counts(block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
+    return dict_parse_counts(&state->lookup.dict, block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
 }
 
 /** Queues a step's writes to its block, and applies them to the block's private copy if it has one. */
@@ -301,7 +301,7 @@ static enum dict_status eval_job(struct txn_context *context, struct step_state 
 static enum dict_status eval_entry(struct txn_context *context, struct step_state *state, uint32_t *refusal)
 {
     struct dict_step_result answer;
-    enum dict_status status = dict_eval_step(state->block->current, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
+    enum dict_status status = dict_eval_step(state->block->current, state->lookup.dict.generation, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
     if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.released))
         return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;

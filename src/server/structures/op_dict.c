@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The requests OpenPart, DictGet and DictScan. Changes are in op_steps.c, and JobScan is in op_jobs.c. */
+/** The requests OpenPart, DictGet, DictPeek and DictScan. Changes are in op_steps.c, batches in op_dict_batch.c, and JobScan is in op_jobs.c. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -18,7 +18,7 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
 
-#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of blocks. */
+#define SCAN_BYTES (48u << 10)       /* A DictScan stops after this many bytes of matching entries. */
 #define SCAN_RUNS 4096u              /* Maximum runs of hash table slots that one DictScan visits. */
 
 /* ---- validation ---- */
@@ -63,6 +63,15 @@ enum mcomp_status check_dict_get(const struct node *node, const struct wire_requ
 {
     enum mcomp_status code = dict_check_part(node, request->full->dict_get->part, err);
     return code == MCOMP_OK ? dict_check_key(&request->full->dict_get->key, err) : code;
+}
+
+enum mcomp_status check_dict_peek(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__DictPeek *peek = request->full->dict_peek;
+    enum mcomp_status code = dict_check_part(node, peek->part, err);
+    if (code == MCOMP_OK)
+        code = allow_message_parse(peek->allow, &(struct dict_step){0}, err);
+    return code == MCOMP_OK ? dict_check_key(&peek->allow->key, err) : code;
 }
 
 enum mcomp_status check_dict_scan(const struct node *node, const struct wire_request *request, struct err *err)
@@ -244,11 +253,39 @@ enum execute_result run_dict_get(const struct executor *executor, const struct w
     return executed;
 }
 
+/* ---- DictPeek ---- */
+
+enum execute_result run_dict_peek(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+{
+    const Mcomp__V1__DictPeek *peek = request->full->dict_peek;
+    const Mcomp__V1__DictAllow *allow = peek->allow;
+    const struct structure_ref structure = structure_ref_from_part(executor->node, peek->part);
+    const struct dict_step step = {.kind = peek->strict ? DICT_ALLOW_STRICT : DICT_ALLOW, .count = allow->count, .limit = allow->limit,
+                                   .period_ms = allow->period_ms};
+    struct dictionary_value value;
+    struct dict_step_result decision;
+    struct err err;
+    bool found = false;
+    enum segment_outcome outcome = dictionary_get(executor, &structure, allow->key.data, (uint32_t)allow->key.len, &value, &found, &err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(executor, &structure, &value.time);
+    if (outcome != SEGMENT_DONE)
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    reply->position = value.position;
+    if (found && value.entry.value.type != DICT_LIMIT)
+        return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, DICT_NO_LIMITER_TEXT);
+    dict_peek(&step, found ? &value.entry.value : NULL, value.time.now_us, &decision);
+    Mcomp__V1__Allowance result = allowance_message(&decision);
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_PEEK, &result);
+}
+
 /* ---- DictScan, also for queues ---- */
 
 struct run_visitor {
     const struct dictionary_run *run;
+    const struct dict_scan_options *options;
     uint64_t position; /* Entries before this position were visited earlier. */
+    uint64_t bytes;    /* Total size of the entries visited. */
     dict_visit_entry *visit;
     void *arg;
     bool no_memory;
@@ -259,15 +296,18 @@ static void visit_if_in_run(void *arg, uint64_t hash, const struct dict_entry *e
     struct run_visitor *visitor = arg;
     uint32_t slot = dict_slot(&visitor->run->dict, hash);
     /* Entries of other slots are visited with their own run. */
-    if (slot >= visitor->run->slot && slot < visitor->run->until && dict_scan_position(&visitor->run->dict, hash) >= visitor->position)
-        visitor->no_memory |= !visitor->visit(visitor->arg, entry);
+    if (slot < visitor->run->slot || slot >= visitor->run->until || dict_scan_position(&visitor->run->dict, hash) < visitor->position ||
+        !dict_entry_has_prefix(entry, visitor->options->prefix, visitor->options->prefix_bytes))
+        return;
+    visitor->bytes += DICT_ENTRY_HEADER_BYTES + entry->key_bytes + entry->value.bytes;
+    visitor->no_memory |= !visitor->visit(visitor->arg, entry);
 }
 
-enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from, bool only_keys,
-                               dict_visit_entry *visit, void *arg, struct err *err)
+enum segment_outcome dict_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
+                               const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err)
 {
     struct dictionary_run run = {0};
-    struct run_visitor visitor = {.run = &run, .position = dict_swap_cursor(*from), .visit = visit, .arg = arg};
+    struct run_visitor visitor = {.run = &run, .options = options, .position = dict_swap_cursor(*from), .visit = visit, .arg = arg};
     uint64_t bytes = 0;
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &run.dict, err);
     if (outcome == SEGMENT_DONE && dict_slot_of_position(&run.dict, visitor.position) >= run.dict.slots) {
@@ -275,9 +315,11 @@ enum segment_outcome dict_scan(const struct executor *executor, const struct str
         return SEGMENT_UNDONE;
     }
     if (outcome == SEGMENT_DONE && run.dict.has_pieces)
-        return long_value_scan(executor, structure, now_ms, from, only_keys, visit, arg, err);
+        return long_value_scan(executor, structure, now_ms, from, options, visit, arg, err);
     run.until = (uint32_t)dict_slot_of_position(&run.dict, visitor.position);
-    for (unsigned runs = 0; outcome == SEGMENT_DONE && runs < SCAN_RUNS && bytes < SCAN_BYTES && run.until < run.dict.slots; runs++) {
+    for (unsigned runs = 0; outcome == SEGMENT_DONE && run.until < run.dict.slots; runs++) {
+        if (runs == SCAN_RUNS || visitor.bytes >= SCAN_BYTES || bytes >= DICT_SCAN_BLOCK_BYTES)
+            break;
         run.slot = run.until;
         outcome = dictionary_read_run(executor, structure, &run, err);
         if (outcome != SEGMENT_DONE || !run.block)
@@ -340,12 +382,13 @@ enum execute_result run_dict_scan(const struct executor *executor, const struct 
 {
     const Mcomp__V1__DictScan *scan = request->full->dict_scan;
     const struct structure_ref structure = structure_ref_from_part(executor->node, scan->part);
+    const struct dict_scan_options options = {.only_keys = scan->only_keys, .prefix = scan->prefix.data, .prefix_bytes = scan->prefix.len};
     struct scan_context context = {.arena = executor->arena, .only_keys = scan->only_keys};
     struct err err;
     uint64_t next = scan->from;
     enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
-        outcome = dict_scan(executor, &structure, context.time.now_us / 1000, &next, scan->only_keys, add_entry, &context, &err);
+        outcome = dict_scan(executor, &structure, context.time.now_us / 1000, &next, &options, add_entry, &context, &err);
     if (outcome == SEGMENT_DONE)
         outcome = check_still_there(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)

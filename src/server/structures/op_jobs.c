@@ -135,7 +135,7 @@ enum execute_result run_job_scan(const struct executor *executor, const struct w
     struct err err;
     structure.kind = DICTIONARY_QUEUE;
     enum segment_outcome outcome = begin_scan(executor, &structure, &context, &err);
-    outcome = outcome == SEGMENT_DONE ? dict_scan(executor, &structure, 0, &next, false, add_job, &context, &err) : outcome;
+    outcome = outcome == SEGMENT_DONE ? dict_scan(executor, &structure, 0, &next, &(struct dict_scan_options){0}, add_job, &context, &err) : outcome;
     outcome = finish_scan(&context, outcome, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);

@@ -101,6 +101,8 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
             return items->n_steps == 1 ? code : err_wrap(err, code, "step %" PRIu32, i);
         if (step.job.kind == JOB_TAKE)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is job_take: take a job in a transaction of its own", i);
+        if (step.dict.kind == DICT_CLEAR)
+            return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is dict_clear: it must be the only content of execute_steps", i);
         appended += step.dict.kind == DICT_APPEND ? step.dict.value.bytes : 0;
         stored += step_entry_bytes(&step) + MULTI_STEP_STORED_BYTES;
         answer += step.answer_bytes;

@@ -11,7 +11,7 @@
 
 /* ---- checks ---- */
 
-static enum mcomp_status parse_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
+enum mcomp_status dict_parse_expiry(uint64_t expire_ms, struct dict_step *step, struct err *err)
 {
     step->expire_ms = expire_ms;
     if (expire_ms <= DICT_EXPIRE_MS_MAX)
@@ -23,14 +23,10 @@ enum mcomp_status dict_parse_value(const Mcomp__V1__Value *value, uint32_t bytes
 {
     if (!value || value->value_case == MCOMP__V1__VALUE__VALUE__NOT_SET || value->value_case == MCOMP__V1__VALUE__VALUE_LIMITED_UNTIL)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no value that can be stored: use data, text, integer, real or json");
-    *to = (struct dict_value){(enum dict_type)value->value_case, DICT_NUMBER_BYTES, (const uint8_t *)&value->integer};
-    if (to->type == DICT_INTEGER || to->type == DICT_REAL) /* The integer and the real are at the same offset in the union. */
-        return MCOMP_OK;
-    if (value->data.len > bytes_max)
+    *to = dict_value_from_message(value);
+    if (to->bytes > bytes_max)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a value of %zu bytes: values have up to %u. Store it in parts, or in a region of its own", value->data.len,
                        bytes_max);
-    to->bytes = (uint32_t)value->data.len;
-    to->data = value->data.data;
     return MCOMP_OK;
 }
 _Static_assert(offsetof(Mcomp__V1__Value, integer) == offsetof(Mcomp__V1__Value, real) &&
@@ -43,7 +39,7 @@ static enum mcomp_status parse_put(const Mcomp__V1__DictPut *put, struct dict_st
     step->if_present = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_PRESENT && put->if_present;
     step->if_version = put->only_case == MCOMP__V1__DICT_PUT__ONLY_IF_VERSION ? put->if_version : 0;
     step->want_before = put->want_before;
-    enum mcomp_status code = parse_expiry(put->expire_ms, step, err);
+    enum mcomp_status code = dict_parse_expiry(put->expire_ms, step, err);
     return code == MCOMP_OK ? dict_parse_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
 }
 
@@ -51,22 +47,9 @@ static enum mcomp_status parse_add(const Mcomp__V1__DictAdd *add, struct dict_st
 {
     bool is_real = add->delta_case == MCOMP__V1__DICT_ADD__DELTA_REAL;
     step->value = (struct dict_value){is_real ? DICT_REAL : DICT_INTEGER, DICT_NUMBER_BYTES, (const uint8_t *)&add->integer};
-    return parse_expiry(add->expire_ms, step, err);
+    return dict_parse_expiry(add->expire_ms, step, err);
 }
 _Static_assert(offsetof(Mcomp__V1__DictAdd, integer) == offsetof(Mcomp__V1__DictAdd, real), "they are a union");
-
-static enum mcomp_status parse_allow(const Mcomp__V1__DictAllow *allow, struct dict_step *step, struct err *err)
-{
-    step->count = allow->count;
-    step->limit = allow->limit;
-    step->period_ms = allow->period_ms;
-    if (allow->count == 0 || allow->count > allow->limit)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "count %" PRIu32 " and limit %" PRIu32 ": at least 1, and at most the limit, can be allowed at once",
-                       allow->count, allow->limit);
-    if (allow->period_ms == 0 || allow->period_ms > DICT_EXPIRE_MS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 ": use 1 to %" PRIu64, allow->period_ms, DICT_EXPIRE_MS_MAX);
-    return MCOMP_OK;
-}
 
 /** Validates a step on a dictionary or log and converts it. Its key and value point into the message. */
 static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dict_step *step, struct err *err)
@@ -81,6 +64,20 @@ static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dic
         key = &from->dict_put->key;
         code = parse_put(from->dict_put, step, err);
         break;
+    case MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY:
+        key = &from->dict_put_keep_expiry->key;
+        step->kind = DICT_PUT;
+        step->keep_expiry = true;
+        code = parse_put(from->dict_put_keep_expiry, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_ADD_IF_PRESENT:
+        key = &from->dict_add_if_present->key;
+        step->kind = DICT_ADD;
+        step->if_present = true;
+        code = parse_add(from->dict_add_if_present, step, err);
+        break;
+    case MCOMP__V1__STEP__STEP_DICT_CLEAR:
+        return MCOMP_OK;
     case MCOMP__V1__STEP__STEP_DICT_REMOVE:
         key = &from->dict_remove->key;
         step->if_version = from->dict_remove->if_version;
@@ -92,15 +89,15 @@ static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dic
         break;
     case MCOMP__V1__STEP__STEP_DICT_ALLOW:
         key = &from->dict_allow->key;
-        code = parse_allow(from->dict_allow, step, err);
+        code = allow_message_parse(from->dict_allow, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT:
         key = &from->dict_allow_strict->key;
-        code = parse_allow(from->dict_allow_strict, step, err);
+        code = allow_message_parse(from->dict_allow_strict, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_RENEW:
         key = &from->dict_renew->key;
-        code = parse_expiry(from->dict_renew->expire_ms, step, err);
+        code = dict_parse_expiry(from->dict_renew->expire_ms, step, err);
         break;
     case MCOMP__V1__STEP__STEP_DICT_CHECK:
         key = &from->dict_check->key;
@@ -117,7 +114,8 @@ static enum mcomp_status parse_dict_step(const Mcomp__V1__Step *from, struct dic
 _Static_assert((int)MCOMP__V1__STEP__STEP_DICT_PUT == (int)DICT_PUT && (int)MCOMP__V1__STEP__STEP_DICT_REMOVE == (int)DICT_REMOVE &&
                    (int)MCOMP__V1__STEP__STEP_DICT_ADD == (int)DICT_ADD && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW == (int)DICT_ALLOW &&
                    (int)MCOMP__V1__STEP__STEP_DICT_RENEW == (int)DICT_RENEW && (int)MCOMP__V1__STEP__STEP_DICT_CHECK == (int)DICT_CHECK &&
-                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT,
+                   (int)MCOMP__V1__STEP__STEP_LOG_APPEND == (int)DICT_APPEND && (int)MCOMP__V1__STEP__STEP_DICT_ALLOW_STRICT == (int)DICT_ALLOW_STRICT &&
+                   (int)MCOMP__V1__STEP__STEP_DICT_CLEAR == (int)DICT_CLEAR,
                "steps have the same numbers in messages and in src/core/structures");
 _Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_PRESENT == (int)DICT_PRESENT && (int)MCOMP__V1__REFUSAL__REFUSAL_ABSENT == (int)DICT_ABSENT &&
                    (int)MCOMP__V1__REFUSAL__REFUSAL_VERSION == (int)DICT_VERSION && (int)MCOMP__V1__REFUSAL__REFUSAL_FULL == (int)DICT_FULL &&
@@ -132,6 +130,7 @@ bool step_returns_value(const Mcomp__V1__Step *step)
 {
     switch (step->step_case) {
     case MCOMP__V1__STEP__STEP_DICT_PUT: return step->dict_put->want_before;
+    case MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY: return step->dict_put_keep_expiry->want_before;
     case MCOMP__V1__STEP__STEP_DICT_REMOVE: return step->dict_remove->want_before;
     case MCOMP__V1__STEP__STEP_DICT_RENEW:
     case MCOMP__V1__STEP__STEP_JOB_TAKE: return true;
@@ -141,11 +140,12 @@ bool step_returns_value(const Mcomp__V1__Step *step)
 
 static uint64_t step_payload_size(const Mcomp__V1__Step *step)
 {
-    const Mcomp__V1__Value *value = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT  ? step->dict_put->value
+    bool is_put = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT || step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY; /* one union member */
+    const Mcomp__V1__Value *value = is_put                                             ? step->dict_put->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_LOG_APPEND ? step->log_append->value
                                                                                        : NULL;
-    uint64_t key = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT ? step->dict_put->key.len : 0;
+    uint64_t key = is_put ? step->dict_put->key.len : 0;
     if (!value)
         return sizeof(uint64_t);
     switch (value->value_case) {
@@ -194,7 +194,7 @@ static void encode(const struct step *step, const struct dict_step_result *answe
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     Mcomp__V1__DictEntry entry = MCOMP__V1__DICT_ENTRY__INIT;
-    Mcomp__V1__Allowance allowance = MCOMP__V1__ALLOWANCE__INIT;
+    Mcomp__V1__Allowance allowance;
     Mcomp__V1__Value value;
     result.found = answer->found;
     result.version = answer->version;
@@ -215,9 +215,7 @@ static void encode(const struct step *step, const struct dict_step_result *answe
         return;
     }
     if (dict_step_is_allow(&step->dict)) {
-        allowance.allowed = answer->allowed;
-        allowance.left = answer->remaining;
-        allowance.retry_after_ms = answer->retry_ms;
+        allowance = allowance_message(answer);
         result.allowance = &allowance;
     }
     encode_answer(step, &result);

@@ -52,6 +52,59 @@ class Steps(DictionaryTestCase):
         self.assertEqual([(one["allowed"], one["left"]) for one in allowed], [(True, 2), (True, 1), (True, 0), (False, 0)])
         self.assertEqual(set(self.scan()), {b"most", b"addr"})
 
+    def test_put_that_keeps_the_expiry(self) -> None:
+        def left_hours() -> int:
+            return round(int(self.call_ok("dict_get", part=self.part, key=b"ana")["entry"]["left_ms"]) / 3600000)
+        self.open()
+        self.commit("dict_put_keep_expiry", b"ana", value={"integer": 1}, expire_ms=100 * 3600000)
+        for value in {"integer": 2}, {"data": bytes(300)}, {"data": bytes(9000)}:
+            self.commit("dict_put_keep_expiry", b"ana", value=value, expire_ms=1)
+            self.assertEqual((self.get(b"ana"), left_hours()), (value, 100))
+        self.assertEqual(self.refusal("dict_put_keep_expiry", b"ana", value={"integer": 3}, if_version=1), VERSION)
+        self.commit("dict_renew", b"ana")
+        self.assertEqual(self.commit("dict_put_keep_expiry", b"ana", value={"integer": 3}, expire_ms=1, want_before=True)["entry"]["value"], value)
+        self.assertEqual(self.call_ok("dict_get", part=self.part, key=b"ana")["entry"]["left_ms"], 0)
+
+    def test_add_if_present(self) -> None:
+        self.open()
+        self.assertEqual(self.refusal("dict_add_if_present", b"n", integer=1), ABSENT)
+        self.commit("dict_put", b"n", value={"integer": 5})
+        self.assertEqual(self.commit("dict_add_if_present", b"n", integer=2)["sum"], {"integer": 7})
+        self.commit("dict_renew", b"n", expire_ms=1)
+        wait_until(lambda: self.get(b"n") is None)
+        self.assertEqual(self.refusal("dict_add_if_present", b"n", integer=1), ABSENT)
+
+    def test_peek_counts_nothing(self) -> None:
+        def peek(key: bytes, count: int) -> tuple[bool, int, bool]:
+            found = self.call_ok("dict_peek", part=self.part, allow={"key": key, "count": count, **limit}, strict=key == b"dict_allow_strict")
+            return found["allowed"], found["left"], found["retry_after_ms"] > 0
+        self.open()
+        limit = {"limit": 3, "period_ms": 10 ** 9}
+        for kind in "dict_allow", "dict_allow_strict":
+            key = kind.encode()
+            self.assertEqual((peek(key, 1), peek(key, 3), self.get(key)), ((True, 3, False), (True, 3, False), None))
+            self.commit(kind, key, count=2, **limit)
+            self.assertEqual([peek(key, count) for count in (1, 1, 2)], [(True, 1, False), (True, 1, False), (False, 1, True)])
+        self.commit("dict_put", b"text", value={"text": b"x"})
+        for allow, status in ({"key": b"text", "count": 1, **limit}, "FAILED_PRECONDITION"), ({"key": b"x", "count": 4, **limit}, "INVALID_ARGUMENT"):
+            self.assertEqual(self.connection.call("dict_peek", part=self.part, allow=allow)["status"], status)
+        self.assertEqual(self.connection.call("dict_peek", part=self.part)["status"], "INVALID_ARGUMENT")
+
+    def test_prefix_scan_reads_many_blocks_in_each_request(self) -> None:
+        self.open(12 * MIB, segment_size=16 * MIB)
+        self.put_many({b"other:%d" % number: {"data": bytes(2000)} for number in range(3000)})
+        wanted: dict[bytes, Any] = {b"user:%d" % number: {"integer": number} for number in range(50)} | {b"user:": {"integer": 0}}
+        self.put_many(wanted | {b"user": {"integer": 0}})
+        for has_long_values in False, True:
+            if has_long_values:
+                wanted[b"user:long"] = {"data": bytes(9000)}
+                self.commit("dict_put", b"user:long", value=wanted[b"user:long"])
+            self.assertEqual(self.scan(b"user:"), wanted)
+            cursors = [self.call_ok("dict_scan", part=self.part, prefix=b"none")["next"]]
+            while cursors[-1]:
+                cursors.append(self.call_ok("dict_scan", part=self.part, prefix=b"none", **{"from": cursors[-1]})["next"])
+            self.assertIn(len(cursors), range(2, 6), "over 90 blocks, and each request is bounded")
+
     def test_entry_expires(self) -> None:
         self.open()
         self.commit("dict_put", b"ana", value={"integer": 7}, expire_ms=1)

@@ -399,9 +399,22 @@ static bool begin_past(struct answering *answering, const Mcomp__V1__Part *part,
     }
 ANSWER_ABOUT(open_part, OpenPart, OPEN_PART, snapshot_view_open_part)
 ANSWER_ABOUT(dict_get, DictGet, DICT_GET, snapshot_view_dict_get)
+ANSWER_ABOUT(dict_get_many, DictGetMany, DICT_GET_MANY, snapshot_view_dict_get_many)
 ANSWER_ABOUT(dict_scan, DictScan, DICT_SCAN, snapshot_view_dict_scan)
 ANSWER_ABOUT(job_scan, JobScan, JOB_SCAN, snapshot_view_job_scan)
 ANSWER_ABOUT(log_read, LogRead, LOG_READ, snapshot_view_log_read)
+
+static struct outgoing *answer_dict_peek(struct answering *answering)
+{
+    const Mcomp__V1__DictPeek *peek = answering->request->full->dict_peek;
+    Mcomp__V1__Allowance result;
+    Mcomp__V1__Response response = MCOMP__V1__RESPONSE__INIT;
+    struct snapshot_view view;
+    if (!begin_past(answering, peek->part, &view) || !snapshot_view_dict_peek(&view, peek, &result))
+        return refuse(answering);
+    response.dict_peek = &result;
+    return finish(&response, answering->request, MCOMP__V1__RESPONSE__RESULT_DICT_PEEK);
+}
 
 static struct outgoing *refuse_question(struct answering *answering)
 {
@@ -437,6 +450,10 @@ static struct outgoing *dispatch(struct answering *answering)
         [WIRE_OP_PREPARE_STEPS] = refuse_change,
         [WIRE_OP_OPEN_PART] = answer_open_part,
         [WIRE_OP_DICT_GET] = answer_dict_get,
+        [WIRE_OP_DICT_GET_MANY] = answer_dict_get_many,
+        [WIRE_OP_DICT_PUT_MANY] = refuse_change,
+        [WIRE_OP_DICT_REMOVE_MANY] = refuse_change,
+        [WIRE_OP_DICT_PEEK] = answer_dict_peek,
         [WIRE_OP_DICT_SCAN] = answer_dict_scan,
         [WIRE_OP_JOB_SCAN] = answer_job_scan,
         [WIRE_OP_LOG_READ] = answer_log_read,

@@ -8,8 +8,10 @@
 #include "core/structures/dict_clock.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/messages.h"
+#include "net/wire/key.h"
 
 #define SCAN_BYTES (256u << 10) /* A scan stops once its keys and values reach this size. */
+#define REQUEST_BLOCKS_MAX 256u /* A scan or batch stops after this many blocks, because each is copied into the arena. */
 #define READ_ENTRIES 4096u
 #define US_PER_MS 1000u
 
@@ -152,6 +154,7 @@ bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, con
 struct scan_state {
     const struct stored_structure *structure;
     bool only_keys, has_failed;
+    ProtobufCBinaryData prefix;
     uint32_t skip, seen; /* Entries of the current block to skip, and entries seen so far. */
     uint64_t bytes;
     void **message;      /* Allocated in the arena. */
@@ -210,7 +213,7 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 {
     struct scan_state *state = arg;
     struct dict_value value;
-    if (state->has_failed || state->bytes >= SCAN_BYTES || state->seen++ < state->skip)
+    if (state->has_failed || state->bytes >= SCAN_BYTES || state->seen++ < state->skip || !dict_entry_has_prefix(entry, state->prefix.data, state->prefix.len))
         return;
     state->has_failed = !state->only_keys && !load_value(state->structure, entry, &value);
     void *message = state->has_failed ? NULL : state->build(state, entry, state->only_keys ? NULL : &value);
@@ -223,8 +226,8 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 static bool scan(struct scan_state *state, uint64_t *from)
 {
     const struct stored_structure *structure = state->structure;
-    uint32_t block = (uint32_t)*from;
-    for (state->skip = (uint32_t)(*from >> 32); block < structure->dict.used && state->bytes < SCAN_BYTES; block++, state->skip = 0) {
+    uint32_t block = (uint32_t)*from, first = block;
+    for (state->skip = (uint32_t)(*from >> 32); block < structure->dict.used && block - first < REQUEST_BLOCKS_MAX; block++, state->skip = 0) {
         const uint8_t *bytes = read_block(structure, block);
         state->seen = 0;
         if (!bytes)
@@ -245,7 +248,7 @@ static bool scan(struct scan_state *state, uint64_t *from)
 bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *request, Mcomp__V1__DictScanResult *result)
 {
     struct stored_structure structure;
-    struct scan_state state = {.structure = &structure, .only_keys = request->only_keys, .build = build_entry};
+    struct scan_state state = {.structure = &structure, .only_keys = request->only_keys, .prefix = request->prefix, .build = build_entry};
     result->next = request->from;
     if (!open_structure(view, request->part, DICTIONARY, &structure) || !scan(&state, &result->next))
         return false;
@@ -266,33 +269,86 @@ bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__J
     return true;
 }
 
+/** Looks up a key. Sets *found to whether it exists, and returns false on error. */
+static bool find_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key, struct dict_entry *entry, bool *found)
+{
+    if (key->len == 0 || key->len > DICT_KEY_BYTES_MAX) {
+        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", key->len, DICT_KEY_BYTES_MAX);
+        return false;
+    }
+    uint64_t hash = dict_hash(&structure->dict, key->data, key->len);
+    const uint8_t *block = read_block_of(structure, hash);
+    if (!block)
+        return false;
+    enum dict_status status = dict_get(block, structure->dict.generation, hash, key->data, (uint32_t)key->len, structure->now_us / US_PER_MS, entry);
+    *found = status == DICT_DONE;
+    return status != DICT_DAMAGED || report_damage(structure, 0);
+}
+
+/** Sets *message to a key's entry without the key, or to NULL if there is none. Returns false on error. */
+static bool get_entry(const struct stored_structure *structure, const ProtobufCBinaryData *key, Mcomp__V1__DictEntry **message)
+{
+    struct dict_entry entry;
+    struct dict_value value;
+    bool found;
+    *message = NULL;
+    if (!find_entry(structure, key, &entry, &found))
+        return false;
+    if (!found)
+        return true;
+    if (load_value(structure, &entry, &value))
+        *message = build_entry(&(struct scan_state){.structure = structure}, &entry, &value);
+    if (*message)
+        (*message)->key = (ProtobufCBinaryData){0};
+    return *message;
+}
+
 bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result)
 {
     struct stored_structure structure;
-    struct scan_state state = {.structure = &structure};
-    struct dict_entry entry;
-    struct dict_value value;
-    if (!open_structure(view, get->part, DICTIONARY, &structure))
-        return false;
-    if (get->key.len == 0 || get->key.len > DICT_KEY_BYTES_MAX) {
-        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", get->key.len, DICT_KEY_BYTES_MAX);
+    return open_structure(view, get->part, DICTIONARY, &structure) && get_entry(&structure, &get->key, &result->entry);
+}
+
+bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__V1__DictGetMany *get, Mcomp__V1__DictGetManyResult *result)
+{
+    static Mcomp__V1__DictEntry missing = MCOMP__V1__DICT_ENTRY__INIT;
+    struct stored_structure structure;
+    if (get->n_keys == 0 || get->n_keys > WIRE_BATCH_KEYS_MAX) {
+        (void)err_set(view->err, MCOMP_INVALID_ARGUMENT, "%zu keys: a batch takes 1 to %u", get->n_keys, WIRE_BATCH_KEYS_MAX);
         return false;
     }
-    uint64_t hash = dict_hash(&structure.dict, get->key.data, get->key.len);
-    const uint8_t *block = read_block_of(&structure, hash);
-    if (!block)
+    if (!open_structure(view, get->part, DICTIONARY, &structure) || !(result->entries = allocate(view, get->n_keys * sizeof(void *))))
         return false;
-    enum dict_status status = dict_get(block, hash, get->key.data, (uint32_t)get->key.len, structure.now_us / US_PER_MS, &entry);
-    if (status == DICT_REFUSED)
-        return true;
-    if (status != DICT_DONE)
-        return report_damage(&structure, 0);
-    if (!load_value(&structure, &entry, &value))
+    for (size_t bytes = 0; result->n_entries < get->n_keys && result->n_entries < REQUEST_BLOCKS_MAX;) {
+        Mcomp__V1__DictEntry *entry;
+        if (!get_entry(&structure, &get->keys[result->n_entries], &entry))
+            return false;
+        bytes += entry ? protobuf_c_message_get_packed_size(&entry->base) : 0;
+        if (bytes > SCAN_BYTES && result->n_entries > 0)
+            break;
+        result->entries[result->n_entries++] = entry ? entry : &missing;
+    }
+    return true;
+}
+
+bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__DictPeek *peek, Mcomp__V1__Allowance *result)
+{
+    const Mcomp__V1__DictAllow *allow = peek->allow;
+    struct stored_structure structure;
+    struct dict_step step = {.kind = peek->strict ? DICT_ALLOW_STRICT : DICT_ALLOW};
+    struct dict_step_result decision;
+    struct dict_entry entry;
+    bool found;
+    if (!open_structure(view, peek->part, DICTIONARY, &structure) || allow_message_parse(allow, &step, view->err) != MCOMP_OK ||
+        !find_entry(&structure, &allow->key, &entry, &found))
         return false;
-    result->entry = build_entry(&state, &entry, &value);
-    if (result->entry)
-        result->entry->key = (ProtobufCBinaryData){0};
-    return result->entry != NULL;
+    if (found && entry.value.type != DICT_LIMIT) {
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, DICT_NO_LIMITER_TEXT);
+        return false;
+    }
+    dict_peek(&step, found ? &entry.value : NULL, structure.now_us, &decision);
+    *result = allowance_message(&decision);
+    return true;
 }
 
 /* ---- logs ---- */

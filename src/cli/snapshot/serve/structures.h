@@ -24,6 +24,8 @@ enum mcomp_status snapshot_view_read(void *reader, uint64_t address, uint64_t le
  *  INVALID_ARGUMENT, OUT_OF_RANGE or RESOURCE_EXHAUSTED. */
 MUST_CHECK bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open, Mcomp__V1__OpenPartResult *result);
 MUST_CHECK bool snapshot_view_dict_get(const struct snapshot_view *view, const Mcomp__V1__DictGet *get, Mcomp__V1__DictGetResult *result);
+MUST_CHECK bool snapshot_view_dict_get_many(const struct snapshot_view *view, const Mcomp__V1__DictGetMany *get, Mcomp__V1__DictGetManyResult *result);
+MUST_CHECK bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__DictPeek *peek, Mcomp__V1__Allowance *result);
 MUST_CHECK bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *scan, Mcomp__V1__DictScanResult *result);
 MUST_CHECK bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *scan, Mcomp__V1__JobScanResult *result);
 MUST_CHECK bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result);

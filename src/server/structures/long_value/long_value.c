@@ -37,7 +37,7 @@ static enum dict_status change_piece(struct long_block_op *block, const uint8_t 
 {
     struct dict_step_result answer;
     block->step.hash = block->lookup.hash;
-    return dict_eval_step(bytes, &block->step, block->lookup.now_us, &block->change, &answer);
+    return dict_eval_step(bytes, block->lookup.dict.generation, &block->step, block->lookup.now_us, &block->change, &answer);
 }
 
 static enum segment_outcome execute_piece_step(const struct executor *executor, const struct structure_ref *structure, const struct dict_piece *piece,

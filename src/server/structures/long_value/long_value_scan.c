@@ -19,7 +19,7 @@ struct scan_state {
     const struct executor *executor;
     const struct structure_ref *structure;
     uint64_t now_ms;
-    bool only_keys;
+    const struct dict_scan_options *options;
     dict_visit_entry *visit;
     void *arg;
     struct err *err;
@@ -28,6 +28,7 @@ struct scan_state {
     uint32_t count;
     uint64_t from;         /* Sort key of the next entry to visit. */
     uint64_t bytes;        /* Total size of the entries visited. */
+    uint64_t block_bytes;  /* Total size of the blocks read. */
 };
 
 static void collect_entry(void *arg, uint64_t hash, const struct dict_entry *entry)
@@ -35,7 +36,8 @@ static void collect_entry(void *arg, uint64_t hash, const struct dict_entry *ent
     struct scan_state *scan = arg;
     uint32_t slot = dict_slot(&scan->run.dict, hash);
     uint64_t order = dict_scan_position(&scan->run.dict, hash);
-    if (slot >= scan->run.slot && slot < scan->run.until && order >= scan->from && scan->count < DICT_BLOCK_ENTRIES_MAX)
+    if (slot >= scan->run.slot && slot < scan->run.until && order >= scan->from && scan->count < DICT_BLOCK_ENTRIES_MAX &&
+        dict_entry_has_prefix(entry, scan->options->prefix, scan->options->prefix_bytes))
         scan->listed[scan->count++] = (struct sorted_entry){order, *entry};
 }
 
@@ -55,7 +57,7 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
 {
     struct dictionary_value value = {.entry = *entry};
     bool found = true;
-    if (dict_value_is_long(&entry->value) && !scan->only_keys) {
+    if (dict_value_is_long(&entry->value) && !scan->options->only_keys) {
         enum segment_outcome outcome = long_value_fetch(scan->executor, scan->structure, entry->key, entry->key_bytes, &value, &found, scan->err);
         if (outcome != SEGMENT_DONE || !found)
             return outcome;
@@ -75,7 +77,7 @@ static enum segment_outcome visit_entry(struct scan_state *scan, const struct di
 /** Returns the minimum number of bytes that the entry adds to the reply. */
 static uint64_t reply_bytes(const struct scan_state *scan, const struct dict_entry *entry)
 {
-    return entry->key_bytes + (dict_value_is_long(&entry->value) && !scan->only_keys ? long_value_ref(&entry->value).bytes : entry->value.bytes);
+    return entry->key_bytes + (dict_value_is_long(&entry->value) && !scan->options->only_keys ? long_value_ref(&entry->value).bytes : entry->value.bytes);
 }
 
 /** Visits the entries of the current run and advances the cursor. Returns false if the reply is full or an error occurred. */
@@ -105,7 +107,9 @@ static enum segment_outcome read_run(struct scan_state *scan)
     scan->count = 0;
     if (outcome != SEGMENT_DONE || !scan->run.block)
         return outcome;
-    scan->listed = arena_alloc(scan->executor->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scan->listed);
+    scan->block_bytes += scan->run.block_bytes;
+    if (!scan->listed)
+        scan->listed = arena_alloc(scan->executor->arena, DICT_BLOCK_ENTRIES_MAX * sizeof *scan->listed);
     if (!scan->listed)
         return fail(scan, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     if (dict_for_each(&scan->run.dict, scan->run.block, scan->now_ms, collect_entry, scan) != DICT_DONE)
@@ -113,10 +117,10 @@ static enum segment_outcome read_run(struct scan_state *scan)
     return outcome;
 }
 
-enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from, bool only_keys,
-                                     dict_visit_entry *visit, void *arg, struct err *err)
+enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
+                                     const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err)
 {
-    struct scan_state scan = {.executor = executor, .structure = structure, .now_ms = now_ms, .only_keys = only_keys, .visit = visit, .arg = arg, .err = err,
+    struct scan_state scan = {.executor = executor, .structure = structure, .now_ms = now_ms, .options = options, .visit = visit, .arg = arg, .err = err,
                                 .from = dict_swap_cursor(*from)};
     enum segment_outcome outcome = dictionary_read_header(executor, structure, &scan.run.dict, err);
     uint64_t end = dict_position_of_slot(&scan.run.dict, scan.run.dict.slots);
@@ -124,7 +128,7 @@ enum segment_outcome long_value_scan(const struct executor *executor, const stru
     for (unsigned runs = 0; outcome == SEGMENT_DONE && has_room && runs < SCAN_RUNS && scan.bytes < SCAN_BYTES && scan.from < end; runs++) {
         scan.run.slot = (uint32_t)dict_slot_of_position(&scan.run.dict, scan.from);
         outcome = read_run(&scan);
-        has_room = outcome == SEGMENT_DONE && visit_run(&scan, &outcome);
+        has_room = outcome == SEGMENT_DONE && visit_run(&scan, &outcome) && scan.block_bytes < DICT_SCAN_BLOCK_BYTES;
     }
     *from = scan.from < end ? dict_swap_cursor(scan.from) : 0;
     return outcome;

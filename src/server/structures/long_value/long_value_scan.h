@@ -7,6 +7,6 @@
 
 /** Like dict_scan(). Visits entries in the order of dict_scan_position(), with long values loaded. The caller has validated the cursor. */
 MUST_CHECK enum segment_outcome long_value_scan(const struct executor *executor, const struct structure_ref *structure, uint64_t now_ms, uint64_t *from,
-                                                bool only_keys, dict_visit_entry *visit, void *arg, struct err *err);
+                                                const struct dict_scan_options *options, dict_visit_entry *visit, void *arg, struct err *err);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "server/structures/dict_clear.h"
 #include "server/structures/event_log.h"
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_claims.h"
@@ -73,6 +74,8 @@ static enum segment_outcome execute_once(const struct executor *executor, struct
 {
     if (!step_txn_is_single(txn))
         return multi_step_execute(executor, txn, err);
+    if (txn->steps->dict.kind == DICT_CLEAR)
+        return dict_clear_execute(executor, txn, err);
     return (txn->steps->job.kind ? job_queue_execute : txn->steps->dict.kind == DICT_APPEND ? event_log_append : dictionary_execute)(executor, txn, err);
 }
 

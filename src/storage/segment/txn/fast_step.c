@@ -29,8 +29,12 @@ bool fast_step_begin(struct fast_step *change, struct segment *segment, uint32_t
 }
 
 /* Fills the redo record without marking it valid. */
-static void fill_redo(struct redo_record *redo, const struct step_store *stores, uint32_t count)
+static ALWAYS_INLINE void fill_redo(const struct fast_step *change, struct redo_record *redo, const struct step_store *stores, uint32_t count)
 {
+    const struct segment *segment = change->segment;
+    MC_ASSERT(count >= 1 && count <= FAST_STORES_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        MC_ASSERT(&segment->stripes[stores[i].offset >> STRIPE_SHIFT] == change->stripe && stores[i].offset % STRIPE_BYTES + stores[i].length <= STRIPE_BYTES);
     copy_compiler_barrier(); /* the previous record must be invalidated before it is overwritten */
     redo->range_count = count;
     uint8_t *data = redo_data(redo), *to = data;
@@ -50,11 +54,8 @@ void fast_step_commit(const struct fast_step *change, const struct lane_id *id, 
     uint64_t number = (uint64_t)id->session * LANES + id->lane;
     struct layout_lane *lane = lane_at(&segment->sessions, number);
     struct lane_body body = {.answer_bytes = FAST_REPLY_BYTES, .first_unit = LAYOUT_INLINE, .page = OVERFLOW_NONE};
-    MC_ASSERT(count >= 1 && count <= FAST_STORES_MAX);
-    for (uint32_t i = 0; i < count; i++)
-        MC_ASSERT(&segment->stripes[stores[i].offset >> STRIPE_SHIFT] == change->stripe && stores[i].offset % STRIPE_BYTES + stores[i].length <= STRIPE_BYTES);
     CONTRACT(contract_has_session(segment, id));
-    fill_redo(redo, stores, count);
+    fill_redo(change, redo, stores, count);
     lane_begin(&segment->sessions, lane, id->sequence);
     lane_put_body(&segment->sessions, lane, &body);
     memcpy(body.answer, answer, FAST_REPLY_BYTES);
@@ -66,6 +67,15 @@ void fast_step_commit(const struct fast_step *change, const struct lane_id *id, 
     sequence_end(change->stripe);
 }
 _Static_assert(FAST_REPLY_BYTES <= LAYOUT_INLINE_BYTES, "the record has room for it, and needs no units");
+
+void fast_step_store(const struct fast_step *change, const struct step_store *stores, uint32_t count)
+{
+    struct redo_record *redo = redo_of(change->segment, change->writer);
+    fill_redo(change, redo, stores, count);
+    (void)sequence_begin(change->stripe);
+    redo_store_locked(&change->segment->preserve, redo);
+    sequence_end(change->stripe);
+}
 
 void fast_step_end(const struct fast_step *change)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Fast path of segment_execute() for a step that writes to one stripe and stores its outcome in a lane, as most dictionary steps do.
+/** Fast path of segment_execute() for a step that writes to one stripe, as most dictionary steps do.
  *
  *      if (fast_step_begin(&change, ...)) {    then read the data and compute the change
- *          fast_step_commit(&change, ...);      optional
+ *          fast_step_commit(&change, ...);      or fast_step_store(), or neither
  *          fast_step_end(&change);
  *      }
  *
@@ -32,6 +32,9 @@ MUST_CHECK bool fast_step_begin(struct fast_step *change, struct segment *segmen
 #define FAST_REPLY_BYTES 64u
 void fast_step_commit(const struct fast_step *change, const struct lane_id *id, const struct step_store *stores, uint32_t count,
                          const uint8_t answer[FAST_REPLY_BYTES]);
+
+/** Like fast_step_commit(), for a step whose outcome is not recorded. */
+void fast_step_store(const struct fast_step *change, const struct step_store *stores, uint32_t count);
 
 void fast_step_end(const struct fast_step *change);
 

@@ -117,7 +117,7 @@ static inline enum dict_status region_execute(struct region *region, struct dict
         if (number >= region->dict.used)
             return DICT_DAMAGED;
         uint8_t *block = region_block(region, number);
-        status = dict_eval_step(block, step, now_us, &region->change, &region->answer);
+        status = dict_eval_step(block, region->dict.generation, step, now_us, &region->change, &region->answer);
         if (region->answer.has_value)
             memcpy(region->value, region->answer.value.data, region->answer.value.bytes);
         for (uint32_t j = 0; status == DICT_DONE && j < region->change.store_count; j++) {
@@ -145,7 +145,7 @@ static inline enum dict_status region_get(const struct region *region, const voi
     uint32_t block = region_find(region, hash);
     if (block >= region->dict.used)
         return DICT_DAMAGED;
-    enum dict_status status = dict_get(region_block(region, block), hash, key, key_bytes, now_us / 1000, entry);
+    enum dict_status status = dict_get(region_block(region, block), region->dict.generation, hash, key, key_bytes, now_us / 1000, entry);
     if (status == DICT_DONE && region->reads)
         dict_reads_mark(&region->reads[block], region_block(region, block), entry->key);
     return status;

@@ -65,7 +65,7 @@ static uint32_t count_entries(void)
     uint32_t entries = 0;
     for (uint32_t block = 0; block < region.dict.used; block++) {
         struct dict_counts counts;
-        assert_true(dict_parse_counts(region_block(&region, block), &counts));
+        assert_true(dict_parse_counts(&region.dict, region_block(&region, block), &counts));
         entries += counts.entries;
     }
     return entries;

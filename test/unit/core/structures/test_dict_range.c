@@ -68,7 +68,7 @@ static uint32_t check_entries(const struct region *region, uint32_t live)
         struct dict_counts counts;
         assert_int_equal(dict_for_each(&region->dict, region_block(region, block), 0, count_visit, &visited), DICT_DONE);
         assert_true(dict_count_expired(&region->dict, region_block(region, block), 0, &expired));
-        assert_true(dict_parse_counts(region_block(region, block), &counts));
+        assert_true(dict_parse_counts(&region->dict, region_block(region, block), &counts));
         stored += counts.entries;
     }
     assert_int_equal(visited, live);
