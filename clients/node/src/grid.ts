@@ -20,7 +20,9 @@ import type {Op} from "./wire/frame.js";
 import type {Response, StatusResult} from "./gen/mcomp_pb.js";
 import type {GridAccess} from "./structures/access.js";
 import {type ConnectionInfo, operationName, publishConnectionEvent} from "./base/hooks.js";
-import {Queue, type QueueOptions, QueueStore} from "./structures/jobs.js";
+import {Queue} from "./structures/jobs.js";
+import {type QueueOptions, QueueStore} from "./structures/queue_store.js";
+import {Worker, type WorkerOptions} from "./structures/worker.js";
 import {withJSON} from "./base/json.js";
 import {releaseJobs} from "./structures/leases.js";
 import {List} from "./base/lists.js";
@@ -667,6 +669,22 @@ export class Grid extends EventEmitter {
      *  ``` */
     jobs<Value = unknown>(name: string, options: QueueOptions = {}): Queue<Value> {
         return new Queue<Value>(new QueueStore(this.access(), name, options));
+    }
+
+    /** Returns a worker for one or more queues, given by name or as from {@link jobs}. Earlier queues have priority:
+     *
+     *  ```ts
+     *  await grid.worker(["urgent", "mails"]).run((mail) => send(mail)); // until SIGTERM
+     *  ``` */
+    worker<Value = unknown>(queues: string | Queue<Value> | readonly (string | Queue<Value>)[], options: WorkerOptions = {}): Worker<Value> {
+        const stores = [queues].flat().map((queue) => {
+            if (typeof queue !== "string" && !(queue instanceof Queue))
+                throw new TypeError("a worker needs queues: pass their names, or what grid.jobs() returns");
+            return (typeof queue === "string" ? this.jobs(queue) : queue)["store"];
+        });
+        if (typeof options !== "object" || options instanceof Queue)
+            throw new TypeError("pass several queues as an array, as in grid.worker([first, second])");
+        return new Worker<Value>(stores, options);
     }
 
     /** The log of this name, which is made when it is first used:

@@ -6,11 +6,15 @@
 import "./inspect.js";
 export type {CallOptions} from "./conn/call.js";
 export {type Endpoint, type GridConfig, loadConfig, type NodeConfig, parseConfig} from "./base/config.js";
-export type {Allowance, Dictionary, DictionaryOptions, Key, Limiter, LimiterOptions, SetOptions} from "./structures/dictionary.js";
+export type {AddOptions, Allowance, DeleteOptions, Dictionary, DictionaryOptions, Entry, ExpireOptions, Key, Limiter, LimiterOptions, ScanOptions, SetOptions}
+    from "./structures/dictionary.js";
 export {CompareFailed, McompError, type Mismatch, type Outcome, type RangeOutcome, type StatusName} from "./base/errors.js";
 export {Grid, type GridEvents, type GridOptions, type McasWord, type NodeStatus, type ReadRange, type SwapResult, type WriteRange} from "./grid.js";
 export {type CallInfo, type ConnectionInfo, openTelemetry, type Span, type Telemetry} from "./base/hooks.js";
-export type {DelayOptions, Job, JobCounts, Queue, QueueOptions, TakeOptions} from "./structures/jobs.js";
+export type {DelayOptions, Job, JobState, RetryOptions, TakeOptions} from "./structures/job.js";
+export type {FailedPage, FailedPageOptions, PutOptions, Queue} from "./structures/jobs.js";
+export type {JobCounts, JobKey, QueueOptions} from "./structures/queue_store.js";
+export type {Worker, WorkerOptions} from "./structures/worker.js";
 export type {Lock, LockHolder, LockOptions, LockState} from "./data/locks.js";
 export type {Log, LogEntry, LogOptions, LogState, ReadOptions} from "./structures/logs.js";
 export {type Diagnosis, Latency, type LatencyBucket, type MapCell, type OperationStats, type PeerState, type PreparedTransaction, type WriteMap}

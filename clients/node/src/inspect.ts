@@ -9,6 +9,7 @@ import {Region} from "./regions/region.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
 import {Dictionary, Limiter} from "./structures/dictionary.js";
 import {Queue} from "./structures/jobs.js";
+import {Worker} from "./structures/worker.js";
 
 function defineInspect<Kind extends object>(Class: {readonly prototype: Kind; readonly name: string}, summarize: (instance: Kind) => object): void {
     const value = function (this: Kind, _depth: number, options: InspectOptions) {
@@ -24,5 +25,6 @@ defineInspect(SnapshotFile, ({header: {grid, round}, size}) => ({grid, round, si
 defineInspect(Dictionary, (instance) => ({name: instance["store"].name}));
 defineInspect(Limiter, (instance) => ({name: instance["entries"].name}));
 defineInspect(Queue, (instance) => ({name: instance["store"].name}));
+defineInspect(Worker, (instance) => ({queues: instance["stores"].map(({name}) => name)}));
 defineInspect(Transaction, (instance) => Object.fromEntries(Object.entries(instance["items"]).map(([kind, items]) => [kind, items.length])));
 defineInspect(Watch, (instance) => ({address: instance["address"], length: instance["copy"].length}));

@@ -9,7 +9,7 @@ import {setImmediate as turn} from "node:timers/promises";
 import {setFlagsFromString} from "node:v8";
 import {runInNewContext} from "node:vm";
 import type {Grid, Job, Queue} from "../src/index.js";
-import {QueueStore} from "../src/structures/jobs.js";
+import {QueueStore} from "../src/structures/queue_store.js";
 import {failure, PATIENCE, TestGrid, until} from "./lib.js";
 
 const MIB = 1 << 20, NONE = {waiting: 0, delayed: 0, taken: 0, failed: 0}, DAY = 86400000;
@@ -24,8 +24,8 @@ async function take<Value>(queue: Queue<Value>): Promise<Job<Value>> {
 /** An exiting program has only seconds to release its jobs. This raises that timeout for slow machines. */
 function extendReleaseTimeout({prototype}: typeof QueueStore, timeoutMs: number): void {
     const {retry} = prototype;
-    prototype.retry = function (lease, delayMs, unused, options) {
-        return retry.call(this, lease, delayMs, unused, {...options, timeoutMs, signal: undefined});
+    prototype.retry = function (lease, how, options) {
+        return retry.call(this, lease, how, {...options, timeoutMs, signal: undefined});
     };
 }
 extendReleaseTimeout(QueueStore, PATIENCE);
@@ -33,7 +33,7 @@ extendReleaseTimeout(QueueStore, PATIENCE);
 /** Runs `code` in a child process, with an open grid in the variable `grid`. */
 function spawnClient(config: string, code: string): ChildProcess {
     const program = `const {Grid} = require(${JSON.stringify(require.resolve("../src/index.js"))});
-        (${String(extendReleaseTimeout)})(require(${JSON.stringify(require.resolve("../src/structures/jobs.js"))}).QueueStore, ${PATIENCE});
+        (${String(extendReleaseTimeout)})(require(${JSON.stringify(require.resolve("../src/structures/queue_store.js"))}).QueueStore, ${PATIENCE});
         Grid.open({config: ${JSON.stringify(config)}, timeoutMs: ${PATIENCE}, connectTimeoutMs: ${PATIENCE}}).then(async (grid) => {${code}});`;
     return spawn(process.execPath, ["--eval", program], {stdio: ["pipe", "pipe", "inherit"]});
 }

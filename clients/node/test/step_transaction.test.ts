@@ -113,7 +113,7 @@ describe("transactions with steps on several nodes", () => {
             transaction.set(all, String(i), i);
         const {status, message, node} = await failure(transaction.commit());
         assert.deepEqual([status, node], ["UNIMPLEMENTED", 0]);
-        assert.match(message, /server of node 0 is of an earlier release.*upgrade it/);
+        assert.match(message, /server of node 0 is of an earlier release.*upgrade the servers first/);
         assert.equal(await all.count(), 0);
     }));
 

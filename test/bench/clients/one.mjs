@@ -9,6 +9,9 @@ const [, , store, kind, calls, seconds] = process.argv, load = createRequire(`${
 const ENTRIES = 100000, SLOTS = 1000, ENTRY = Buffer.alloc(100, "x"), VALUE = Buffer.alloc(64, "x"), WARM = 3000; // WARM: warm-up calls, which are not counted
 const randomBelow = (count) => Math.floor(Math.random() * count);
 const key = () => `key:${String(randomBelow(ENTRIES)).padStart(12, "0")}`, slot = () => randomBelow(SLOTS);
+const BATCH = 100, BATCH_KEYS = Array.from({length: 10000}, (_, i) => `key:${String(i).padStart(12, "0")}`), TEXT = ENTRY.toString();
+const batch = (start = randomBelow(BATCH_KEYS.length - BATCH + 1)) => BATCH_KEYS.slice(start, start + BATCH);
+const batchEntries = () => new Map(batch().map((key) => [key, TEXT]));
 const otherThan = (slot) => (slot + 1 + randomBelow(SLOTS - 1)) % SLOTS;
 
 async function mcompCalls() {
@@ -16,6 +19,7 @@ async function mcompCalls() {
     const values = await grid.region("values"), numbers = await grid.region("numbers");
     return {
         get: () => texts.get(key()), put: () => texts.set(key(), ENTRY),
+        get_many: () => texts.getMany(batch()), put_many: () => texts.setMany(batchEntries()),
         read: () => values.read(64 * slot(), 64), write: () => values.write(64 * slot(), VALUE), add: () => numbers.fetchAdd(8 * slot(), 1),
         transaction: (from = slot()) => numbers.transaction().add(8 * from, -1).add(8 * otherThan(from), 1).commit(),
         close: () => grid.close(),
@@ -26,6 +30,7 @@ function redisCalls() {
     const Redis = load("ioredis"), server = new Redis(Number(process.env.REDIS_PORT));
     return {
         get: () => server.getBuffer(key()), put: () => server.set(key(), ENTRY), read: () => server.getBuffer(`value:${slot()}`),
+        get_many: () => server.mget(batch()), put_many: () => server.mset(batchEntries()),
         write: () => server.set(`value:${slot()}`, VALUE), add: () => server.incrby(`number:${slot()}`, 1),
         transaction: (from = slot()) => server.multi().incrby(`number:${from}`, -1).incrby(`number:${otherThan(from)}`, 1).exec(), close: () => server.quit(),
     };

@@ -9,9 +9,9 @@ for (let i = 0; i < 256; i++) {
     TABLE[i] = crc;
 }
 
-export function crc32(bytes: Uint8Array): number {
+export function crc32(bytes: Uint8Array, start = 0, end = bytes.length): number {
     let crc = -1;
-    for (let at = 0; at < bytes.length; at++)
+    for (let at = start; at < end; at++)
         crc = (crc >>> 8) ^ TABLE[(crc ^ bytes[at]!) & 255]!;
     return ~crc >>> 0;
 }

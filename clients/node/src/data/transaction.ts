@@ -2,9 +2,10 @@
 // The builder of transactions.
 import type {CallOptions} from "../conn/call.js";
 import type {Context} from "../base/context.js";
-import {Dictionary, type Key, type SetOptions} from "../structures/dictionary.js";
+import {type AddOptions, type DeleteOptions, Dictionary, type Key, type SetOptions} from "../structures/dictionary.js";
 import {CompareFailed, McompError, MEMORY_GONE, type Why} from "../base/errors.js";
-import type {DelayOptions, Job, Queue} from "../structures/jobs.js";
+import type {Job, RetryOptions} from "../structures/job.js";
+import type {PutOptions, Queue} from "../structures/jobs.js";
 import type {Log} from "../structures/logs.js";
 import type {Lock} from "./locks.js";
 import {type CompareResult, type Items, Plan} from "../txn/plan.js";
@@ -140,8 +141,8 @@ export class Transaction {
      *  lies on one node. */
     add(address: Integer, delta: Integer): this;
     /** Add to a number in a dictionary, as {@link Dictionary.add}; the sum is in `steps` of the result. */
-    add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Pick<SetOptions, "expireMs">): this;
-    add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: Pick<SetOptions, "expireMs"> = {}): this {
+    add<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, delta?: Integer, options?: Omit<AddOptions, keyof CallOptions>): this;
+    add(where: Integer | Dictionary<unknown, Key>, what: Key | Integer, by: Integer = 1, options: AddOptions = {}): this {
         if (where instanceof Dictionary)
             return this.step(where.addStep(what as Key, by, options));
         const address = where, delta = what as Integer;
@@ -159,29 +160,34 @@ export class Transaction {
         return this;
     }
 
-    /** Store a value in a dictionary. If `ifAbsent` or `ifPresent` does not hold, nothing of the transaction happens. */
+    /** Store a value in a dictionary. If `ifAbsent`, `ifPresent` or `ifVersion` does not hold, nothing of the transaction happens. */
     set<Value, K extends Key>(dictionary: Dictionary<Value, K>, key: K, value: Value, options: Omit<SetOptions, keyof CallOptions> = {}): this {
         return this.step(dictionary.setStep(key, value, options));
     }
 
-    /** Remove a key from a dictionary, if it is there. */
-    delete<K extends Key>(dictionary: Dictionary<unknown, K>, key: K): this {
-        return this.step(dictionary.deleteStep(key));
+    /** Remove a key from a dictionary, if it is there. If `ifVersion` does not hold, nothing of the transaction happens. */
+    delete<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, options: Pick<DeleteOptions, "ifVersion"> = {}): this {
+        return this.step(dictionary.deleteStep(key, options));
     }
 
-    /** Add a job to a queue; its number is in `steps` of the result. */
-    put<Value>(queue: Queue<Value>, value: Value, options: Pick<DelayOptions, "delayMs"> = {}): this {
+    /** Commit only if an entry has this version, as returned by {@link Dictionary.entry}. 0n means that the key must not exist. */
+    check<K extends Key>(dictionary: Dictionary<unknown, K>, key: K, version: Integer): this {
+        return this.step(dictionary.checkStep(key, version));
+    }
+
+    /** Add a job to a queue; its number is in `steps` of the result. If `key` is in use, the transaction commits without adding one. */
+    put<Value>(queue: Queue<Value>, value: Value, options: Omit<PutOptions, keyof CallOptions> = {}): this {
         return this.step(queue.putStep(value, options));
     }
 
     /** End a job of this program. If it is another worker's by now, nothing of the transaction happens. */
     done(job: Job): this {
-        return this.step(job.finishStep(undefined));
+        return this.step(job.finishStep());
     }
 
     /** Give a job back, under the same condition. */
-    retry(job: Job, {delayMs = 0}: Pick<DelayOptions, "delayMs"> = {}): this {
-        return this.step(job.finishStep(delayMs));
+    retry(job: Job, {delayMs = 0, error}: Omit<RetryOptions, keyof CallOptions> = {}): this {
+        return this.step(job.finishStep({delayMs, error}));
     }
 
     /** Add an entry to a log; its number is in `steps` of the result. */

@@ -21,7 +21,7 @@ export abstract class BackingRegions {
     private opening: {readonly timeoutMs: number | undefined; readonly done: Promise<unknown>} | undefined;
 
     /** `region` is the name of the first region. `size` (in bytes) and `options` apply only when the structure is created. */
-    constructor(protected readonly access: GridAccess, readonly name: string, readonly region: string, size: Integer | undefined,
+    constructor(readonly access: GridAccess, readonly name: string, readonly region: string, size: Integer | undefined,
         options: StructureSpec["options"]) {
         const length = size === undefined ? undefined : toBigInt(size, "size");
         if (length !== undefined && length < LENGTH_MIN)
@@ -68,6 +68,13 @@ export abstract class BackingRegions {
         while (this.locations.length === 0)
             await this.openShared(options);
         return this.cachedLocation(keyOrHash)!;
+    }
+
+    /** Returns the locations of all parts, sorted by hash range. */
+    async locateAll(options: CallOptions): Promise<readonly PartLocation[]> {
+        while (this.locations.length === 0)
+            await this.openShared(options);
+        return this.locations;
     }
 
     /** Opens the structure. Concurrent calls that have the same timeout and no signal share one attempt. */

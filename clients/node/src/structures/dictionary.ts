@@ -1,15 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 // Dictionaries, caches and rate limiters. Nodes execute each operation on an entry atomically. See docs/use/dictionaries.md.
 import {create} from "@bufbuild/protobuf";
-import {fail} from "../base/errors.js";
-import type {Integer} from "../base/split.js";
-import type {CallOptions} from "../conn/call.js";
-import {type DictGetResult, type DictPut, DictAddSchema, DictAllowSchema, DictRemoveSchema, DictRenewSchema, Refusal,
-    type StepResult} from "../gen/mcomp_pb.js";
+import {backoff, now} from "../base/context.js";
+import {fail, hasStatus} from "../base/errors.js";
+import {type Integer, toBigInt} from "../base/split.js";
+import {type CallOptions, checkTimeout} from "../conn/call.js";
+import {type Allowance as AllowanceMessage, type DictAllow, type DictEntry, type DictGetResult, type DictPut, DictAddSchema, DictAllowSchema, DictCheckSchema,
+    DictRemoveSchema, DictRenewSchema, Refusal, type StepResult} from "../gen/mcomp_pb.js";
+import type {Content} from "../wire/batches.js";
+import {Batch} from "./batch.js";
 import type {DictionaryStore} from "./entries.js";
+import {pause} from "./long_poll.js";
 import type {StepItem} from "./step_transaction.js";
 import {type StepOp, StepRefusedError} from "./structure.js";
-import {decode, decodeText, encode, encodeText} from "./values.js";
+import {decode, decodeText, encode, encodeInPlace, encodeText, isAscii} from "./values.js";
+
+const UPDATE_PAUSE_MS = 1, UPDATE_PAUSE_MAX_MS = 50; // first and longest pause between the attempts of update()
 
 /** A dictionary key: a string, or bytes if the dictionary was opened with `keys: "bytes"`. */
 export type Key = string | Uint8Array;
@@ -27,14 +33,47 @@ export interface DictionaryOptions {
     readonly keys?: "text" | "bytes" | undefined;
 }
 
-/** Options of {@link Dictionary.set}. */
-export interface SetOptions extends CallOptions {
+/** Options of the calls that store values. */
+export interface ExpireOptions extends CallOptions {
     /** The entry's time to live in milliseconds. Default: the dictionary's `expireMs`. */
     readonly expireMs?: number | undefined;
+}
+
+/** Options of {@link Dictionary.delete}. */
+export interface DeleteOptions extends CallOptions {
+    /** Change the entry only if it has this {@link Entry.version}. 0n means that the key must not exist. */
+    readonly ifVersion?: Integer | undefined;
+}
+
+/** Options of {@link Dictionary.set}. */
+export interface SetOptions extends ExpireOptions, DeleteOptions {
     /** Store the value only if the key does not exist. */
     readonly ifAbsent?: boolean | undefined;
     /** Store the value only if the key exists. */
     readonly ifPresent?: boolean | undefined;
+    /** An existing entry keeps its expiry. `expireMs` then applies only to a new one. */
+    readonly keepExpiry?: boolean | undefined;
+}
+
+/** Options of {@link Dictionary.add}. */
+export interface AddOptions extends ExpireOptions {
+    /** Add only if the key exists. */
+    readonly ifPresent?: boolean | undefined;
+}
+
+/** Options of the calls that iterate over a dictionary. */
+export interface ScanOptions extends CallOptions {
+    /** Return only the keys that start with this. The nodes filter them, but still visit all entries. */
+    readonly prefix?: Key | undefined;
+}
+
+/** Result of {@link Dictionary.entry}. */
+export interface Entry<Value = unknown> {
+    readonly value: Value;
+    /** Changes with each new value, and never repeats for a key. It is never 0n. */
+    readonly version: bigint;
+    /** Milliseconds until the entry expires, or Infinity. */
+    readonly ttlMs: number;
 }
 
 /** Options of {@link Grid.limiter}. */
@@ -48,7 +87,7 @@ export interface LimiterOptions {
     readonly nodes?: number | "all" | undefined;
 }
 
-/** Result of {@link Limiter.allow}. */
+/** Result of {@link Limiter.allow} and {@link Limiter.peek}. */
 export interface Allowance {
     /** Whether the request is allowed. A denied request is not counted. */
     readonly allowed: boolean;
@@ -76,6 +115,38 @@ function encodeKey(entries: DictionaryStore, key: Key): Uint8Array {
     if (key instanceof Uint8Array && (entries.binary || typeof decodeText(key) !== "string"))
         return Buffer.from(key);
     throw new TypeError(`keys of ${entries.name} are ${entries.binary ? "Uint8Arrays" : "strings"}`);
+}
+
+/** Like encodeKey(), but returns an ASCII key as it is. */
+function encodeBatchKey(entries: DictionaryStore, key: Key): Content {
+    return typeof key === "string" && !entries.binary && isAscii(key) ? key : encodeKey(entries, key);
+}
+
+/** A single key is iterable too, and would be taken for a list of characters or bytes. */
+function listKeys<K extends Key>(keys: Iterable<K>): K[] {
+    if (typeof keys === "string" || keys instanceof Uint8Array || typeof keys?.[Symbol.iterator] !== "function")
+        throw new TypeError("pass the keys as an array, or another iterable");
+    return [...keys];
+}
+
+function toVersion(version: Integer): bigint {
+    const exact = toBigInt(version, "the version");
+    if (BigInt.asUintN(64, exact) !== exact)
+        throw fail("INVALID_ARGUMENT", `${exact} is not a version: use one that entry() has returned, or 0n for a missing key`);
+    return exact;
+}
+
+function toCondition({ifAbsent, ifPresent, ifVersion}: SetOptions): DictPut["only"] {
+    if (ifVersion === undefined)
+        return ifAbsent ? {case: "ifAbsent", value: true} : ifPresent ? {case: "ifPresent", value: true} : {case: undefined};
+    if (ifAbsent || ifPresent)
+        throw fail("INVALID_ARGUMENT", "ifVersion cannot be combined with ifAbsent or ifPresent: use one condition");
+    const version = toVersion(ifVersion);
+    return version === 0n ? {case: "ifAbsent", value: true} : {case: "ifVersion", value: version};
+}
+
+function toTtlMs({leftMs}: DictEntry): number {
+    return leftMs === 0n ? Infinity : Number(leftMs);
 }
 
 // ---- dictionaries ----
@@ -107,11 +178,27 @@ export class Dictionary<Value = unknown, K extends Key = string> {
             : fail("FAILED_PRECONDITION", `the value at ${String(key)} is not a number of this type; nothing was changed`);
     }
 
+    private lookUp(key: K, options: CallOptions): Promise<DictGetResult> {
+        const encodedKey = encodeKey(this.store, key);
+        return this.store.query<DictGetResult>(({part}) => ({case: "dictGet", value: {part, key: encodedKey}}), "dictGet", options, encodedKey);
+    }
+
     /** Returns the key's value, or undefined if the key does not exist. */
     async get(key: K, options: CallOptions = {}): Promise<Value | undefined> {
-        const encodedKey = encodeKey(this.store, key);
-        const {entry} = await this.store.query<DictGetResult>(({part}) => ({case: "dictGet", value: {part, key: encodedKey}}), "dictGet", options, encodedKey);
+        const {entry} = await this.lookUp(key, options);
         return entry && decode(entry.value) as Value;
+    }
+
+    /** Returns the key's value with its version and time to live, or undefined if the key does not exist. */
+    async entry(key: K, options: CallOptions = {}): Promise<Entry<Value> | undefined> {
+        const {entry} = await this.lookUp(key, options);
+        return entry && {value: decode(entry.value) as Value, version: entry.version, ttlMs: toTtlMs(entry)};
+    }
+
+    /** Returns the milliseconds until the key expires, Infinity if it never does, or undefined if it does not exist. */
+    async ttlMs(key: K, options: CallOptions = {}): Promise<number | undefined> {
+        const {entry} = await this.lookUp(key, options);
+        return entry && toTtlMs(entry);
     }
 
     /** Returns true if the key exists. */
@@ -119,7 +206,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return await this.get(key, options) !== undefined;
     }
 
-    /** Stores a value, replacing any existing one. Returns false if `ifAbsent` or `ifPresent` prevented that. */
+    /** Stores a value, replacing any existing one. Returns false if `ifAbsent`, `ifPresent` or `ifVersion` prevented that. */
     async set(key: K, value: Value, options: SetOptions = {}): Promise<boolean> {
         try {
             await this.store.step(this.putStep(key, value, options), options);
@@ -131,36 +218,63 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         }
     }
 
-    private putStep(key: K, value: Value, {expireMs = this.store.expireMs, ifAbsent, ifPresent}: SetOptions): StepOp {
-        const only: DictPut["only"] = ifAbsent ? {case: "ifAbsent", value: true} : ifPresent ? {case: "ifPresent", value: true} : {case: undefined};
+    private putStep(key: K, value: Value, options: SetOptions): StepOp {
+        const {expireMs = this.store.expireMs, keepExpiry} = options;
         const put: DictPut = {$typeName: "mcomp.v1.DictPut", key: encodeKey(this.store, key), value: {$typeName: "mcomp.v1.Value", value: encode(value)},
-            expireMs: toDurationMs(expireMs), only, wantBefore: false}; // uses an object literal, because create() would dominate the cost of this call
-        return {case: "dictPut", value: put};
+            expireMs: toDurationMs(expireMs), only: toCondition(options), wantBefore: false}; // a literal, because create() would dominate the cost of set()
+        return {case: keepExpiry ? "dictPutKeepExpiry" : "dictPut", value: put};
     }
 
-    /** @internal Returns the transaction step for set(). The next two methods do the same for add() and delete(). */
+    private toItem(key: K, step: StepOp, value: StepItem["value"], hasVersion = false): StepItem {
+        return {structure: this.store, step, text: `${String(key)} of ${this.store.name}`, value, hasVersion};
+    }
+
+    /** @internal Returns the transaction step for set(). The next three methods do the same for add(), delete() and Transaction.check(). */
     setStep(key: K, value: Value, options: SetOptions): StepItem {
-        return {structure: this.store, step: this.putStep(key, value, options), text: `${String(key)} of ${this.store.name}`, value: () => true};
+        return this.toItem(key, this.putStep(key, value, options), () => true, options.ifVersion !== undefined);
     }
 
     /** @internal */
-    addStep(key: K, delta: Integer, {expireMs = this.store.expireMs}: Pick<SetOptions, "expireMs">): StepItem {
+    addStep(key: K, delta: Integer, {expireMs = this.store.expireMs, ifPresent}: AddOptions): StepItem {
         const amount = encode(delta);
         if (amount?.case !== "integer" && amount?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
         const add = create(DictAddSchema, {key: encodeKey(this.store, key), delta: amount, expireMs: toDurationMs(expireMs)});
-        return {structure: this.store, step: {case: "dictAdd", value: add}, text: `${String(key)} of ${this.store.name}`, value: ({sum}) => decode(sum)};
+        return this.toItem(key, {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, ({sum}) => decode(sum));
     }
 
     /** @internal */
-    deleteStep(key: K): StepItem {
-        const remove = create(DictRemoveSchema, {key: encodeKey(this.store, key)});
-        return {structure: this.store, step: {case: "dictRemove", value: remove}, text: `${String(key)} of ${this.store.name}`, value: ({found}) => found};
+    deleteStep(key: K, {ifVersion}: DeleteOptions): StepItem {
+        const version = ifVersion === undefined ? undefined : toVersion(ifVersion);
+        if (version === 0n) // for DictRemove, 0 means any version
+            return {...this.checkStep(key, 0n), value: () => false};
+        const remove = create(DictRemoveSchema, {key: encodeKey(this.store, key), ifVersion: version});
+        return this.toItem(key, {case: "dictRemove", value: remove}, ({found}) => found, version !== undefined);
     }
 
-    /** Removes a key. Returns true if it existed. */
-    async delete(key: K, options: CallOptions = {}): Promise<boolean> {
-        return (await this.applyStep(key, {case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.store, key)})}, options)).found;
+    /** @internal */
+    checkStep(key: K, version: Integer): StepItem {
+        const check = create(DictCheckSchema, {key: encodeKey(this.store, key), ifVersion: toVersion(version)});
+        return this.toItem(key, {case: "dictCheck", value: check}, () => true, true);
+    }
+
+    /** Removes a key. Returns true if it existed, and had the version `ifVersion` if that is given. */
+    async delete(key: K, options: DeleteOptions = {}): Promise<boolean> {
+        return (await this.store.tryStep(this.deleteStep(key, options).step, options))?.found ?? false;
+    }
+
+    /** Replaces a value with the result of `change`, which gets undefined if the key does not exist. Returns the new value. If another client changes the entry
+     *  meanwhile, `change` is called again. The entry keeps its expiry unless `expireMs` is given. Errors: ABORTED if conflicts last until the timeout. */
+    async update(key: K, change: (value: Value | undefined) => Value | PromiseLike<Value>, options: ExpireOptions = {}): Promise<Value> {
+        const {timeoutMs = this.store.access.defaultMs, signal, expireMs} = options, deadline = now() + checkTimeout(timeoutMs);
+        for (let attempts = 1; ; attempts++) {
+            const entry = await this.entry(key, options), value = await change(entry?.value);
+            if (await this.set(key, value, {timeoutMs, signal, expireMs, ifVersion: entry?.version ?? 0n, keepExpiry: entry && expireMs === undefined}))
+                return value;
+            if (now() >= deadline)
+                throw fail("ABORTED", `other clients kept changing ${String(key)} of ${this.store.name}; nothing was changed; attempts: ${attempts}`);
+            await pause(this.store.access, backoff(attempts, UPDATE_PAUSE_MS, UPDATE_PAUSE_MAX_MS), signal);
+        }
     }
 
     /** Atomically removes a key and returns its value, or undefined if it did not exist. Only one client gets the value. */
@@ -170,22 +284,27 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return found ? decode(entry?.value) as Value : undefined;
     }
 
-    /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. Errors: FAILED_PRECONDITION if the value is
-     *  not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the sum overflows 64 bits. */
-    async add(key: K, delta: Integer = 1, {expireMs = this.store.expireMs, ...options}: Omit<SetOptions, "ifAbsent" | "ifPresent"> = {}): Promise<Integer> {
+    /** Adds to a number and returns the sum. A missing key counts as 0, and `expireMs` applies only in that case. With `ifPresent`, a missing key stays missing
+     *  and the result is undefined. Errors: FAILED_PRECONDITION if the value is not a number, or is an integer while `delta` is not; INVALID_ARGUMENT if the
+     *  sum overflows 64 bits. */
+    add(key: K, delta?: Integer, options?: ExpireOptions & {readonly ifPresent?: false | undefined}): Promise<Integer>;
+    add(key: K, delta: Integer | undefined, options: AddOptions): Promise<Integer | undefined>;
+    async add(key: K, delta: Integer = 1, {expireMs = this.store.expireMs, ifPresent, ...options}: AddOptions = {}): Promise<Integer | undefined> {
         const value = encode(delta), encodedKey = encodeKey(this.store, key), ttlMs = toDurationMs(expireMs);
         if (value?.case !== "integer" && value?.case !== "real")
             throw new TypeError(`${String(delta)} is not a number`);
-        const step = (amount: typeof value): StepOp => ({case: "dictAdd", value: create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs})});
-        let result: StepResult;
-        try {
-            result = await this.store.step(step(value), options);
-        } catch (error) {
-            if (!(error instanceof StepRefusedError) || error.refusal !== Refusal.TYPE || value.case === "real" || typeof delta === "bigint")
-                throw this.translateRefusal(key, error);
-            result = await this.applyStep(key, step({case: "real", value: Number(delta)}), options); // retry as floating point, so that 1 can be added to 0.5
+        for (let amount = value; ; amount = {case: "real", value: Number(delta)}) { // retries as floating point, so that 1 can be added to 0.5
+            const add = create(DictAddSchema, {key: encodedKey, delta: amount, expireMs: ttlMs});
+            try {
+                return decode((await this.store.step({case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add}, options)).sum) as Integer;
+            } catch (error) {
+                const refusal = error instanceof StepRefusedError ? error.refusal : undefined;
+                if (refusal === Refusal.ABSENT)
+                    return undefined;
+                if (refusal !== Refusal.TYPE || amount.case === "real" || typeof delta === "bigint")
+                    throw this.translateRefusal(key, error);
+            }
         }
-        return decode(result.sum) as Integer;
     }
 
     /** Sets an entry to expire `expireMs` from now. Returns its value, or undefined if the key does not exist. */
@@ -195,21 +314,75 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         return found ? decode(entry?.value) as Value : undefined;
     }
 
+    /** Removes a key's expiry, also in a dictionary with a default `expireMs`. Returns true if the key exists. */
+    async persist(key: K, options: CallOptions = {}): Promise<boolean> {
+        return (await this.applyStep(key, {case: "dictRenew", value: create(DictRenewSchema, {key: encodeKey(this.store, key)})}, options)).found;
+    }
+
     /** Returns the number of entries that have not expired. */
     async count(options: CallOptions = {}): Promise<number> {
         return await this.store.count(options);
     }
 
-    /** Removes all current keys. Keys that other clients add meanwhile may remain. */
+    /** Removes all keys, atomically in each part of the dictionary. Keys that other clients add meanwhile may remain. */
     async clear(options: CallOptions = {}): Promise<void> {
-        for await (const key of this.keys(options))
-            await this.delete(key, options);
+        try {
+            await this.store.clear(options);
+        } catch (error) {
+            if (!hasStatus(error, "UNIMPLEMENTED"))
+                throw error;
+            for await (const [key] of this.scan(true, undefined, options)) // nodes of version 0.3 can only remove single keys
+                await this.delete(key, {timeoutMs: options.timeoutMs, signal: options.signal});
+        }
+    }
+
+    // ---- batches ----
+
+    /** Returns the values of those keys that exist, with one round trip for each node. Each key is read atomically, but not all at the same instant. */
+    async getMany(keys: Iterable<K>, options: CallOptions = {}): Promise<Map<K, Value>> {
+        const list = listKeys(keys), batch = new Batch(this.store, "dictGetMany"), found = new Map<K, Value>();
+        for (const key of list)
+            batch.add(encodeBatchKey(this.store, key));
+        await batch.run(options);
+        for (let i = 0; i < list.length; i++) {
+            if (batch.values[i] !== undefined)
+                found.set(list[i]!, batch.values[i] as Value);
+        }
+        return found;
+    }
+
+    /** Stores the entries of a Map, an array of pairs or a plain object, with one round trip for each node. If a key repeats, its last value wins.
+     *
+     *  All entries are validated first. After any other error, some may have been stored. If a response is lost, the call fails with `isOutcomeUnknown`,
+     *  unless the grid has `retryWrites`. */
+    async setMany(entries: Iterable<readonly [K, Value]> | (K extends string ? Readonly<Record<string, Value>> : never), options: ExpireOptions = {})
+        : Promise<void> {
+        const {expireMs = this.store.expireMs} = options, batch = new Batch(this.store, "dictPutMany", toDurationMs(expireMs));
+        if (typeof entries !== "object" || entries === null)
+            throw new TypeError("pass the entries as a Map, an array of [key, value] pairs, or an object");
+        for (const entry of (Symbol.iterator in entries ? entries : Object.entries(entries)) as Iterable<unknown>) {
+            if (!Array.isArray(entry))
+                throw new TypeError("each entry must be a pair [key, value]");
+            batch.add(encodeBatchKey(this.store, entry[0] as Key), encodeInPlace(entry[1]));
+        }
+        await batch.run(options);
+    }
+
+    /** Removes keys, and returns how many of them existed. Errors are as for {@link setMany}. */
+    async deleteMany(keys: Iterable<K>, options: CallOptions = {}): Promise<number> {
+        const batch = new Batch(this.store, "dictRemoveMany");
+        for (const key of listKeys(keys))
+            batch.add(encodeBatchKey(this.store, key));
+        await batch.run(options);
+        return batch.found;
     }
 
     // ---- iteration ----
 
-    private async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<[K, Value], void, undefined> {
-        for await (const entries of this.store.scan(onlyKeys, options)) {
+    private async *scan(onlyKeys: boolean, prefix: Key = "", options: CallOptions): AsyncGenerator<[K, Value], void, undefined> {
+        if (typeof prefix !== "string" && !(prefix instanceof Uint8Array))
+            throw new TypeError("a prefix is a string or a Uint8Array");
+        for await (const entries of this.store.scan(onlyKeys, typeof prefix === "string" ? encodeText(prefix, "the prefix") : Buffer.from(prefix), options)) {
             for (const {key, value} of entries)
                 yield [(this.store.binary ? Buffer.from(key) : decodeText(key)) as K, (onlyKeys ? undefined : decode(value)) as Value];
         }
@@ -217,19 +390,19 @@ export class Dictionary<Value = unknown, K extends Key = string> {
 
     /** Iterates over all entries, fetching about 64 KB per request. A key that exists throughout the scan is returned exactly once, even while other clients
      *  change the dictionary. */
-    entries(options: CallOptions = {}): AsyncGenerator<[K, Value], void, undefined> {
-        return this.scan(false, options);
+    entries(options: ScanOptions = {}): AsyncGenerator<[K, Value], void, undefined> {
+        return this.scan(false, options.prefix, options);
     }
 
     /** Iterates over all keys, with the guarantees of {@link entries}. */
-    async *keys(options: CallOptions = {}): AsyncGenerator<K, void, undefined> {
-        for await (const [key] of this.scan(true, options))
+    async *keys(options: ScanOptions = {}): AsyncGenerator<K, void, undefined> {
+        for await (const [key] of this.scan(true, options.prefix, options))
             yield key;
     }
 
     /** Iterates over all values, with the guarantees of {@link entries}. */
-    async *values(options: CallOptions = {}): AsyncGenerator<Value, void, undefined> {
-        for await (const [, value] of this.scan(false, options))
+    async *values(options: ScanOptions = {}): AsyncGenerator<Value, void, undefined> {
+        for await (const [, value] of this.scan(false, options.prefix, options))
             yield value;
     }
 
@@ -245,21 +418,39 @@ export class Dictionary<Value = unknown, K extends Key = string> {
     }
 }
 
+function toAllowance({allowed, left, retryAfterMs}: AllowanceMessage): Allowance {
+    return {allowed, left, retryAfterMs: Number(retryAfterMs)};
+}
+
 /** A per-key rate limiter. Open one with {@link Grid.limiter}. */
 export class Limiter {
     /** @internal */
     constructor(private readonly entries: DictionaryStore, private readonly limit: number, private readonly perMs: number, private readonly strict: boolean) {}
 
+    private request(key: string, count: number): DictAllow {
+        return create(DictAllowSchema, {key: encodeKey(this.entries, key), count, limit: this.limit, periodMs: toDurationMs(this.perMs, "perMs")});
+    }
+
     /** Counts `count` requests against the key's limit, if they are within it. */
     async allow(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
-        const allow = create(DictAllowSchema, {key: encodeKey(this.entries, key), count, limit: this.limit, periodMs: toDurationMs(this.perMs, "perMs")});
         try {
-            const {allowance} = await this.entries.step({case: this.strict ? "dictAllowStrict" : "dictAllow", value: allow}, options);
-            return {allowed: allowance!.allowed, left: allowance!.left, retryAfterMs: Number(allowance!.retryAfterMs)};
+            const {allowance} = await this.entries.step({case: this.strict ? "dictAllowStrict" : "dictAllow", value: this.request(key, count)}, options);
+            return toAllowance(allowance!);
         } catch (error) {
             if (error instanceof StepRefusedError)
                 throw fail("FAILED_PRECONDITION", `the value at ${key} does not belong to a limiter; nothing was changed`);
             throw error;
         }
+    }
+
+    /** Returns whether {@link allow} would allow `count` requests. It counts nothing, so `left` includes them. */
+    async peek(key: string, count = 1, options: CallOptions = {}): Promise<Allowance> {
+        const allow = this.request(key, count), {entries, strict} = this;
+        return toAllowance(await entries.query(({part}) => ({case: "dictPeek", value: {part, allow, strict}}), "dictPeek", options, allow.key));
+    }
+
+    /** Forgets the key's requests, so that it has its whole limit again. */
+    async reset(key: string, options: CallOptions = {}): Promise<void> {
+        await this.entries.step({case: "dictRemove", value: create(DictRemoveSchema, {key: encodeKey(this.entries, key)})}, options);
     }
 }

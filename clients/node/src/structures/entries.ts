@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// The storage behind a dictionary: opens its parts, and counts and scans their entries.
+// The storage behind a dictionary: opens its parts, and counts, scans and clears their entries.
+import {create} from "@bufbuild/protobuf";
 import {crc32} from "../base/crc32.js";
 import {fail} from "../base/errors.js";
 import type {CallOptions} from "../conn/call.js";
-import type {DictScanResult, OpenPartResult} from "../gen/mcomp_pb.js";
+import {DictClearSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
 import type {HashRange} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";
 import {equalRange, PARTS_MAX} from "./parts.js";
-import {Structure} from "./structure.js";
+import {type StepOp, Structure} from "./structure.js";
 
 const PREFIX = "dict/"; // prefix of the region name
 const NAME_MAX = 55;    // maximum name length of a multi-node dictionary, so that all its region names fit
@@ -47,21 +48,31 @@ export class DictionaryStore extends Structure {
         return (await this.openAll(options, true)).reduce((sum, {dict}) => sum + Number(dict!.entries), 0);
     }
 
-    /** Yields all entries in batches, walking the hash ranges in order. The halves of a split part keep its slots, so both continue at the same cursor. */
-    async *scan(onlyKeys: boolean, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
+    /** Clears each part. Walking the hash ranges covers all keys even if a part is split meanwhile. */
+    async clear(options: CallOptions): Promise<void> {
+        const step: StepOp = {case: "dictClear", value: create(DictClearSchema)}, {last} = equalRange(0, 1);
+        let cleared!: HashRange;
+        for (let hash = 0; hash <= last; hash = cleared.last + 1)
+            await this.step(step, {...options, hash, onSend: (location) => (cleared = location)});
+    }
+
+    /** Yields the entries whose keys start with `prefix` in batches, walking the hash ranges in order. The halves of a split part keep its slots, so both
+     *  continue at the same cursor. */
+    async *scan(onlyKeys: boolean, prefix: Buffer, options: CallOptions): AsyncGenerator<DictScanResult["entries"], void, undefined> {
         for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop());) {
             const {first, last, from} = range;
             let scanned: HashRange = range;
             const {entries, next} = await this.query<DictScanResult>((location) => {
                 scanned = location;
-                return {case: "dictScan", value: {part: location.part, from, onlyKeys}};
+                return {case: "dictScan", value: {part: location.part, from, onlyKeys, prefix}};
             }, "dictScan", options, first);
             if (scanned.last < last)
                 pending.push({first: scanned.last + 1, last, from});
             if (next > 0n)
                 pending.push({first, last: Math.min(last, scanned.last), from: next});
             const isWider = scanned.first < first || scanned.last > last; // a restore has undone a split
-            yield isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
+            const inRange = isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
+            yield prefix.length > 0 ? inRange.filter(({key}) => prefix.equals(key.subarray(0, prefix.length))) : inRange; // older nodes ignore the prefix
         }
     }
 }

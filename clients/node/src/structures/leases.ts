@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Renews the leases of the jobs that this program holds.
 import {callAt, type Context, now} from "../base/context.js";
+import type {Job} from "../gen/mcomp_pb.js";
 import type {TxnId} from "../wire/packer.js";
 import type {PartLocation} from "./opener.js";
 import {isFailureCode, LeaseSlot, type SlotQueue, unregisterGrid} from "./lease_thread.js";
@@ -37,6 +38,8 @@ export class Lease {
     wasBlocked = false;
     /** True once the program has called done(). The request may not have reached the node. */
     isDone = false;
+    /** Number of times the job has been taken, or 0 while the take is in flight. */
+    attempts = 0;
     private timer: NodeJS.Timeout | undefined;
     private releasing: Promise<unknown> | undefined;
     private slot: LeaseSlot | undefined;
@@ -72,7 +75,8 @@ export class Lease {
     }
 
     /** Starts the lease of a job that was just taken. `job` is undefined if the job will not be handed to the program. */
-    start({number, token}: {readonly number: bigint; readonly token: bigint}, job?: object): void {
+    start({number, token, attempts}: Pick<Job, "number" | "token" | "attempts">, job?: object): void {
+        this.attempts = attempts;
         this.number = number;
         this.token = token;
         this.slot?.setJob(number, token);

@@ -2,9 +2,12 @@
 // Long polling for workers and log readers. One wait consists of many requests, and survives outages.
 import {setTimeout as sleep} from "node:timers/promises";
 import {now} from "../base/context.js";
-import {hasStatus} from "../base/errors.js";
+import {hasStatus, type Why} from "../base/errors.js";
+import {Call} from "../conn/call.js";
+import type {GridAccess} from "./access.js";
 
-const REQUEST_WAIT_MS = 20000; // longest time that a node waits in one request
+/** Longest time that a node waits in one request. */
+export const REQUEST_WAIT_MS = 20000;
 const RETRY_DELAY_MS = 200; // delay before a request is retried during an outage
 // ABORTED: the data is locked by a transaction that is waiting for another node
 const OUTAGE_STATUSES = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "ABORTED"] as const;
@@ -14,9 +17,33 @@ export function requestWaitMs(deadline: number): number {
     return Math.max(0, Math.min(deadline - now(), REQUEST_WAIT_MS));
 }
 
+/** Returns true if the error may pass when a node is available again. */
+export function isOutage(error: unknown): boolean {
+    return OUTAGE_STATUSES.some((status) => hasStatus(error, status));
+}
+
 /** Sleeps before a retry. Rethrows the error unless it indicates an outage and the deadline has not passed. */
 export async function pauseForRetry(error: unknown, deadline: number): Promise<void> {
-    if (!OUTAGE_STATUSES.some((status) => hasStatus(error, status)) || now() >= deadline)
+    if (!isOutage(error) || now() >= deadline)
         throw error;
     await sleep(RETRY_DELAY_MS);
+}
+
+/** A call that sends nothing, and succeeds at its deadline. */
+class Pause extends Call<void> {
+    protected begin(): void {}
+
+    protected onTime(): void {
+        this.succeed();
+    }
+
+    cancel(why: Why): void {
+        this.fail(why);
+    }
+}
+
+/** Sleeps for any number of milliseconds. Errors: CANCELLED as soon as the signal fires or the grid is closed. */
+export function pause(access: GridAccess, ms: number, signal: AbortSignal | undefined): Promise<void> {
+    access.checkOpen();
+    return new Pause(access.context, {signal}, Math.max(1, ms)).run();
 }

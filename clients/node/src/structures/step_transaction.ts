@@ -15,9 +15,9 @@ import {keyOf, type StepOp, type Structure} from "./structure.js";
 export interface RefusedStep {
     /** Zero-based index among the transaction's dictionary and queue changes. */
     readonly step: number;
-    /** `present`: the key exists. `absent`: it does not. `jobLost`: the job is done, or another worker has taken it. `type`: the value is not a number of this
-     *  type. `range`: the sum overflows 64 bits. */
-    readonly reason: "present" | "absent" | "jobLost" | "type" | "range" | "other";
+    /** `present`: the key exists. `absent`: it does not. `version`: the entry has changed, or is missing. `jobLost`: the job is done, or another worker has
+     *  taken it. `type`: the value is not a number of this type. `range`: the sum overflows 64 bits. */
+    readonly reason: "present" | "absent" | "version" | "jobLost" | "type" | "range" | "other";
     /** Human-readable description of the refusal. */
     readonly text: string;
 }
@@ -28,6 +28,8 @@ export interface StepItem {
     readonly step: StepOp;
     /** Describes the step's target, for error messages. */
     readonly text: string;
+    /** The step has a version as its condition, so a key that is present or absent is reported as having another version. */
+    readonly hasVersion?: boolean;
     /** Converts the step's result to the value that the caller gets. */
     readonly value: (result: StepResult) => unknown;
     /** Called after the transaction has committed. */
@@ -37,6 +39,7 @@ export interface StepItem {
 const REASONS: {readonly [refusal in Refusal]?: readonly [RefusedStep["reason"], string]} = {
     [Refusal.PRESENT]: ["present", "there is such a key"],
     [Refusal.ABSENT]: ["absent", "there is no such key"],
+    [Refusal.VERSION]: ["version", "the entry has another version"],
     [Refusal.JOB_LOST]: ["jobLost", "it is done, or was given to another worker after its lease had ended"],
     [Refusal.TYPE]: ["type", "the value there is no number of this type"],
     [Refusal.RANGE]: ["range", "the sum does not fit into 64 bits"],
@@ -146,8 +149,8 @@ export async function commitWithSteps(items: Items, steps: readonly StepItem[], 
         } catch (error) {
             if (hasStatus(error, "UNIMPLEMENTED") && error.node !== undefined)
                 throw new McompError({status: "UNIMPLEMENTED", node: error.node, cause: error, ranges: error.ranges,
-                    text: `the server of node ${error.node} is of an earlier release, which changes dictionaries, queues and logs only in transactions on one `
-                        + "node: upgrade it"});
+                    text: `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in `
+                        + "transactions on one node: upgrade the servers first"});
             if (!hasStatus(error, "NOT_FOUND"))
                 throw error;
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!)); // a part has moved, been split or been replaced since it was opened
@@ -156,9 +159,10 @@ export async function commitWithSteps(items: Items, steps: readonly StepItem[], 
         const {refused} = plan;
         if (!refused)
             return {plan, committed: false};
-        const {structure, text} = steps[refused.step]!, location = locations[refused.step]!;
+        const {structure, text, hasVersion} = steps[refused.step]!, location = locations[refused.step]!;
         if (refused.refusal !== Refusal.FULL) {
-            const [reason, explanation] = REASONS[refused.refusal] ?? ["other", `the node refused it (${Refusal[refused.refusal]})`];
+            const [reason, explanation] = REASONS[hasVersion ? Refusal.VERSION : refused.refusal]
+                ?? ["other", `the node refused it (${Refusal[refused.refusal]})`];
             return {plan, committed: false, refused: {step: refused.step, reason, text: `step ${refused.step}, ${text}: ${explanation}; nothing was changed`}};
         }
         await structure.grow(location, callOptions);

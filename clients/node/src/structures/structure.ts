@@ -2,7 +2,7 @@
 // Base class of dictionaries, queues and logs: sends queries and single-step transactions.
 import {fromBinary} from "@bufbuild/protobuf";
 import {now} from "../base/context.js";
-import {fail, hasStatus, type Outcome, type RangeOutcome} from "../base/errors.js";
+import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {CallOptions} from "../conn/call.js";
 import {type Items, type Part, Refusal, type Step, type StepResult, StepResultSchema, type TransactionResult} from "../gen/mcomp_pb.js";
@@ -24,6 +24,8 @@ export interface StepOptions extends CallOptions {
     readonly onLateResult?: (result: StepResult) => void;
     /** Called each time the step is sent, with its location and transaction id. */
     readonly onSend?: (location: PartLocation, txnId: TxnId) => void;
+    /** Selects the part of a dictionary for a step that has no key. Default 0. */
+    readonly hash?: number;
     /** Allows the step while the grid is closing. */
     readonly allowWhileClosing?: boolean;
 }
@@ -92,13 +94,22 @@ function parseResolvedResult(answer: Uint8Array): StepResult | undefined {
 }
 
 /** Returns the key of a dictionary step, or 0 for other steps. */
-export function keyOf({value}: StepOp): Uint8Array | 0 {
-    return (value as {key?: Uint8Array} | undefined)?.key ?? 0;
+export function keyOf(step: StepOp): Uint8Array | 0 {
+    return step.case === "jobPutUnique" ? 0 : (step.value as {key?: Uint8Array} | undefined)?.key ?? 0;
+}
+
+/** Like Promise.all(), but waits for all promises even if one is rejected, so that no request is in flight when the caller gets the error. */
+export async function awaitAll<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {
+    await Promise.allSettled(promises);
+    return Promise.all(promises);
 }
 
 export abstract class Structure extends BackingRegions {
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
-    private invalidateIfMoved(location: PartLocation, error: unknown): void {
+    invalidateIfMoved(location: PartLocation, error: unknown): void {
+        if (hasStatus(error, "UNIMPLEMENTED"))
+            throw new McompError({status: "UNIMPLEMENTED", node: location.node, cause: error, ranges: error.ranges,
+                text: `the server of node ${location.node} is of an earlier release, which cannot do this with ${this.name}: upgrade the servers first`});
         if (!hasStatus(error, "NOT_FOUND"))
             throw error;
         this.invalidate(location);
@@ -117,15 +128,33 @@ export abstract class Structure extends BackingRegions {
         }
     }
 
+    /** Throws INVALID_ARGUMENT if a value of this length does not fit into a message. */
+    checkValueLength(length: number): void {
+        const {maxMessage} = this.access.context.config;
+        if (length > maxMessage)
+            throw fail("INVALID_ARGUMENT", `a value of ${length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`);
+    }
+
+    /** Like step(), but returns undefined if the node refuses the step. */
+    async tryStep(step: StepOp, options: StepOptions): Promise<StepResult | undefined> {
+        try {
+            return await this.step(step, options);
+        } catch (error) {
+            if (error instanceof StepRefusedError)
+                return undefined;
+            throw error;
+        }
+    }
+
     /** Executes one step as a transaction. Grows the structure if it is full. Errors: StepRefusedError. */
     async step(step: StepOp, options: StepOptions): Promise<StepResult> {
         if (!options.allowWhileClosing)
             this.access.checkOpen();
-        const content = step.case === "dictPut" || step.case === "jobPut" ? step.value.value?.value.value : undefined;
-        const maxMessage = this.access.context.config.maxMessage;
-        if (content instanceof Uint8Array && content.length > maxMessage)
-            throw fail("INVALID_ARGUMENT", `a value of ${content.length} bytes: server.max_message = ${maxMessage} is too small. Use 2MiB or more`);
-        const {context, defaultMs} = this.access, operation = operationName(step.case!), key = keyOf(step);
+        const isPut = step.case === "dictPut" || step.case === "dictPutKeepExpiry" || step.case === "jobPut" || step.case === "jobPutUnique";
+        const content = isPut ? step.value.value?.value.value : undefined;
+        if (content instanceof Uint8Array)
+            this.checkValueLength(content.length);
+        const {context, defaultMs} = this.access, operation = operationName(step.case!), key = options.hash ?? keyOf(step);
         const waitEnd = options.waitMs ? now() + options.waitMs : 0;
         for (;;) {
             const location = this.cachedLocation(key) ?? await this.locate(key, options), work = new StepWork(location, step, options);

@@ -3,12 +3,13 @@
 import {create} from "@bufbuild/protobuf";
 import {fail} from "../base/errors.js";
 import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
+import type {Content, ItemValue, ValueDecoder} from "../wire/batches.js";
 import {checkWellFormed, parseValue, stringifyValue} from "./json_value.js";
 
 const INT64_MIN = -(1n << 63n), INT64_MAX = (1n << 63n) - 1n, VALUE_BYTES_MAX = 1 << 20;
 
 /** Returns the bytes. Errors: INVALID_ARGUMENT if they exceed the maximum value size. */
-function checkSize(bytes: Uint8Array): Uint8Array {
+function checkSize<Bytes extends Content>(bytes: Bytes): Bytes {
     if (bytes.length > VALUE_BYTES_MAX)
         throw fail("INVALID_ARGUMENT", `a value of ${bytes.length} bytes: values have up to 1 MiB. Store it in parts, or in a region`);
     return bytes;
@@ -22,14 +23,18 @@ export function encodeText(text: string, what: string): Buffer {
     return bytes;
 }
 
+/** Returns true if the text is its own UTF-8 encoding. */
+export function isAscii(text: string): boolean {
+    return Buffer.byteLength(text) === text.length;
+}
+
 /** Returns the text, or a copy of the bytes if they are not UTF-8. */
 export function decodeText(bytes: Uint8Array): string | Buffer {
     const copy = Buffer.from(bytes), text = copy.toString();
     return text.includes("\ufffd") && !copy.equals(Buffer.from(text)) ? copy : text;
 }
 
-function decodeJSON(bytes: Uint8Array): unknown {
-    const text = decodeText(bytes);
+function decodeJSON(bytes: Uint8Array, text = decodeText(bytes)): unknown {
     try {
         return typeof text === "string" ? parseValue(text) : text;
     } catch {
@@ -54,6 +59,13 @@ export function encode(value: unknown): Stored["value"] {
     return {case: "json", value: checkSize(Buffer.from(stringifyValue(value)))};
 }
 
+/** Like encode(), for a caller that copies the result at once. Bytes and ASCII text are returned as they are. */
+export function encodeInPlace(value: unknown): ItemValue {
+    if (value instanceof Uint8Array)
+        return {case: "data", value: checkSize(value)};
+    return typeof value === "string" && isAscii(value) ? {case: "text", value: checkSize(value)} : encode(value);
+}
+
 /** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
@@ -65,3 +77,14 @@ export function decode(stored: Stored | undefined): unknown {
         default: return value.value;
     }
 }
+
+/** Decodes the values of a batch as decode() does, but without copying them first. */
+export const VALUE_DECODER: ValueDecoder = {
+    content(type, data, start, end) {
+        if (type === "data")
+            return data.subarray(start, end);
+        const decoded = data.toString(undefined, start, end), text = decoded.includes("\ufffd") ? decodeText(data.subarray(start, end)) : decoded;
+        return type === "text" ? text : decodeJSON(data.subarray(start, end), text);
+    },
+    message: decode,
+};

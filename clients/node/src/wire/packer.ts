@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Minimal protobuf writer and reader for the most frequent messages. The generated code takes ten times as long.
-import type {TransactionId} from "../gen/mcomp_pb.js";
+import type {Part, TransactionId} from "../gen/mcomp_pb.js";
 
 const BUFFER_BYTES = 65536;
 const RESERVED_BYTES = 256; // space reserved for what precedes the payload in a frame: tags, lengths and the transaction id
@@ -121,6 +121,23 @@ export function packHeader(id: number, timeoutMs: number, regionEpoch = 0n, trai
     return packer.frame(trailingBytes);
 }
 
+const packed = new WeakMap<Part, Uint8Array>(); // cache: a part's encoding is the same in every request
+
+/** Writes a part as field 1. */
+export function packPart(part: Part): void {
+    let data = packed.get(part);
+    if (!data) {
+        const {end} = packer;
+        packer.fixed(3, part.id);
+        packer.word(2, part.length);
+        packer.word(1, part.address);
+        data = packer.copySince(end);
+        packed.set(part, data);
+        packer.reset(end);
+    }
+    packer.bytes(1, data);
+}
+
 /** The fields that identify a transaction. */
 export type TxnId = Pick<TransactionId, "session" | "lane" | "generation" | "sequence">;
 
@@ -200,6 +217,18 @@ export class Unpacker {
         if (!this.isBytes)
             throw unsupported;
         return this.data.subarray(this.at - this.value, this.at);
+    }
+
+    /** The offset at which the bytes of the current field start. */
+    get fieldStart(): number {
+        if (!this.isBytes)
+            throw unsupported;
+        return this.at - this.value;
+    }
+
+    /** The offset at which the current field ends. */
+    get fieldEnd(): number {
+        return this.at;
     }
 
     message(): Unpacker {

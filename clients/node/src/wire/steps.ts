@@ -1,28 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Hand-written codec for dictionary gets and puts, the most frequent operations. Everything else uses the generated code.
-import {type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult, TransactionResult_Outcome as TxnOutcome,
-    TransactionResult_Reason as Reason, type Value} from "../gen/mcomp_pb.js";
-import {packer, packHeader, packTxnId, type TxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
+import {type DictBatchResult, type DictEntry, type DictGet, type DictPut, type Part, type Response, Status, type StepResult,
+    TransactionResult_Outcome as TxnOutcome, TransactionResult_Reason as Reason, type Value} from "../gen/mcomp_pb.js";
+import {BATCH_FIELDS, deferEntries} from "./batches.js";
+import {packer, packHeader, packPart, packTxnId, type TxnId, Unpacker, unsupported, UnsupportedEncoding} from "./packer.js";
 
 const DICT_GET = 64, EXECUTE_STEPS = 62, TRANSACTION = 26; // field numbers in Request and Response
 const ANSWER = 5, STEPS = 7; // field numbers in TransactionResult
 const EMPTY = new Uint8Array();
-
-const packed = new WeakMap<Part, Uint8Array>(); // cache: a part's encoding is the same in every request
-
-function packPart(part: Part): void {
-    let data = packed.get(part);
-    if (!data) {
-        const {end} = packer;
-        packer.fixed(3, part.id);
-        packer.number(2, Number(part.length));
-        packer.number(1, Number(part.address));
-        data = packer.copySince(end);
-        packed.set(part, data);
-        packer.reset(end);
-    }
-    packer.bytes(1, data);
-}
 
 /** Encodes a DictGet request. The frame is valid until the next one is encoded. Returns undefined if the generated code must encode it. */
 export function encodeGet(id: number, timeoutMs: number, {part, key}: Partial<DictGet>): Uint8Array | undefined {
@@ -97,12 +82,25 @@ function decodeEntry(reader: Unpacker): DictEntry {
 }
 
 function decodeStepResult(reader: Unpacker): StepResult {
-    const decoded: StepResult = {$typeName: "mcomp.v1.StepResult", found: false, version: 0n, number: 0n, jobs: []};
+    const decoded: StepResult = {$typeName: "mcomp.v1.StepResult", found: false, version: 0n, number: 0n, jobs: [], nextPeriodMs: 0n};
     while (reader.next()) {
         if (reader.is(1))
             decoded.found = reader.number() > 0;
         else if (reader.is(2))
             decoded.version = BigInt(reader.number());
+        else
+            throw unsupported;
+    }
+    return decoded;
+}
+
+function decodeBatchResult(reader: Unpacker): DictBatchResult {
+    const decoded: DictBatchResult = {$typeName: "mcomp.v1.DictBatchResult", done: 0, found: 0, needsStep: false};
+    while (reader.next()) {
+        if (reader.is(1))
+            decoded.done = reader.number();
+        else if (reader.is(2))
+            decoded.found = reader.number();
         else
             throw unsupported;
     }
@@ -116,6 +114,10 @@ function decodeResult(reader: Unpacker): Response["result"] {
             throw unsupported;
         return {case: "dictGet", value: {$typeName: "mcomp.v1.DictGetResult", ...(entry && {entry})}};
     }
+    if (reader.is(BATCH_FIELDS.dictGetMany))
+        return {case: "dictGetMany", value: deferEntries(reader.bytes())};
+    if (reader.is(BATCH_FIELDS.dictPutMany))
+        return {case: "dictPutMany", value: decodeBatchResult(reader.message())};
     if (!reader.is(TRANSACTION))
         throw unsupported;
     const inner = reader.message(), steps: StepResult[] = [];
@@ -134,7 +136,7 @@ function decodeResult(reader: Unpacker): Response["result"] {
         found: [], answer, more: [], steps, refusal: 0, refusedStep: 0}};
 }
 
-/** Decodes a successful response to a get or put. Returns undefined if the generated code must decode it. */
+/** Decodes a successful response to a get or put of one or many keys. Returns undefined if the generated code must decode it. */
 export function decodeDictResponse(body: Uint8Array): Response | undefined {
     try {
         const reader = new Unpacker(body, 0, body.length);

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+// A worker that serves job queues in order of priority, and stops gracefully. See docs/use/jobs.md.
+import {setMaxListeners} from "node:events";
+import {callAt, now} from "../base/context.js";
+import {fail, hasStatus} from "../base/errors.js";
+import type {Job} from "./job.js";
+import {QueueSelector} from "./queue_selector.js";
+import {type QueueStore, toDurationMs} from "./queue_store.js";
+
+const STOP_SIGNALS = ["SIGTERM", "SIGINT"] as const;
+
+/** Options of {@link Grid.worker}. */
+export interface WorkerOptions {
+    /** Milliseconds that a running job has to finish after the worker was stopped. Default 8000, which is less than Docker waits. */
+    readonly graceMs?: number | undefined;
+    /** Stops the worker when it fires, as {@link Worker.stop} does. */
+    readonly signal?: AbortSignal | undefined;
+}
+
+/** The signal handlers of the running workers. They share one listener, so that any number of them causes no warning about a leak. */
+const signalHandlers = new Set<() => void>();
+const dispatchSignal = () => signalHandlers.forEach((handler) => handler());
+
+function addSignalHandler(handler: () => void): void {
+    if (signalHandlers.size === 0)
+        STOP_SIGNALS.forEach((name) => process.on(name, dispatchSignal));
+    signalHandlers.add(handler);
+}
+
+function removeSignalHandler(handler: () => void): void {
+    if (signalHandlers.delete(handler) && signalHandlers.size === 0)
+        STOP_SIGNALS.forEach((name) => process.off(name, dispatchSignal));
+}
+
+/** Takes jobs from one or more queues, always from the first that has one. Create it with {@link Grid.worker}. For concurrency, run several loops.
+ *
+ *  On {@link stop}, SIGTERM or SIGINT, it takes no more jobs, and its loops end when their jobs have finished. A job that is still running after `graceMs`, or
+ *  at a second signal, is interrupted: its `lost` signal fires, and it goes back to its queue without spending an attempt. The worker handles these signals
+ *  only while a loop is running. */
+export class Worker<Value = unknown> {
+    private readonly graceMs: number;
+    private readonly signal: AbortSignal | undefined;
+    private readonly stopping = new AbortController();
+    private readonly interrupting = new AbortController();
+    private graceTimer: NodeJS.Timeout | undefined;
+    private loops = 0;
+    private wasSignalled = false;
+    private readonly onAbort = () => this.stop();
+    private readonly onSignal = () => {
+        this.stop();
+        if (this.wasSignalled)
+            this.interrupting.abort();
+        this.wasSignalled = true;
+    };
+
+    /** @internal Use {@link Grid.worker}. */
+    constructor(private readonly stores: readonly QueueStore[], {graceMs = 8000, signal}: WorkerOptions) {
+        if (stores.length === 0)
+            throw fail("INVALID_ARGUMENT", "a worker needs at least one queue");
+        this.graceMs = toDurationMs(graceMs, "graceMs");
+        this.signal = signal;
+        setMaxListeners(0, this.stopping.signal, this.interrupting.signal); // each loop adds listeners
+    }
+
+    /** Makes the worker stop gracefully, and returns at once. A worker that was stopped cannot be started again. */
+    stop(): void {
+        if (this.stopping.signal.aborted)
+            return;
+        this.stopping.abort();
+        if (this.loops > 0)
+            this.graceTimer = callAt(now() + this.graceMs, () => this.interrupting.abort());
+    }
+
+    /** Runs each job with {@link Job.run} until the worker is stopped. It does not wait for `work` to return once the job has been interrupted. */
+    async run(work: (data: Value, job: Job<Value>) => unknown): Promise<void> {
+        const {signal} = this.interrupting;
+        for await (const job of this) {
+            await job.run((data) => new Promise((resolve, reject) => {
+                const onInterrupt = () => reject(signal.reason);
+                signal.addEventListener("abort", onInterrupt);
+                void (async () => work(data, job))().then(resolve, reject).finally(() => signal.removeEventListener("abort", onInterrupt));
+            }));
+        }
+    }
+
+    /** Supports `for await (const job of worker)`. Finish each job before the next iteration, as with {@link Queue.each}. */
+    async *[Symbol.asyncIterator](): AsyncGenerator<Job<Value>, void, undefined> {
+        const stop = this.stopping.signal, selector = new QueueSelector<Value>(this.stores, stop, this.interrupting.signal);
+        this.enterLoop();
+        try {
+            while (!stop.aborted) {
+                const job = await selector.next().catch((error: unknown) => {
+                    if (!stop.aborted || !hasStatus(error, "CANCELLED"))
+                        throw error;
+                });
+                if (job && stop.aborted)
+                    await job.abandon(true);
+                else if (job)
+                    yield* this.supervise(job);
+            }
+        } finally {
+            selector.close();
+            this.leaveLoop();
+        }
+    }
+
+    /** Yields a job to the loop's body. Releases the job if it is interrupted, or if the loop exits without finishing it. */
+    private async *supervise(job: Job<Value>): AsyncGenerator<Job<Value>, void, undefined> {
+        const {signal} = this.interrupting;
+        let interruption: Promise<void> | undefined, exitedEarly = true;
+        const onInterrupt = () => void (interruption = job.interrupt()).catch(() => {}); // the error is thrown below
+        signal.addEventListener("abort", onInterrupt);
+        try {
+            yield job;
+            exitedEarly = false;
+        } finally {
+            signal.removeEventListener("abort", onInterrupt);
+            await interruption;
+            if (exitedEarly)
+                await job.abandon(this.stopping.signal.aborted);
+        }
+    }
+
+    private enterLoop(): void {
+        if (this.signal?.aborted)
+            this.stop();
+        this.loops++;
+        this.signal?.addEventListener("abort", this.onAbort);
+        addSignalHandler(this.onSignal);
+    }
+
+    private leaveLoop(): void {
+        if (--this.loops > 0)
+            return;
+        clearTimeout(this.graceTimer);
+        this.signal?.removeEventListener("abort", this.onAbort);
+        removeSignalHandler(this.onSignal);
+    }
+}

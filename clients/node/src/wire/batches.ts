@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+// Hand-written codec for dictionary batches. It creates no object for a key, because that would cost more than the rest of the call.
+import {create, fromBinary} from "@bufbuild/protobuf";
+import {crc32} from "../base/crc32.js";
+import {type DictGetManyResult, DictGetManyResultSchema, type DictItem, DictItemSchema, type Part, type Value} from "../gen/mcomp_pb.js";
+import {packer, packHeader, packPart, Unpacker, unsupported} from "./packer.js";
+
+/** The field numbers of the batch operations, in both Request and Response. */
+export const BATCH_FIELDS = {dictGetMany: 69, dictPutMany: 70, dictRemoveMany: 71} as const;
+export type BatchKind = keyof typeof BATCH_FIELDS;
+
+const BYTES = 2; // protobuf wire type
+const ITEM_TAG = 2 << 3 | BYTES, KEY_TAG = 1 << 3 | BYTES, VALUE_TAG = 2 << 3 | BYTES; // the repeated field of each batch request, and the fields of DictItem
+const VALUE_TAGS = {data: 1 << 3 | BYTES, text: 2 << 3 | BYTES, integer: 3 << 3, real: 4 << 3 | 1, json: 5 << 3 | BYTES} as const;
+const OVERHEAD_MAX = 32; // bytes of an item's tags and lengths, and of a number
+const SHORT_TEXT = 32;   // up to this length, a loop copies text faster than Buffer.write()
+
+/** Bytes, or a string that has only ASCII characters. */
+export type Content = Uint8Array | string;
+
+/** A value to be stored: as in the message Value, but text may be an ASCII string. */
+export type ItemValue = Value["value"] | {readonly case: "text"; readonly value: string};
+
+function varintBytes(value: number): number {
+    return value < 128 ? 1 : Math.ceil((32 - Math.clz32(value)) / 7);
+}
+
+/** The encoded items of a batch, which are either all keys or all DictItems. Callers may change their data after adding it. */
+export class BatchItems {
+    private data = Buffer.allocUnsafe(2048);
+    private at = 0;
+    private readonly starts = [0]; // offset of each item, and of the end
+    private readonly keyStarts: number[] = [];
+    private readonly keyEnds: number[] = [];
+
+    get count(): number {
+        return this.keyStarts.length;
+    }
+
+    private reserve(bytes: number): void {
+        if (this.at + bytes <= this.data.length)
+            return;
+        const larger = Buffer.allocUnsafe(Math.max(this.at + bytes, this.data.length + Math.min(7 * this.data.length, 1 << 26)));
+        this.data.copy(larger, 0, 0, this.at);
+        this.data = larger;
+    }
+
+    private writeHeader(tag: number, length: number): void {
+        const {data} = this;
+        data[this.at++] = tag;
+        for (; length >= 128; length >>>= 7)
+            data[this.at++] = length & 127 | 128;
+        data[this.at++] = length;
+    }
+
+    private writeContent(content: Content): void {
+        const {data, at} = this, {length} = content;
+        if (typeof content !== "string") {
+            data.set(content, at);
+        } else if (length > SHORT_TEXT) {
+            data.write(content, at, length, "latin1");
+        } else {
+            for (let i = 0; i < length; i++)
+                data[at + i] = content.charCodeAt(i);
+        }
+        this.at += length;
+    }
+
+    private writeKey(tag: number, key: Content): void {
+        this.writeHeader(tag, key.length);
+        this.keyStarts.push(this.at);
+        this.writeContent(key);
+        this.keyEnds.push(this.at);
+    }
+
+    addKey(key: Content): void {
+        this.reserve(key.length + OVERHEAD_MAX);
+        this.writeKey(ITEM_TAG, key);
+        this.starts.push(this.at);
+    }
+
+    addItem(key: Content, value: ItemValue): void {
+        const isNumber = value.case === "integer" || value.case === "real", content = isNumber ? encodeNumber(value.value) : value.value as Content;
+        const valueBytes = 1 + (isNumber ? 0 : varintBytes(content.length)) + content.length, tag = VALUE_TAGS[value.case as keyof typeof VALUE_TAGS];
+        this.reserve(key.length + content.length + OVERHEAD_MAX);
+        this.writeHeader(ITEM_TAG, 1 + varintBytes(key.length) + key.length + 1 + varintBytes(valueBytes) + valueBytes);
+        this.writeKey(KEY_TAG, key);
+        this.writeHeader(VALUE_TAG, valueBytes);
+        if (isNumber)
+            this.data[this.at++] = tag;
+        else
+            this.writeHeader(tag, content.length);
+        this.writeContent(content);
+        this.starts.push(this.at);
+    }
+
+    /** Returns the encoded length of an item. */
+    bytesOf(index: number): number {
+        return this.starts[index + 1]! - this.starts[index]!;
+    }
+
+    keyOf(index: number): Uint8Array {
+        return this.data.subarray(this.keyStarts[index], this.keyEnds[index]);
+    }
+
+    hashOf(index: number): number {
+        return crc32(this.data, this.keyStarts[index], this.keyEnds[index]);
+    }
+
+    /** Decodes an item that was added with addItem(). */
+    itemOf(index: number): DictItem {
+        const reader = new Unpacker(this.data, this.starts[index]!, this.starts[index + 1]!);
+        reader.next();
+        return fromBinary(DictItemSchema, reader.bytes());
+    }
+
+    /** Returns the encoding of these items, in this order. */
+    select(indexes: readonly number[]): Uint8Array {
+        const {data, starts} = this, first = indexes[0]!;
+        if (indexes.every((index, i) => index === first + i))
+            return data.subarray(starts[first], starts[first + indexes.length]);
+        const selected = Buffer.allocUnsafe(indexes.reduce((sum, index) => sum + this.bytesOf(index), 0));
+        let at = 0;
+        for (const index of indexes)
+            at += data.copy(selected, at, starts[index], starts[index + 1]);
+        return selected;
+    }
+}
+
+/** Encodes a bigint as sint64, and a number as double. */
+function encodeNumber(value: bigint | number): Uint8Array {
+    const bytes = Buffer.allocUnsafe(10);
+    if (typeof value === "number")
+        return bytes.subarray(0, bytes.writeDoubleLE(value));
+    let length = 0, rest = value << 1n ^ value >> 63n;
+    for (; rest >= 128n; rest >>= 7n)
+        bytes[length++] = Number(rest & 127n) | 128;
+    bytes[length++] = Number(rest);
+    return bytes.subarray(0, length);
+}
+
+/** Encodes a batch request up to its items, which must follow with `itemBytes` bytes. The result is valid until the next frame is encoded. */
+export function encodeBatchHead(id: number, timeoutMs: number, kind: BatchKind, part: Part, expireMs: bigint, itemBytes: number): Uint8Array {
+    packer.begin();
+    const {end} = packer;
+    packer.word(3, expireMs);
+    packPart(part);
+    packer.message(BATCH_FIELDS[kind], end, itemBytes);
+    return packHeader(id, timeoutMs, 0n, itemBytes);
+}
+
+// ---- responses ----
+
+/** A DictGetManyResult whose entries are still encoded, in `encoded`. */
+interface EncodedEntries extends DictGetManyResult {
+    readonly encoded?: Buffer;
+}
+
+/** Copies an encoded DictGetManyResult for decodeValues(). The result's `entries` is empty. */
+export function deferEntries(message: Uint8Array): DictGetManyResult {
+    const encoded = Buffer.allocUnsafe(message.length);
+    encoded.set(message);
+    const result: EncodedEntries = {$typeName: "mcomp.v1.DictGetManyResult", entries: [], encoded};
+    return result;
+}
+
+/** Converts stored values to those that the caller gets. */
+export interface ValueDecoder {
+    /** Decodes the content in bytes [start, end) of `data`. It may keep a view of `data`. */
+    content(type: "data" | "text" | "json", data: Buffer, start: number, end: number): unknown;
+    message(value: Value | undefined): unknown;
+}
+
+/** Decodes the value of the entry in the reader's current field. Returns undefined if the key is missing. Errors: UnsupportedEncoding. */
+function decodeEntryValue(reader: Unpacker, data: Buffer, decoder: ValueDecoder): unknown {
+    const entry = reader.message();
+    if (!entry.next())
+        return undefined;
+    const value = entry.is(2) ? entry.message() : undefined;
+    if (!value?.next())
+        throw unsupported;
+    if (value.is(3)) {
+        const zigzag = value.number();
+        return zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
+    }
+    const type = value.is(1) ? "data" : value.is(2) ? "text" : value.is(5) ? "json" : undefined;
+    if (!type)
+        throw unsupported;
+    return decoder.content(type, data, value.fieldStart, value.fieldEnd);
+}
+
+function decodeOrEmpty(encoded: Buffer): DictGetManyResult {
+    try {
+        return fromBinary(DictGetManyResultSchema, encoded);
+    } catch {
+        return create(DictGetManyResultSchema);
+    }
+}
+
+/** Returns the value of each entry, or undefined for a missing key. Returns an empty array if the message is malformed. */
+export function decodeValues(result: EncodedEntries, decoder: ValueDecoder): unknown[] {
+    const {encoded} = result, values: unknown[] = [];
+    if (!encoded)
+        return result.entries.map(({version, value}) => version === 0n ? undefined : decoder.message(value));
+    try {
+        for (const reader = new Unpacker(encoded, 0, encoded.length); reader.next();) {
+            if (reader.is(1))
+                values.push(decodeEntryValue(reader, encoded, decoder));
+        }
+        return values;
+    } catch { // reals, integers beyond 2^52 and unusual field orders need the generated code
+        return decodeValues(decodeOrEmpty(encoded), decoder);
+    }
+}
