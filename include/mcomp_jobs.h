@@ -130,7 +130,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_jobs_retry_with_error(struct 
 
 /** The pause between attempts. Initialize with = {0}; zero selects the default. */
 struct mcomp_backoff {
-    uint64_t pause_ms;     /* pause after the first attempt. Default: 1000 */
+    uint64_t pause_ms;     /* pause after the first attempt. Default: 10000 */
     double factor;         /* by which the pause grows with each attempt. Default: 1, a constant pause */
     uint64_t max_pause_ms; /* limit of a growing pause. Default: one hour */
 };

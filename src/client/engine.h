@@ -142,6 +142,7 @@ struct submission {
         const struct mcomp_range *ranges; /* MULTI; `operand` of them */
         struct mcomp_txn *txn;            /* EXECUTE, EXECUTE_STEPS */
         struct dict_request *dict;        /* DICT_GET */
+        struct batch_group *batch;        /* DICT_…_MANY */
     };
     uint64_t operand, desired; /* FETCH_ADD: delta; COMPARE_AND_SWAP: expected and desired; RESTORE_DATA: its id, and zeros */
     uint32_t timeout_ms;       /* for messages */
@@ -198,6 +199,7 @@ struct op {
         struct session *session;     /* its connection's */
         struct query *query;         /* caller's */
         struct dict_request *dict; /* the same */
+        struct batch_group *batch; /* the same */
         uint64_t restore_id;
     };
 };

@@ -49,6 +49,11 @@ bool dict_plan_get(struct op *op, const struct submission *submission);
 uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
 
+/* dict_batch.c */
+bool batch_plan(struct op *op, const struct submission *submission);
+uint8_t *batch_encode(uint8_t *out, struct piece *piece, uint32_t timeout_ms);
+bool batch_handle_response(struct piece *piece, const struct wire_response *response);
+
 /* txn.c: checks of the transaction as a whole. */
 enum mcomp_status txn_check(const struct mcomp *grid, struct submission *submission, struct mcomp_error *error);
 

@@ -9,6 +9,13 @@
         .answer = WIRE_OP_##op, .op_case = MCOMP__V1__REQUEST__OP_##op, .may_repeat = true                                          \
     }
 
+/** Table entry for a batch of dictionary keys. */
+#define BATCH(text, op, is_read)                                                                                                        \
+    {                                                                                                                                   \
+        .name = (text), .role = &role_plain, .check = query_check, .plan = batch_plan, .encode = batch_encode, .take = batch_handle_response, \
+        .answer = WIRE_OP_##op, .op_case = MCOMP__V1__REQUEST__OP_##op, .may_repeat = (is_read)                                         \
+    }
+
 const struct operation operations[OP_COUNT] = {
     [WIRE_OP_READ] = {.name = "read", .role = &role_plain, .check = plan_check_range, .plan = plan_range, .answer = WIRE_OP_READ, .unit = 1,
                       .may_repeat = true},
@@ -61,6 +68,12 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_DICT_GET] = {.name = "dict_get", .role = &role_plain, .check = query_check, .plan = dict_plan_get, .encode = dict_encode_get,
                           .take = dict_handle_get_response, .answer = WIRE_OP_DICT_GET, .may_repeat = true},
     [WIRE_OP_DICT_SCAN] = QUERY("dict_scan", DICT_SCAN),
+    [WIRE_OP_DICT_GET_MANY] = BATCH("dict_get_many", DICT_GET_MANY, true),
+    [WIRE_OP_DICT_PUT_MANY] = BATCH("dict_put_many", DICT_PUT_MANY, false),
+    [WIRE_OP_DICT_REMOVE_MANY] = BATCH("dict_remove_many", DICT_REMOVE_MANY, false),
+    [WIRE_OP_DICT_PEEK] = QUERY("dict_peek", DICT_PEEK),
+    [WIRE_OP_JOB_GET] = QUERY("job_get", JOB_GET),
+    [WIRE_OP_JOB_WAIT] = QUERY("job_wait", JOB_WAIT),
     [WIRE_OP_JOB_SCAN] = QUERY("job_scan", JOB_SCAN),
     [WIRE_OP_LOG_READ] = QUERY("log_read", LOG_READ),
     [WIRE_OP_EXECUTE_STEPS] = {.name = "execute_steps", .role = &role_run, .check = dict_check_step, .refuse = run_refuse, .plan = run_plan},

@@ -33,6 +33,10 @@ void attempts_release_lines(struct mcomp_queue *queue);
 /** Call when no caller waits for the transaction attempts any more. The next run of the queue then resolves their outcome immediately. */
 void attempts_expedite(struct mcomp_queue *queue);
 
+/** Ends the queue's transactions early, such as a take that waits for a job. Unlike after mcomp_queue_cancel(), each callback still gets the true outcome:
+ *  OK if the node had committed. */
+void transact_interrupt(struct mcomp_queue *queue);
+
 /* ---- run.c ---- */
 
 /** Runs the queue until a callback sets *done. Blocks forever unless the operation has a deadline. */

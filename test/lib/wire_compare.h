@@ -299,7 +299,7 @@ static inline void wire_compare_response(const uint8_t *body, size_t bytes, stru
     struct wire_response fast, slow;
     bool fast_ok = wire_response_decode(&fast, body, bytes, arena);
     bool slow_ok = wire_response_decode_generated(&slow, body, bytes, arena);
-    if (fast_ok && !slow_ok && (fast.result == WIRE_OP_DICT_GET || (fast.txn && fast.txn->step.data)))
+    if (fast_ok && !slow_ok && (wire_result_is_raw(fast.result) || (fast.txn && fast.txn->step.data)))
         return; /* what is said of dictionaries is only taken apart by net/wire/dict.h */
     WIRE_SAME(fast_ok, slow_ok);
     wire_compare_plain(body, bytes, &fast);

@@ -142,6 +142,11 @@ const char *conn_address(const struct conn *conn)
     return route_address_text(conn->queue->grid, conn->node, (enum process)conn->connecting.process);
 }
 
+bool conn_is_unreachable(const struct conn *conn)
+{
+    return conn->state != CONN_READY && conn->connecting.attempts >= 2;
+}
+
 void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *why)
 {
     const struct conn *conn = piece->conn;
@@ -324,7 +329,8 @@ void conn_replace_socket(struct conn *conn, struct conn *from)
 /** The node may have executed it, and may do so again: that changes nothing, or the user has allowed it. */
 static bool may_repeat(const struct conn *conn, const struct piece *piece)
 {
-    bool writes = piece_has_wire_op(piece, WIRE_OP_WRITE) || piece->kind == WIRE_OP_MULTI;
+    bool writes = piece_has_wire_op(piece, WIRE_OP_WRITE) || piece->kind == WIRE_OP_MULTI || piece->kind == WIRE_OP_DICT_PUT_MANY ||
+                  piece->kind == WIRE_OP_DICT_REMOVE_MANY;
     return (operations[piece->kind].may_repeat && !piece->changes) || (writes && conn->queue->grid->retry_writes);
 }
 

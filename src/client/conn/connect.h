@@ -36,6 +36,9 @@ void conn_replace_socket(struct conn *conn, struct conn *from);
 /** Returns "host:port" of the process that is being tried, or was tried last. */
 const char *conn_address(const struct conn *conn);
 
+/** Returns true if an attempt to connect has failed, and none has succeeded since. */
+bool conn_is_unreachable(const struct conn *conn);
+
 /** Describes why a request got no response within the operation's timeout. */
 void conn_describe_timeout(const struct piece *piece, uint32_t timeout_ms, struct err *reason);
 

@@ -111,6 +111,12 @@ static bool may_be_done(enum mcomp_status status)
            status == MCOMP_INTERNAL;
 }
 
+/** Returns true for requests that servers of version 0.3 do not know, or that may carry a step that they do not know. */
+static bool may_need_newer_server(const struct piece *piece)
+{
+    return piece->kind == WIRE_OP_EXECUTE || piece->kind == WIRE_OP_PREPARE || (piece->kind >= WIRE_OP_DICT_GET_MANY && piece->kind < WIRE_OP_COUNT);
+}
+
 static void take_failure(struct conn *conn, struct piece *piece, const struct wire_response *response)
 {
     struct err why;
@@ -121,6 +127,8 @@ static void take_failure(struct conn *conn, struct piece *piece, const struct wi
         return;
     }
     conn_response_error(response, &why);
+    if (response->status == MCOMP_UNIMPLEMENTED && may_need_newer_server(piece))
+        err_wrap(&why, why.code, "upgrade the servers first");
     if (conn->queue->grid->discovery)
         (void)conn->queue->grid->on_discovery_response(conn, response, &why);
     bool is_old = response->status == MCOMP_ABORTED && response->full && response->full->result_case == MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Public dictionary API: operations on keys (blocking, on a queue, or in a transaction), and scans. */
+/** Public dictionary API: operations on keys (blocking, on a queue, or in a transaction). */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -8,11 +8,15 @@
 #include "client/engine.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
-#include "client/structures/open.h"
+#include "client/structures/backoff.h"
+#include "client/structures/dict_operation.h"
+#include "client/structures/structure_query.h"
 
 #define KEY_BYTES_MAX 1024u
 #define VALUE_BYTES_MAX (1u << 20)
 #define MESSAGE_OVERHEAD_BYTES 4096u /* space that a message needs in addition to the value */
+#define UPDATE_PAUSE_FIRST_US 200u /* longest pause after an update's first conflict; it doubles with each further one */
+#define UPDATE_PAUSE_LAST_US 50000u
 
 /* ---- values ---- */
 
@@ -54,6 +58,13 @@ enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct w
     return status == MCOMP_OK && !dict->allows_malformed ? check_syntax(value, err) : status;
 }
 
+enum mcomp_status dict_check_key(size_t key_bytes, struct err *err)
+{
+    if (key_bytes == 0 || key_bytes > KEY_BYTES_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", key_bytes, KEY_BYTES_MAX);
+    return MCOMP_OK;
+}
+
 void dict_allow_malformed(struct mcomp_dict *dict)
 {
     dict->allows_malformed = true;
@@ -76,6 +87,34 @@ static struct wire_step build_put_step(const void *key, size_t key_bytes, const 
     step.if_absent = condition == MCOMP_PUT_IF_ABSENT;
     step.if_present = condition == MCOMP_PUT_IF_PRESENT;
     step.want_before = before;
+    return step;
+}
+
+static struct wire_step build_put_with_step(const void *key, size_t key_bytes, const struct mcomp_value *value, const struct mcomp_put_options *options,
+                                            const struct mcomp_value *before)
+{
+    static const struct mcomp_put_options defaults = {0};
+    options = options ? options : &defaults;
+    struct wire_step step = build_put_step(key, key_bytes, value, options->expire_ms, options->condition, before);
+    step.kind = options->keep_expiry ? WIRE_STEP_PUT_KEEP_EXPIRY : WIRE_STEP_PUT;
+    step.has_version = options->check_version;
+    step.version = options->version;
+    return step;
+}
+
+/** Builds a REMOVE or CHECK that requires a version. Removing a key that must be absent is just a check. */
+static struct wire_step build_version_step(enum wire_step_kind kind, const void *key, size_t key_bytes, uint64_t version)
+{
+    struct wire_step step = build_key_step(version == 0 ? WIRE_STEP_CHECK : kind, key, key_bytes);
+    step.has_version = true;
+    step.version = version;
+    return step;
+}
+
+static struct wire_step build_add_if_present_step(const void *key, size_t key_bytes, const struct mcomp_value *delta)
+{
+    struct wire_step step = build_key_step(WIRE_STEP_ADD_IF_PRESENT, key, key_bytes);
+    step.value = dict_value_to_wire(delta);
     return step;
 }
 
@@ -110,20 +149,24 @@ static struct wire_step build_allow_step(enum wire_step_kind kind, const void *k
     return step;
 }
 
+static enum mcomp_status check_arguments(const struct mcomp_dict *dict, const struct wire_step *step, struct err *err)
+{
+    bool is_add = step->kind == WIRE_STEP_ADD || step->kind == WIRE_STEP_ADD_IF_PRESENT;
+    bool is_put = step->kind == WIRE_STEP_PUT || step->kind == WIRE_STEP_PUT_KEEP_EXPIRY;
+    if (is_add && step->value.type != WIRE_VALUE_INTEGER && step->value.type != WIRE_VALUE_REAL)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the increment is not a number: use mcomp_integer() or mcomp_real()");
+    if (step->has_version && (step->if_absent || step->if_present))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a put has both a version and another condition: use only one of them");
+    return is_put ? dict_check_value(dict, &step->value, err) : MCOMP_OK;
+}
+
 static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct wire_step *step, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
-    const struct wire_value *value = &step->value;
     struct err err;
-    bool number = value->type == WIRE_VALUE_INTEGER || value->type == WIRE_VALUE_REAL;
-    if (step->key_bytes == 0 || step->key_bytes > KEY_BYTES_MAX)
-        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", step->key_bytes, KEY_BYTES_MAX);
-    else if (step->kind == WIRE_STEP_ADD && !number)
-        (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the increment is not a number: use mcomp_integer() or mcomp_real()");
-    else if (step->kind != WIRE_STEP_PUT || dict_check_value(dict, value, &err) == MCOMP_OK)
-        return MCOMP_OK;
-    return region_set_error(&call, &err);
+    bool is_valid = dict_check_key(step->key_bytes, &err) == MCOMP_OK && check_arguments(dict, step, &err) == MCOMP_OK;
+    return is_valid ? MCOMP_OK : region_set_error(&call, &err);
 }
 
 /** Executes a step and waits for it. If the dictionary is full or has moved, refreshes its location and retries. */
@@ -186,6 +229,105 @@ enum mcomp_status mcomp_dict_renew(struct mcomp_dict *dict, const void *key, siz
     return execute_sync(dict, build_renew_step(key, key_bytes, expire_ms), REQUIRED_VALUE(value), timeout_ms, error);
 }
 
+enum mcomp_status mcomp_dict_ttl(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t *left_ms, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return mcomp_dict_get_entry(dict, key, key_bytes, NULL, NULL, left_ms, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_persist(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return mcomp_dict_renew(dict, key, key_bytes, 0, NULL, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_add_if_present(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta, struct mcomp_value *sum,
+                                            uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return execute_sync(dict, build_add_if_present_step(key, key_bytes, &delta), OPTIONAL_VALUE(sum), timeout_ms, error);
+}
+
+/* ---- versions ---- */
+
+enum mcomp_status mcomp_dict_get_entry(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value *value, uint64_t *version,
+                                       uint64_t *left_ms, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    const struct dict_outputs outputs = {.value = value, .version = version, .left_ms = left_ms, .must_find = true};
+    if (version)
+        *version = 0;
+    return execute_sync(dict, build_key_step(WIRE_STEP_GET, key, key_bytes), outputs, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_put_with(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
+                                      const struct mcomp_put_options *options, struct mcomp_value *before, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return execute_sync(dict, build_put_with_step(key, key_bytes, &value, options, before), OPTIONAL_VALUE(before), timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_remove_if_version(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t version, uint32_t timeout_ms,
+                                               struct mcomp_error *error)
+{
+    return execute_sync(dict, build_version_step(WIRE_STEP_REMOVE, key, key_bytes, version), OPTIONAL_VALUE(NULL), timeout_ms, error);
+}
+
+struct update {
+    struct mcomp_dict *dict;
+    struct mcomp_key key;
+    mcomp_dict_updater updater;
+    void *arg;
+    uint64_t expire_ms, deadline_ns;
+    struct mcomp_value current; /* owned */
+    struct mcomp_value updated; /* borrowed from the updater */
+    bool has_conflict;          /* in the last attempt, another client changed the key first */
+};
+
+static enum mcomp_status try_update(struct update *update, struct mcomp_error *error)
+{
+    struct mcomp_put_options options = {.expire_ms = update->expire_ms, .keep_expiry = update->expire_ms == 0, .check_version = 1};
+    const struct mcomp_key *key = &update->key;
+    update->has_conflict = false;
+    enum mcomp_status status = mcomp_dict_get_entry(update->dict, key->data, key->bytes, &update->current, &options.version, NULL,
+                                                    region_io_remaining_ms(update->deadline_ns), error);
+    if (status == MCOMP_NOT_FOUND)
+        mcomp_value_free(&update->current);
+    else if (status != MCOMP_OK)
+        return status;
+    update->updated = (struct mcomp_value){0};
+    status = update->updater(update->arg, &update->current, &update->updated);
+    if (status != MCOMP_OK)
+        return error_set(error, status, 0, MCOMP_NO_NODE, "the update function cancelled the update; nothing was changed");
+    status = mcomp_dict_put_with(update->dict, key->data, key->bytes, update->updated, &options, NULL, region_io_remaining_ms(update->deadline_ns), error);
+    update->has_conflict = status == MCOMP_ABORTED;
+    return status;
+}
+
+enum mcomp_status mcomp_dict_update(struct mcomp_dict *dict, const void *key, size_t key_bytes, mcomp_dict_updater updater, void *arg, uint64_t expire_ms,
+                                    struct mcomp_value *result, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct update update = {.dict = dict, .key = {key, key_bytes}, .updater = updater, .arg = arg, .expire_ms = expire_ms,
+                            .deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms)};
+    enum mcomp_status status = try_update(&update, error);
+    for (uint64_t pause_us = UPDATE_PAUSE_FIRST_US; update.has_conflict; pause_us = earlier(2 * pause_us, UPDATE_PAUSE_LAST_US)) {
+        if (clock_mono_ns() + 2 * pause_us * 1000 >= update.deadline_ns) { /* leave time for a put, whose outcome would be unknown after a timeout */
+            status = error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "other clients kept changing the key until the timeout; nothing was changed");
+            break;
+        }
+        const struct timespec pause = clock_timespec(backoff_jitter(pause_us) * 1000);
+        (void)nanosleep(&pause, NULL);
+        status = try_update(&update, error);
+    }
+    const struct wire_value stored = dict_value_to_wire(&update.updated);
+    struct mcomp_value copy = {0}; /* the updater's value may point into *result */
+    if (status == MCOMP_OK && result) {
+        if (!dict_copy_value(&stored, &copy))
+            status = error_set(error, MCOMP_RESOURCE_EXHAUSTED, 0, MCOMP_NO_NODE, "the key was updated, but there is no memory for the value");
+        mcomp_value_free(result);
+        *result = copy;
+    }
+    mcomp_value_free(&update.current);
+    return status;
+}
+
+/* ---- rate limiters ---- */
+
 enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                    uint32_t timeout_ms, struct mcomp_error *error)
 {
@@ -200,6 +342,40 @@ enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *k
     struct mcomp_allowance ignored;
     return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit), (struct dict_outputs){.allowance = allowance ? allowance :
                         &ignored}, timeout_ms, error);
+}
+
+static bool handle_peek_result(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct mcomp_allowance *allowance = query->arg;
+    if (allowance)
+        *allowance = (struct mcomp_allowance){response->dict_peek->allowed, response->dict_peek->left, response->dict_peek->retry_after_ms};
+    return true;
+}
+
+enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit, int strict,
+                                  struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    Mcomp__V1__DictPeek peek = MCOMP__V1__DICT_PEEK__INIT;
+    Mcomp__V1__DictAllow allow = MCOMP__V1__DICT_ALLOW__INIT;
+    Mcomp__V1__Part part;
+    const struct wire_step step = build_key_step(WIRE_STEP_GET, key, key_bytes);
+    enum mcomp_status status = check_step(dict, &step, error);
+    if (status != MCOMP_OK)
+        return status;
+    allow.key = (ProtobufCBinaryData){key_bytes, (uint8_t *)(uintptr_t)key};
+    allow.count = limit.count;
+    allow.limit = limit.most;
+    allow.period_ms = limit.period_ms;
+    peek.part = &part;
+    peek.allow = &allow;
+    peek.strict = strict != 0;
+    const struct structure_query query = {WIRE_OP_DICT_PEEK, &peek, &part, location_hash_key(key, key_bytes), handle_peek_result, allowance};
+    return structure_query(dict, &query, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_dict_reset(struct mcomp_dict *dict, const void *key, size_t key_bytes, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return execute_sync(dict, build_remove_step(key, key_bytes, NULL), OPTIONAL_VALUE(NULL), timeout_ms, error);
 }
 
 /* ---- asynchronous calls ---- */
@@ -278,72 +454,26 @@ enum mcomp_status mcomp_txn_dict_remove(struct mcomp_txn *txn, struct mcomp_dict
     return add_to_txn(txn, dict, build_remove_step(key, key_bytes, NULL), NULL, error);
 }
 
-/* ---- scanning ---- */
-
-/** The keys that a scan has yet to visit in one hash range, starting at a cursor. */
-struct scan_range {
-    struct hash_range range;
-    uint64_t from;
-};
-
-/** The ranges that remain, as a stack with the lowest hashes on top. The halves of a split part keep its slots, so both continue at its cursor. */
-struct scan {
-    uint32_t count;
-    struct scan_range ranges[2 * REGION_DICT_PARTS_MAX];
-};
-
-/** Cuts the top range at the end of the part that owns its first hash, and returns that part in *part. */
-static enum mcomp_status select_part(struct mcomp_dict *dict, struct scan *scan, struct part_location *part, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_dict_put_with(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value value,
+                                          const struct mcomp_put_options *options, struct mcomp_error *error)
 {
-    struct scan_range *top = &scan->ranges[scan->count - 1];
-    *part = location_find_part(&dict->location, top->range.first);
-    if (part->range.last >= top->range.last)
-        return MCOMP_OK;
-    if (scan->count == sizeof scan->ranges / sizeof *scan->ranges)
-        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the dictionary was replaced again and again during the scan: start over");
-    scan->ranges[scan->count++] = (struct scan_range){{top->range.first, part->range.last}, top->from};
-    top->range.first = part->range.last + 1;
-    return MCOMP_OK;
+    return add_to_txn(txn, dict, build_put_with_step(key, key_bytes, &value, options, NULL), NULL, error);
 }
 
-/** Reads the next page of the top range, following the dictionary if it has moved or was split. Sets *part to the part that the page is from. */
-static enum mcomp_status read_page(struct mcomp_dict *dict, struct scan *scan, bool only_keys, struct part_location *part, struct dict_page **page,
-                                   uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_dict_add_if_present(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_value delta,
+                                                struct mcomp_value *sum, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms);
-    struct open_part_args args = {0};
-    for (;;) {
-        enum mcomp_status status = select_part(dict, scan, part, error);
-        if (status == MCOMP_OK)
-            status = dict_read_page(dict->grid, &part->part, scan->ranges[scan->count - 1].from, only_keys, page, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_NOT_FOUND)
-            return status;
-        location_mark_stale(&dict->location, &part->part, false);
-        status = structure_locate(dict, &args, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK)
-            return status;
-    }
+    return add_to_txn(txn, dict, build_add_if_present_step(key, key_bytes, &delta), sum, error);
 }
 
-enum mcomp_status mcomp_dict_scan(struct mcomp_dict *dict, int only_keys, mcomp_dict_visitor visitor, void *arg, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_txn_dict_remove_if_version(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t version,
+                                                   struct mcomp_error *error)
 {
-    struct scan scan = {.count = 1, .ranges = {{.range = {0, UINT32_MAX}}}};
-    bool stop = false;
-    while (scan.count > 0 && !stop) {
-        struct part_location part;
-        struct dict_page *page;
-        enum mcomp_status status = read_page(dict, &scan, only_keys, &part, &page, timeout_ms, error);
-        if (status != MCOMP_OK)
-            return status;
-        struct scan_range *top = &scan.ranges[scan.count - 1];
-        bool is_whole_part = hash_range_equals(part.range, top->range); /* After a restore, the part may be wider. */
-        for (const struct mcomp_dict_entry *entry = page->entries; entry < page->entries + page->count && !stop; entry++)
-            if (is_whole_part || hash_range_contains(top->range, location_hash_key(entry->key, entry->key_bytes)))
-                stop = visitor(arg, entry) != 0;
-        top->from = page->next;
-        scan.count -= page->next == 0;
-        free(page);
-    }
-    return MCOMP_OK;
+    return add_to_txn(txn, dict, build_version_step(WIRE_STEP_REMOVE, key, key_bytes, version), NULL, error);
+}
+
+enum mcomp_status mcomp_txn_dict_check(struct mcomp_txn *txn, struct mcomp_dict *dict, const void *key, size_t key_bytes, uint64_t version,
+                                       struct mcomp_error *error)
+{
+    return add_to_txn(txn, dict, build_version_step(WIRE_STEP_CHECK, key, key_bytes, version), NULL, error);
 }

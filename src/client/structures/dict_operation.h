@@ -16,6 +16,7 @@ struct dict_request {
     struct wire_part part;
     struct dict_outputs outputs;
     bool found;
+    bool has_version;        /* the step's condition is a version */
     bool out_of_memory;      /* the request succeeded, but there was no memory for the value */
     bool is_job;             /* a job queue step, which uses `jobs` instead of `outputs` */
     struct jobs_results jobs;
@@ -28,6 +29,13 @@ struct dict_request {
 
 /** Encodes an Execute request with the step, following the contract of operation.encode. */
 uint8_t *dict_encode_step(uint8_t *out, struct piece *piece, uint32_t timeout_ms, const struct lane_id *lane, const struct dict_request *request);
+
+/** Maps all the ways in which a node refuses a version to REFUSAL_VERSION: it may also report that the key is present or absent. */
+static inline int dict_normalize_refusal(int refusal, bool has_version)
+{
+    bool is_presence = refusal == MCOMP__V1__REFUSAL__REFUSAL_PRESENT || refusal == MCOMP__V1__REFUSAL__REFUSAL_ABSENT;
+    return has_version && is_presence ? MCOMP__V1__REFUSAL__REFUSAL_VERSION : refusal;
+}
 
 /** Stores the StepResult of a committed step, or the reason for its refusal. Returns false if the response is malformed. */
 bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed);
@@ -47,6 +55,9 @@ bool dict_copy_value(const struct wire_value *from, struct mcomp_value *to);
 
 /** Converts a protobuf Value, borrowing its data. NULL yields a value of type NONE. */
 struct wire_value dict_value_from_message(const Mcomp__V1__Value *value);
+
+/** Copies bytes and a NUL to *at, and advances it. Returns the start of the copy. */
+const void *dict_append_bytes(char **at, const uint8_t *data, size_t bytes);
 
 /** Fills *to, copying the value's bytes and a NUL to *at, which must have space for them. Advances *at. */
 void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *value, char **at);

@@ -46,6 +46,10 @@ static void store_result(struct dict_request *request, const struct wire_dict_re
         *outputs->allowance = (struct mcomp_allowance){decoded->allowed, decoded->remaining, decoded->retry_after_ms};
     if (outputs->number)
         *outputs->number = decoded->number;
+    if (outputs->version)
+        *outputs->version = decoded->version;
+    if (outputs->left_ms)
+        *outputs->left_ms = decoded->left_ms;
 }
 
 bool dict_handle_step_result(struct dict_request *request, const struct wire_txn_result *result, bool committed)
@@ -54,7 +58,7 @@ bool dict_handle_step_result(struct dict_request *request, const struct wire_txn
     size_t bytes = result->step.bytes;
     struct wire_dict_result decoded;
     if (!committed) {
-        request->refusal = result->refusal;
+        request->refusal = dict_normalize_refusal(result->refusal, request->has_version);
         return request->refusal != MCOMP__V1__REFUSAL__REFUSAL_UNSPECIFIED;
     }
     if (!message) { /* the result came in a Resolve response, which has a different layout */
@@ -141,11 +145,13 @@ static struct dict_request *build_request(struct mcomp *grid, struct structure_l
     struct dict_request *request = malloc(sizeof *request + wire_step_max_bytes(step));
     if (!request)
         return NULL;
-    step->part = location_part_for_key(location, step->key, step->key_bytes);
+    if (step->kind != WIRE_STEP_CLEAR)
+        step->part = location_part_for_key(location, step->key, step->key_bytes);
     request->location = location;
     request->part = step->part;
     request->outputs = *outputs;
     request->found = request->out_of_memory = false;
+    request->has_version = step->has_version;
     request->is_job = false;
     request->refusal = 0;
     uint8_t *end = step->kind == WIRE_STEP_GET ? wire_dict_get_put(request->message, &step->part, step->key, step->key_bytes) :
@@ -180,7 +186,11 @@ static enum mcomp_status explain_refusal(const struct dict_request *request, str
     case MCOMP__V1__REFUSAL__REFUSAL_PRESENT:
         return error_set(error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE, "the key is there already");
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
-        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such key");
+        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no such %s", request->is_job ? "job" : "key");
+    case MCOMP__V1__REFUSAL__REFUSAL_VERSION:
+        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the key has another version; nothing was changed");
+    case MCOMP__V1__REFUSAL__REFUSAL_JOB_TAKEN:
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "a worker has the job, so it cannot be cancelled now");
     case MCOMP__V1__REFUSAL__REFUSAL_FULL:
         return report_stale(request, true, error);
     case MCOMP__V1__REFUSAL__REFUSAL_NO_JOB:
@@ -236,7 +246,8 @@ enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_locatio
                                     uint32_t timeout_ms, struct mcomp_error *error)
 {
     enum mcomp_status status;
-    if (step->kind == WIRE_STEP_GET && grid->local && try_direct_get(grid, location, step, outputs, &status, error))
+    bool needs_only_value = step->kind == WIRE_STEP_GET && !outputs->version && !outputs->left_ms;
+    if (needs_only_value && grid->local && try_direct_get(grid, location, step, outputs, &status, error))
         return status;
     struct dict_request *request = build_request(grid, location, step, outputs);
     if (!request)
@@ -283,7 +294,7 @@ enum mcomp_status dict_execute_async(struct mcomp_queue *queue, struct structure
     return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
 }
 
-/* ---- opening and scanning ---- */
+/* ---- opening ---- */
 
 struct open_result {
     struct open_part_args *opening;
@@ -346,8 +357,9 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     return status;
 }
 
-/** Copies bytes and a NUL to *at, and advances it. Returns the start of the copy. */
-static const void *append_bytes(char **at, const uint8_t *data, size_t bytes)
+/* ---- values ---- */
+
+const void *dict_append_bytes(char **at, const uint8_t *data, size_t bytes)
 {
     char *begin = *at;
     if (bytes > 0)
@@ -380,43 +392,5 @@ void dict_copy_value_to_buffer(struct mcomp_value *to, const struct wire_value *
 {
     *to = (struct mcomp_value){.type = (enum mcomp_value_type)value->type, .integer = value->integer, .real = value->real, .bytes = value->bytes};
     if (has_bytes(value->type))
-        to->data = append_bytes(at, value->data, value->bytes);
-}
-
-/** Copies a scan result into one allocation. Leaves *page NULL if out of memory. */
-static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
-{
-    const Mcomp__V1__DictScanResult *result = response->dict_scan;
-    struct dict_page **page = query->arg;
-    size_t bytes = sizeof **page + result->n_entries * sizeof *(*page)->entries;
-    char *at = NULL;
-    for (size_t i = 0; i < result->n_entries; i++)
-        bytes += result->entries[i]->key.len + 2 + dict_value_from_message(result->entries[i]->value).bytes;
-    *page = malloc(bytes);
-    if (!*page)
-        return true;
-    (*page)->next = result->next;
-    (*page)->count = result->n_entries;
-    at = (char *)&(*page)->entries[result->n_entries];
-    for (size_t i = 0; i < result->n_entries; i++) {
-        const Mcomp__V1__DictEntry *entry = result->entries[i];
-        const struct wire_value value = dict_value_from_message(entry->value);
-        struct mcomp_dict_entry *to = &(*page)->entries[i];
-        *to = (struct mcomp_dict_entry){.key = append_bytes(&at, entry->key.data, entry->key.len), .key_bytes = entry->key.len, .left_ms = entry->left_ms};
-        dict_copy_value_to_buffer(&to->value, &value, &at);
-    }
-    return true;
-}
-
-enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, bool only_keys, struct dict_page **page,
-                                 uint32_t timeout_ms, struct mcomp_error *error)
-{
-    Mcomp__V1__DictScan scan = MCOMP__V1__DICT_SCAN__INIT;
-    Mcomp__V1__Part message = dict_part_to_message(part);
-    scan.part = &message;
-    scan.from = from;
-    scan.only_keys = only_keys;
-    *page = NULL;
-    enum mcomp_status status = call_node(grid, WIRE_OP_DICT_SCAN, split_node(&grid->segment, part->address), &scan, handle_page, page, timeout_ms, error);
-    return status == MCOMP_OK && !*page ? error_memory(error) : status;
+        to->data = dict_append_bytes(at, value->data, value->bytes);
 }

@@ -47,6 +47,9 @@ struct wire_part location_part_for_key(struct structure_location *location, cons
 struct wire_part location_part_for_hash(struct structure_location *location, uint32_t hash);
 uint32_t location_hash_key(const void *key, size_t key_bytes);
 
+/** Returns a copy of all parts, sorted by hash range, and their number in *count. The caller frees it. Returns NULL if out of memory. */
+struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count);
+
 /** Marks the location as stale because `part` was full or missing. Does nothing if the part has already been replaced. */
 void location_mark_stale(struct structure_location *location, const struct wire_part *part, bool full);
 
@@ -69,12 +72,13 @@ struct dict_outputs {
     struct mcomp_value *value; /* the entry's value or the new sum; NULL if not needed */
     struct mcomp_allowance *allowance;
     uint64_t *number;          /* number of the appended log entry */
+    uint64_t *version, *left_ms; /* of the entry that a get has found */
     bool must_find;            /* fail with NOT_FOUND if the key does not exist */
 };
 
 struct dict_request;
 
-/** Executes a step, or a get (WIRE_STEP_GET), blocking or with a callback. Sets step->part.
+/** Executes a step, or a get (WIRE_STEP_GET), blocking or with a callback. Sets step->part, except for WIRE_STEP_CLEAR.
  *  Errors: those of the queue calls in mcomp_dict.h. After ABORTED, location_is_stale() tells whether the dictionary must be looked up
  *  again. */
 MUST_CHECK enum mcomp_status dict_execute_sync(struct mcomp *grid, struct structure_location *location, struct wire_step *step,
@@ -117,16 +121,6 @@ static inline uint64_t dict_grown_length(uint64_t length)
     return (length + length / 2 + block - 1) / block * block;
 }
 
-struct dict_page {
-    uint64_t next;                     /* cursor for the next page, or 0 if this is the last */
-    size_t count;
-    struct mcomp_dict_entry entries[]; /* their keys and values follow the array, in the same allocation */
-};
-
-/** Reads one page of a scan. Owns: on OK the caller frees *page; otherwise it is NULL. Errors: NOT_FOUND if the dictionary has moved. */
-MUST_CHECK enum mcomp_status dict_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, bool only_keys, struct dict_page **page,
-                                            uint32_t timeout_ms, struct mcomp_error *error);
-
 /** The last log entry that a reader has seen. The node compares its timestamp, to detect a log that was replaced or restored. */
 struct log_position {
     uint64_t number;
@@ -139,8 +133,8 @@ struct log_page {
     struct mcomp_log_entry entries[]; /* their values follow the array, in the same allocation */
 };
 
-/** Reads the log entries after a position. If there are none, the node waits up to `wait_ms`, which `timeout_ms` must include. Otherwise
- *  like dict_read_page(). Defined in log_request.c. */
+/** Reads the log entries after a position. If there are none, the node waits up to `wait_ms`, which `timeout_ms` must include. Defined in log_request.c.
+ *  Owns: on OK the caller frees *page; otherwise it is NULL. Errors: NOT_FOUND if the log has moved. */
 MUST_CHECK enum mcomp_status log_read_page(struct mcomp *grid, const struct wire_part *part, struct log_position after, uint32_t wait_ms,
                                            struct log_page **page, uint32_t timeout_ms, struct mcomp_error *error);
 

@@ -1,23 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Public job queue API. A job queue is located and grown like a dictionary, but has its own steps. */
-#include "client/structures/jobs_request.h"
+#include "client/structures/jobs.h"
 
 #include <stdlib.h>
 
 #include "base/clock.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
-#include "client/structures/lease_renewer.h"
-#include "client/structures/open.h"
+#include "client/structures/jobs_request.h"
 #include "client/structures/wait.h"
 
 #define WAIT_MS_MAX 60000u /* longest wait that a node accepts */
 #define LEASE_MS 30000u    /* default lease */
-
-struct mcomp_jobs {
-    struct mcomp_dict structure;
-    struct lease_renewer renewer;
-};
 
 static enum mcomp_status set_error(struct mcomp_error *error, const struct err *err)
 {
@@ -117,6 +111,32 @@ static struct jobs_step build_retry_step(const struct mcomp_job *job, uint64_t d
     return step;
 }
 
+static struct jobs_step build_failure_step(const struct mcomp_job *job, uint64_t delay_ms, const char *reason)
+{
+    struct jobs_step step = build_retry_step(job, delay_ms, 0);
+    step.reason = reason;
+    return step;
+}
+
+static struct jobs_step build_put_unique_step(const void *key, size_t key_bytes, const struct mcomp_value *value, uint64_t delay_ms, uint64_t *number,
+                                              int *added)
+{
+    struct jobs_step step = build_put_step(value, delay_ms, number);
+    step.kind = JOBS_PUT_UNIQUE;
+    step.key = (struct mcomp_key){key, key_bytes};
+    step.results.added = added;
+    return step;
+}
+
+enum mcomp_status jobs_check_key(size_t key_bytes, struct mcomp_error *error)
+{
+    struct err err;
+    if (key_bytes > 0 && key_bytes <= MCOMP_JOB_KEY_MAX)
+        return MCOMP_OK;
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the job's key has %zu bytes: use 1 to %u", key_bytes, MCOMP_JOB_KEY_MAX);
+    return set_error(error, &err);
+}
+
 void jobs_allow_malformed(struct mcomp_jobs *jobs)
 {
     dict_allow_malformed(&jobs->structure);
@@ -125,7 +145,10 @@ void jobs_allow_malformed(struct mcomp_jobs *jobs)
 static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct jobs_step *step, struct mcomp_error *error)
 {
     struct err err;
-    return step->kind != JOBS_PUT || dict_check_value(&jobs->structure, &step->value, &err) == MCOMP_OK ? MCOMP_OK : set_error(error, &err);
+    bool is_put = step->kind == JOBS_PUT || step->kind == JOBS_PUT_UNIQUE;
+    if (is_put && dict_check_value(&jobs->structure, &step->value, &err) != MCOMP_OK)
+        return set_error(error, &err);
+    return step->kind == JOBS_PUT_UNIQUE ? jobs_check_key(step->key.bytes, error) : MCOMP_OK;
 }
 
 /** Executes a step and waits for it, looking the queue up again if it has moved. Waits for a job, or for an unavailable node, until `until_ns`, which
@@ -181,17 +204,52 @@ enum mcomp_status mcomp_jobs_put(struct mcomp_jobs *jobs, struct mcomp_value val
     return execute_sync(jobs, build_put_step(&value, delay_ms, number), 0, timeout_ms, error);
 }
 
+enum mcomp_status mcomp_jobs_put_unique(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t delay_ms,
+                                        uint64_t *number, int *added, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return execute_sync(jobs, build_put_unique_step(key, key_bytes, &value, delay_ms, number, added), 0, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_jobs_put_periodic(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value, uint64_t period_ms,
+                                          uint64_t *number, int *added, uint64_t *next_ms, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct jobs_step step = build_put_unique_step(key, key_bytes, &value, 0, number, added);
+    struct err err;
+    step.period_ms = period_ms;
+    step.results.next_ms = next_ms;
+    if (period_ms > 0)
+        return execute_sync(jobs, step, 0, timeout_ms, error);
+    (void)err_set(&err, MCOMP_INVALID_ARGUMENT, "the period is 0: use at least 1 ms");
+    return set_error(error, &err);
+}
+
+enum mcomp_status mcomp_jobs_cancel(struct mcomp_jobs *jobs, uint64_t number, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return execute_sync(jobs, (struct jobs_step){.kind = JOBS_CANCEL, .number = number}, 0, timeout_ms, error);
+}
+
+enum mcomp_status mcomp_jobs_cancel_by_key(struct mcomp_jobs *jobs, const void *key, size_t key_bytes, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    enum mcomp_status status = jobs_check_key(key_bytes, error);
+    return status == MCOMP_OK ? execute_sync(jobs, (struct jobs_step){.kind = JOBS_CANCEL, .key = {key, key_bytes}}, 0, timeout_ms, error) : status;
+}
+
+enum mcomp_status jobs_start_renewal(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, struct mcomp_error *error)
+{
+    struct err err;
+    if (lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
+        return MCOMP_OK;
+    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
+    return set_error(error, &err);
+}
+
 enum mcomp_status mcomp_jobs_take(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
                                   struct mcomp_error *error)
 {
-    struct err err;
     enum mcomp_status status = lease_renewer_prepare(&jobs->renewer, job, error);
     if (status == MCOMP_OK)
         status = execute_sync(jobs, build_take_step(lease_ms, job), long_wait_deadline_ns(wait_ms), timeout_ms, error);
-    if (status != MCOMP_OK || lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
-        return status;
-    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
-    return set_error(error, &err);
+    return status == MCOMP_OK ? jobs_start_renewal(jobs, job, lease_ms, error) : status;
 }
 
 enum mcomp_status mcomp_jobs_keep(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint32_t lease_ms, uint32_t timeout_ms, struct mcomp_error *error)
@@ -224,17 +282,19 @@ enum mcomp_status mcomp_jobs_retry(struct mcomp_jobs *jobs, const struct mcomp_j
     return finish_job(jobs, job, build_retry_step(job, delay_ms, unused), timeout_ms, error);
 }
 
+enum mcomp_status mcomp_jobs_retry_with_error(struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms, const char *reason, uint32_t timeout_ms,
+                                              struct mcomp_error *error)
+{
+    return finish_job(jobs, job, build_failure_step(job, delay_ms, reason), timeout_ms, error);
+}
+
 /** Replaces the finished *job with the newly taken one, and starts renewing its lease. */
 static enum mcomp_status adopt_next_job(struct mcomp_jobs *jobs, const struct mcomp_job *next, uint32_t lease_ms, struct mcomp_job *job,
                                         struct mcomp_error *error)
 {
     mcomp_value_free(&job->value);
     *job = *next;
-    if (lease_renewer_add(&jobs->renewer, job, lease_ms ? lease_ms : LEASE_MS))
-        return MCOMP_OK;
-    struct err err;
-    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the job was taken, but there is no memory to extend its lease");
-    return set_error(error, &err);
+    return jobs_start_renewal(jobs, job, lease_ms, error);
 }
 
 enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uint32_t lease_ms, struct mcomp_job *job, uint32_t timeout_ms,
@@ -242,8 +302,7 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
 {
     struct mcomp *grid = jobs->structure.grid;
     struct mcomp_job next = {0};
-    struct mcomp_error errors[2];
-    enum mcomp_status status[2];
+    struct jobs_outcome outcomes[2];
     if (job->number == 0)
         return mcomp_jobs_take(jobs, wait_ms, lease_ms, job, timeout_ms, error);
     bool none = false;
@@ -251,28 +310,29 @@ enum mcomp_status mcomp_jobs_next(struct mcomp_jobs *jobs, uint32_t wait_ms, uin
     struct jobs_step steps[2] = {build_job_step(JOBS_DONE, job), build_take_step(lease_ms, &next)};
     steps[1].results.none = &none;
     steps[1].wait_ms = long_wait_next_request_ms(until_ns);
-    jobs_execute_pair(grid, &jobs->structure.location, steps, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)), status, errors);
-    if (status[0] == MCOMP_ABORTED || (long_wait_is_outage(status[0]) && long_wait_pause_for_retry(until_ns))) /* ABORTED means that the queue has moved */
-        status[0] = execute_sync(jobs, steps[0], until_ns, timeout_ms, &errors[0]);
-    if (status[0] != MCOMP_OK && status[0] != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so put the new one back into the queue */
+    jobs_execute_all(grid, &jobs->structure.location, steps, outcomes, 2, long_wait_extend_timeout(grid, timeout_ms, long_wait_remaining_ms(until_ns)));
+    bool has_moved = outcomes[0].status == MCOMP_ABORTED;
+    if (has_moved || (long_wait_is_outage(outcomes[0].status) && long_wait_pause_for_retry(until_ns)))
+        outcomes[0].status = execute_sync(jobs, steps[0], until_ns, timeout_ms, &outcomes[0].error);
+    if (outcomes[0].status != MCOMP_OK && outcomes[0].status != MCOMP_NOT_FOUND) { /* the caller keeps the old job, so put the new one back into the queue */
         lease_renewer_set_done(&jobs->renewer, job, true);
-        if (status[1] == MCOMP_OK)
+        if (outcomes[1].status == MCOMP_OK)
             (void)execute_sync(jobs, build_retry_step(&next, 0, 1), 0, timeout_ms, NULL);
         mcomp_value_free(&next.value);
         if (error)
-            *error = errors[0];
-        return status[0];
+            *error = outcomes[0].error;
+        return outcomes[0].status;
     }
     lease_renewer_update(&jobs->renewer, job, 0);
     job->number = 0;
-    if (status[1] == MCOMP_OK)
+    if (outcomes[1].status == MCOMP_OK)
         return adopt_next_job(jobs, &next, lease_ms, job, error);
     uint32_t left_ms = long_wait_remaining_ms(until_ns);
-    if (status[1] == MCOMP_ABORTED || ((none || long_wait_is_outage(status[1])) && left_ms > 0))
+    if (outcomes[1].status == MCOMP_ABORTED || ((none || long_wait_is_outage(outcomes[1].status)) && left_ms > 0))
         return mcomp_jobs_take(jobs, left_ms, lease_ms, job, timeout_ms, error);
     if (error)
-        *error = errors[1];
-    return status[1];
+        *error = outcomes[1].error;
+    return outcomes[1].status;
 }
 
 /* ---- asynchronous calls ---- */
@@ -334,37 +394,14 @@ enum mcomp_status mcomp_txn_jobs_retry(struct mcomp_txn *txn, struct mcomp_jobs 
     return add_to_txn(txn, jobs, build_retry_step(job, delay_ms, 0), error);
 }
 
-/* ---- scanning ---- */
-
-/** Reads one page of a scan, following the queue if it has moved. */
-static enum mcomp_status read_page(struct mcomp_jobs *jobs, uint64_t from, struct jobs_page **page, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_retry_with_error(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const struct mcomp_job *job, uint64_t delay_ms,
+                                                  const char *reason, struct mcomp_error *error)
 {
-    uint64_t deadline_ns = region_io_deadline_ns(jobs->structure.grid, timeout_ms);
-    struct open_part_args args = {0};
-    for (;;) {
-        const struct wire_part part = dict_first_part(&jobs->structure);
-        enum mcomp_status status = jobs_read_page(jobs->structure.grid, &part, from, page, region_io_remaining_ms(deadline_ns), error);
-        if (status == MCOMP_NOT_FOUND)
-            status = structure_locate(&jobs->structure, &args, region_io_remaining_ms(deadline_ns), error);
-        if (status != MCOMP_OK || *page)
-            return status;
-    }
+    return add_to_txn(txn, jobs, build_failure_step(job, delay_ms, reason), error);
 }
 
-enum mcomp_status mcomp_jobs_scan(struct mcomp_jobs *jobs, int only_failed, mcomp_jobs_visitor visitor, void *arg, uint32_t timeout_ms,
-                                  struct mcomp_error *error)
+enum mcomp_status mcomp_txn_jobs_put_unique(struct mcomp_txn *txn, struct mcomp_jobs *jobs, const void *key, size_t key_bytes, struct mcomp_value value,
+                                            uint64_t delay_ms, uint64_t *number, int *added, struct mcomp_error *error)
 {
-    uint64_t from = 0;
-    bool stop = false;
-    do {
-        struct jobs_page *page;
-        enum mcomp_status status = read_page(jobs, from, &page, timeout_ms, error);
-        if (status != MCOMP_OK)
-            return status;
-        from = page->next;
-        for (size_t i = 0; i < page->count && !stop; i++)
-            stop = (!only_failed || page->jobs[i].state == MCOMP_JOB_FAILED) && visitor(arg, &page->jobs[i]) != 0;
-        free(page);
-    } while (from > 0 && !stop);
-    return MCOMP_OK;
+    return add_to_txn(txn, jobs, build_put_unique_step(key, key_bytes, &value, delay_ms, number, added), error);
 }

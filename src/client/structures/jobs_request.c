@@ -3,8 +3,10 @@
 
 #include <stdlib.h>
 
+#include "base/text.h"
 #include "client/call.h"
 #include "client/queue.h"
+#include "client/regions/region_io.h"
 #include "client/structures/dict_operation.h"
 #include "client/submit.h"
 
@@ -19,8 +21,7 @@ static enum mcomp_job_state job_state(const Mcomp__V1__Job *job)
     return job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN ? MCOMP_JOB_TAKEN : MCOMP_JOB_DELAYED;
 }
 
-/** Copies all fields of a job except its value. */
-static void copy_job_fields(struct mcomp_job *to, const Mcomp__V1__Job *job)
+void jobs_copy_fields(struct mcomp_job *to, const Mcomp__V1__Job *job)
 {
     to->number = job->number;
     to->token = job->token;
@@ -35,7 +36,7 @@ static bool store_taken_job(struct dict_request *request, const Mcomp__V1__StepR
     const Mcomp__V1__Job *job = result->n_jobs == 1 ? result->jobs[0] : NULL;
     if (!job || !job->value)
         return false;
-    copy_job_fields(request->jobs.job, job);
+    jobs_copy_fields(request->jobs.job, job);
     const struct wire_value value = dict_value_from_message(job->value);
     request->out_of_memory = !dict_copy_value(&value, &request->jobs.job->value);
     return true;
@@ -49,6 +50,10 @@ bool jobs_handle_step_result(struct dict_request *request, const uint8_t *messag
     bool ok = !request->jobs.job || store_taken_job(request, result);
     if (request->jobs.number)
         *request->jobs.number = result->number;
+    if (request->jobs.added)
+        *request->jobs.added = !result->found;
+    if (request->jobs.next_ms)
+        *request->jobs.next_ms = result->next_period_ms;
     mcomp__v1__step_result__free_unpacked(result, NULL);
     return ok;
 }
@@ -66,8 +71,22 @@ struct step_message {
         Mcomp__V1__JobKeep keep;
         Mcomp__V1__JobDone done;
         Mcomp__V1__JobRetry retry;
+        Mcomp__V1__JobPutUnique put_unique;
+        Mcomp__V1__JobCancel cancel;
     };
+    char reason[MCOMP_JOB_ERROR_MAX];
 };
+
+/** Copies an error text into `buffer`, as valid UTF-8 that is cut between characters. */
+static ProtobufCBinaryData build_reason(char buffer[MCOMP_JOB_ERROR_MAX], const char *reason)
+{
+    size_t bytes = strnlen(reason, MCOMP_JOB_ERROR_MAX + 1);
+    if (bytes > MCOMP_JOB_ERROR_MAX)
+        bytes = text_whole(reason, MCOMP_JOB_ERROR_MAX);
+    memcpy(buffer, reason, bytes);
+    text_make_utf8(buffer, bytes);
+    return (ProtobufCBinaryData){bytes, (uint8_t *)buffer};
+}
 
 static void build_value(Mcomp__V1__Value *to, const struct wire_value *value)
 {
@@ -83,6 +102,7 @@ static void build_value(Mcomp__V1__Value *to, const struct wire_value *value)
 
 static void build_step_message(struct step_message *message, const struct jobs_step *step)
 {
+    const ProtobufCBinaryData key = {step->key.bytes, (uint8_t *)(uintptr_t)step->key.data};
     message->step = (Mcomp__V1__Step)MCOMP__V1__STEP__INIT;
     message->part = dict_part_to_message(&step->part);
     message->step.part = &message->part;
@@ -116,11 +136,30 @@ static void build_step_message(struct step_message *message, const struct jobs_s
         message->retry.token = step->token;
         message->retry.delay_ms = step->delay_ms;
         message->retry.unused = step->refund_attempt;
+        if (step->reason)
+            message->retry.error = build_reason(message->reason, step->reason);
+        break;
+    case JOBS_PUT_UNIQUE:
+        build_value(&message->value, &step->value);
+        message->put_unique = (Mcomp__V1__JobPutUnique)MCOMP__V1__JOB_PUT_UNIQUE__INIT;
+        message->put_unique.value = &message->value;
+        message->put_unique.delay_ms = step->delay_ms;
+        message->put_unique.key = key;
+        message->put_unique.period_ms = step->period_ms;
+        break;
+    case JOBS_CANCEL:
+        message->cancel = (Mcomp__V1__JobCancel)MCOMP__V1__JOB_CANCEL__INIT;
+        message->cancel.job_case = key.len ? MCOMP__V1__JOB_CANCEL__JOB_KEY : MCOMP__V1__JOB_CANCEL__JOB_NUMBER;
+        if (key.len)
+            message->cancel.key = key;
+        else
+            message->cancel.number = step->number;
     }
 }
 _Static_assert((int)JOBS_PUT == (int)MCOMP__V1__STEP__STEP_JOB_PUT && (int)JOBS_TAKE == (int)MCOMP__V1__STEP__STEP_JOB_TAKE &&
                    (int)JOBS_KEEP == (int)MCOMP__V1__STEP__STEP_JOB_KEEP && (int)JOBS_DONE == (int)MCOMP__V1__STEP__STEP_JOB_DONE &&
-                   (int)JOBS_RETRY == (int)MCOMP__V1__STEP__STEP_JOB_RETRY,
+                   (int)JOBS_RETRY == (int)MCOMP__V1__STEP__STEP_JOB_RETRY && (int)JOBS_PUT_UNIQUE == (int)MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE &&
+                   (int)JOBS_CANCEL == (int)MCOMP__V1__STEP__STEP_JOB_CANCEL,
                "kinds have the fields' numbers");
 
 uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes)
@@ -172,75 +211,32 @@ enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure
     return dict_send_async(queue, request, &submission, timeout_ms, callback, arg, error);
 }
 
-struct pending_step {
-    bool done;
-    enum mcomp_status *status;
-    struct mcomp_error *error;
-};
-
 static void on_step_done(void *arg, const struct mcomp_completion *completion)
 {
-    struct pending_step *pending = arg;
-    pending->done = true;
-    *pending->status = completion->status;
+    struct jobs_outcome *outcome = arg;
+    outcome->done = true;
+    outcome->status = completion->status;
     if (completion->error)
-        *pending->error = *completion->error;
+        outcome->error = *completion->error;
 }
 
-void jobs_execute_pair(struct mcomp *grid, struct structure_location *location, struct jobs_step step[2], uint32_t timeout_ms, enum mcomp_status status[2],
-                   struct mcomp_error error[2])
+void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps, struct jobs_outcome *outcomes, size_t count,
+                      uint32_t timeout_ms)
 {
     struct mcomp_queue *queue;
     timeout_ms = submit_timeout_ms(grid, timeout_ms);
-    status[0] = status[1] = pool_acquire(grid, &queue, timeout_ms, timeout_ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + timeout_ms * UINT64_C(1000000),
-                                      &error[0]);
-    if (status[0] != MCOMP_OK) {
-        error[1] = error[0];
+    outcomes[0].status = pool_acquire(grid, &queue, timeout_ms, region_io_deadline_ns(grid, timeout_ms), &outcomes[0].error);
+    if (outcomes[0].status != MCOMP_OK) {
+        for (size_t i = 1; i < count; i++)
+            outcomes[i] = outcomes[0];
         return;
     }
-    struct pending_step pending[2];
-    for (int i = 0; i < 2; i++) {
-        pending[i] = (struct pending_step){.status = &status[i], .error = &error[i]};
-        status[i] = jobs_execute_async(queue, location, &step[i], timeout_ms, on_step_done, &pending[i], &error[i]);
-        pending[i].done = status[i] != MCOMP_OK;
+    for (size_t i = 0; i < count; i++) {
+        outcomes[i].status = jobs_execute_async(queue, location, &steps[i], timeout_ms, on_step_done, &outcomes[i], &outcomes[i].error);
+        outcomes[i].done = outcomes[i].status != MCOMP_OK;
     }
-    for (int i = 0; i < 2; i++)
-        queue_run_until(queue, &pending[i].done);
+    for (size_t i = 0; i < count; i++)
+        if (!outcomes[i].done)
+            queue_run_until(queue, &outcomes[i].done);
     pool_release(queue);
-}
-
-/* ---- scanning ---- */
-
-/** Copies a scan result into one allocation. Leaves *page NULL if out of memory. */
-static bool handle_page(const struct query *query, const Mcomp__V1__Response *response)
-{
-    const Mcomp__V1__JobScanResult *result = response->job_scan;
-    struct jobs_page **page = query->arg;
-    size_t bytes = sizeof **page + result->n_jobs * sizeof *(*page)->jobs;
-    for (size_t i = 0; i < result->n_jobs; i++)
-        bytes += dict_value_from_message(result->jobs[i]->value).bytes + 1;
-    *page = calloc(1, bytes);
-    if (!*page)
-        return true;
-    (*page)->next = result->next;
-    (*page)->count = result->n_jobs;
-    char *at = (char *)&(*page)->jobs[result->n_jobs];
-    for (size_t i = 0; i < result->n_jobs; i++) {
-        const struct wire_value value = dict_value_from_message(result->jobs[i]->value);
-        copy_job_fields(&(*page)->jobs[i], result->jobs[i]);
-        dict_copy_value_to_buffer(&(*page)->jobs[i].value, &value, &at);
-    }
-    return true;
-}
-
-enum mcomp_status jobs_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, struct jobs_page **page, uint32_t timeout_ms,
-                                 struct mcomp_error *error)
-{
-    Mcomp__V1__JobScan scan = MCOMP__V1__JOB_SCAN__INIT;
-    Mcomp__V1__Part message = dict_part_to_message(part);
-    scan.part = &message;
-    scan.from = from;
-    *page = NULL;
-    enum mcomp_status status = call_node(grid, WIRE_OP_JOB_SCAN, split_node(&grid->segment, part->address), &scan, handle_page, page, timeout_ms, error);
-    return status == MCOMP_OK && !*page ? error_memory(error) : status;
 }

@@ -4,6 +4,7 @@
 #define CLIENT_STRUCTURES_JOBS_REQUEST_H
 
 #include "client/structures/dict_request.h"
+#include "mcomp.pb-c.h"
 #include "mcomp_jobs.h"
 
 enum jobs_step_kind { /* field numbers in message Step */
@@ -11,13 +12,17 @@ enum jobs_step_kind { /* field numbers in message Step */
     JOBS_TAKE = 9,
     JOBS_KEEP = 10,
     JOBS_DONE = 11,
-    JOBS_RETRY = 12
+    JOBS_RETRY = 12,
+    JOBS_PUT_UNIQUE = 18,
+    JOBS_CANCEL = 19
 };
 
 /** Where to store the results of a step. Each pointer may be NULL. */
 struct jobs_results {
     uint64_t *number;      /* receives the number of the job that a PUT created */
     struct mcomp_job *job; /* receives the job that a TAKE returned */
+    int *added;            /* PUT_UNIQUE: receives whether the key was free */
+    uint64_t *next_ms;     /* PUT_UNIQUE: receives the time until the next period */
     bool *none;            /* TAKE: set if no job was available */
 };
 
@@ -25,9 +30,12 @@ struct jobs_results {
 struct jobs_step {
     enum jobs_step_kind kind;
     struct wire_part part;   /* set when the step is sent */
-    struct wire_value value; /* PUT */
-    uint64_t number, token;  /* KEEP, DONE, RETRY: identify the job */
-    uint64_t delay_ms;       /* PUT, RETRY */
+    struct wire_value value; /* PUT, PUT_UNIQUE */
+    uint64_t number, token;  /* KEEP, DONE, RETRY: identify the job. CANCEL uses the number, unless it has a key */
+    struct mcomp_key key;    /* PUT_UNIQUE, CANCEL */
+    uint64_t delay_ms;       /* PUT, PUT_UNIQUE, RETRY */
+    uint64_t period_ms;      /* PUT_UNIQUE */
+    const char *reason;      /* RETRY: error text of any length and encoding, or NULL */
     uint32_t lease_ms;       /* TAKE, KEEP */
     bool refund_attempt;     /* RETRY: do not count this attempt */
     uint32_t wait_ms;        /* TAKE: how long the node waits for a job */
@@ -39,9 +47,17 @@ struct jobs_step {
  *  again. */
 MUST_CHECK enum mcomp_status jobs_execute_sync(struct mcomp *grid, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
                                                struct mcomp_error *error);
-/** Sends two independent steps together, and waits for both. Each gets its own status and error. */
-void jobs_execute_pair(struct mcomp *grid, struct structure_location *location, struct jobs_step step[2], uint32_t timeout_ms, enum mcomp_status status[2],
-                   struct mcomp_error error[2]);
+
+struct jobs_outcome {
+    enum mcomp_status status;
+    struct mcomp_error error; /* unless the status is OK */
+    bool done;
+};
+
+/** Sends independent steps together, and waits for all of them. */
+void jobs_execute_all(struct mcomp *grid, struct structure_location *location, struct jobs_step *steps, struct jobs_outcome *outcomes, size_t count,
+                      uint32_t timeout_ms);
+
 MUST_CHECK enum mcomp_status jobs_execute_async(struct mcomp_queue *queue, struct structure_location *location, struct jobs_step *step, uint32_t timeout_ms,
                                         mcomp_callback callback, void *arg, struct mcomp_error *error);
 
@@ -52,14 +68,7 @@ uint8_t *jobs_pack_step(const struct jobs_step *step, size_t *bytes);
 MUST_CHECK enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step,
                                              struct mcomp_error *error);
 
-struct jobs_page {
-    uint64_t next;           /* cursor for the next page, or 0 if this is the last */
-    size_t count;
-    struct mcomp_job jobs[]; /* their values follow the array, in the same allocation */
-};
-
-/** Reads one page of a job queue scan, like dict_read_page(). */
-MUST_CHECK enum mcomp_status jobs_read_page(struct mcomp *grid, const struct wire_part *part, uint64_t from, struct jobs_page **page, uint32_t timeout_ms,
-                                            struct mcomp_error *error);
+/** Copies all fields of a job except its value. */
+void jobs_copy_fields(struct mcomp_job *to, const Mcomp__V1__Job *job);
 
 #endif

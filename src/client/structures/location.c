@@ -65,6 +65,17 @@ struct wire_part location_part_for_key(struct structure_location *location, cons
     return part;
 }
 
+struct part_location *location_copy_parts(struct structure_location *location, uint32_t *count)
+{
+    pthread_mutex_lock(&location->lock);
+    *count = location->later_count + 1;
+    struct part_location *parts = malloc(*count * sizeof *parts);
+    for (uint32_t i = 0; parts && i < *count; i++)
+        parts[i] = *part_at(location, i);
+    pthread_mutex_unlock(&location->lock);
+    return parts;
+}
+
 /** Returns the current index of a part, or later_count + 1 if it is no longer one of the parts. The caller holds the lock. */
 static uint32_t find_part(struct structure_location *location, const struct wire_part *part)
 {

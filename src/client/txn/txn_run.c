@@ -152,6 +152,20 @@ void transact_resume_unblocked(struct mcomp_queue *queue)
     }
 }
 
+void transact_interrupt(struct mcomp_queue *queue)
+{
+    struct op *op;
+    for (size_t i = 0; (op = op_at(queue, i)); i++) {
+        if (!op->used || op->role != &role_run)
+            continue;
+        run_set_error(op->run, MCOMP_NO_NODE, MCOMP_CANCELLED, "the transaction was interrupted");
+        op->run->refused = true;
+        if (op->run->state != RUN_ATTEMPTING)
+            op_set_deadline(op, 0);
+    }
+    attempts_expedite(queue);
+}
+
 /** False: it waits until those of the handle that touch the same words are through. */
 static bool may_go(struct txn_run *run)
 {

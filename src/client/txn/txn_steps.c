@@ -48,14 +48,14 @@ enum mcomp_status dict_add_to_txn(struct mcomp_txn *txn, struct structure_locati
                               struct mcomp_error *error)
 {
     struct txn_step added = {.location = location, .hash = location_hash_key(step->key, step->key_bytes), .sum = outputs->value, .number = outputs->number,
-                            .message = malloc(wire_step_max_bytes(step))};
+                            .has_version = step->has_version, .message = malloc(wire_step_max_bytes(step))};
     added.bytes = added.message ? (size_t)(wire_step_put(added.message, step) - added.message) : 0;
     return add_step(txn, &added, error);
 }
 
 enum mcomp_status jobs_add_to_txn(struct mcomp_txn *txn, struct structure_location *location, const struct jobs_step *step, struct mcomp_error *error)
 {
-    struct txn_step added = {.location = location, .number = step->results.number};
+    struct txn_step added = {.location = location, .number = step->results.number, .added = step->results.added};
     added.message = jobs_pack_step(step, &added.bytes);
     return add_step(txn, &added, error);
 }
@@ -308,6 +308,8 @@ static void store_step_result(struct txn_steps *steps, const struct txn_step *st
         steps->out_of_memory = true;
     if (step->number)
         *step->number = result->number;
+    if (step->added)
+        *step->added = !result->found;
 }
 
 static bool decode_step_result(struct txn_steps *steps, uint32_t number, const uint8_t *message, size_t bytes)
@@ -359,6 +361,7 @@ static const char *describe_refusal(int refusal)
     switch (refusal) {
     case MCOMP__V1__REFUSAL__REFUSAL_PRESENT: return "there is such a key";
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT: return "there is no such key";
+    case MCOMP__V1__REFUSAL__REFUSAL_VERSION: return "the key has another version";
     case MCOMP__V1__REFUSAL__REFUSAL_FULL: return "there is no room";
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST: return "the job is done, or was given to another worker after its lease had ended";
     case MCOMP__V1__REFUSAL__REFUSAL_TYPE: return "the value is not a number of this type";
@@ -372,9 +375,9 @@ bool txn_steps_handle_refusal(struct txn_steps *steps, const struct txn_share *s
     uint32_t number = next_step_index(steps, share, 0);
     for (uint32_t i = 0; i < result->refused_step && number < steps->count; i++)
         number = next_step_index(steps, share, number + 1);
-    steps->refusal = result->refusal;
+    steps->refusal = dict_normalize_refusal(result->refusal, number < steps->count && steps->step[number].has_version);
     steps->refused = number;
-    steps->refusal_text = describe_refusal(result->refusal);
+    steps->refusal_text = describe_refusal(steps->refusal);
     return number < steps->count;
 }
 
@@ -391,6 +394,7 @@ enum mcomp_status mcomp_txn_refused(const struct mcomp_txn *txn, size_t *step)
     case MCOMP__V1__REFUSAL__REFUSAL_PRESENT: return MCOMP_ALREADY_EXISTS;
     case MCOMP__V1__REFUSAL__REFUSAL_ABSENT:
     case MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST: return MCOMP_NOT_FOUND;
+    case MCOMP__V1__REFUSAL__REFUSAL_VERSION: return MCOMP_ABORTED;
     case MCOMP__V1__REFUSAL__REFUSAL_FULL: return MCOMP_RESOURCE_EXHAUSTED;
     case MCOMP__V1__REFUSAL__REFUSAL_RANGE: return MCOMP_INVALID_ARGUMENT;
     default: return MCOMP_FAILED_PRECONDITION;

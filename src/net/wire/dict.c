@@ -66,6 +66,12 @@ static uint8_t *put_part_message(uint8_t *out, const struct wire_part *part)
     return length_fill(out + 1, begin, put_fixed64_field(end, TAG_FIXED64(3), part->id), 0);
 }
 
+/** Encodes the tag of a length-delimited field with any number. */
+static uint8_t *put_bytes_tag(uint8_t *out, unsigned field)
+{
+    return varint_put(out, field << 3 | 2);
+}
+
 size_t wire_step_max_bytes(const struct wire_step *step)
 {
     return STEP_OVERHEAD_MAX + step->key_bytes + step->value.bytes;
@@ -73,8 +79,9 @@ size_t wire_step_max_bytes(const struct wire_step *step)
 
 uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
 {
-    out = put_part_message(out, &step->part);
-    *out++ = (uint8_t)WIRE_TAG_BYTES(step->kind);
+    out = put_bytes_tag(put_part_message(out, &step->part), step->kind);
+    if (step->kind == WIRE_STEP_CLEAR)
+        return varint_put(out, 0);
     uint8_t *begin = out + varint_size(step->key_bytes + step->value.bytes);
     if (step->kind == WIRE_STEP_APPEND) {
         *begin = TAG_BYTES_1;
@@ -83,16 +90,23 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
     uint8_t *end = put_bytes_field(begin, TAG_BYTES_1, step->key, step->key_bytes);
     switch (step->kind) {
     case WIRE_STEP_PUT:
+    case WIRE_STEP_PUT_KEEP_EXPIRY:
         *end = TAG_BYTES_2;
         end = field_put(put_value_message(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
         end = field_put(end, TAG_VARINT_4, step->if_absent);
         end = field_put(end, WIRE_TAG_VARINT(5), step->if_present);
+        if (step->has_version) { /* a oneof field, which is written even if it is 0 */
+            *end = WIRE_TAG_VARINT(6);
+            end = varint_put(end + 1, step->version);
+        }
         end = field_put(end, WIRE_TAG_VARINT(7), step->want_before);
         break;
     case WIRE_STEP_REMOVE:
-        end = field_put(end, TAG_VARINT_3, step->want_before);
+    case WIRE_STEP_CHECK:
+        end = field_put(field_put(end, TAG_VARINT_2, step->version), TAG_VARINT_3, step->want_before);
         break;
     case WIRE_STEP_ADD:
+    case WIRE_STEP_ADD_IF_PRESENT:
         end = field_put(put_number_field(end, 2, &step->value), TAG_VARINT_4, step->expire_ms);
         break;
     case WIRE_STEP_ALLOW:
@@ -117,6 +131,34 @@ uint8_t *wire_put_dict_get(uint8_t *out, uint64_t id, uint32_t timeout_ms, const
     uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
     *end = TAG_DICT_GET_LOW;
     return length_fill(out, frame, put_bytes_field(end + 1, TAG_DICT_GET_HIGH, get, bytes), 0);
+}
+
+uint8_t *wire_batch_begin(uint8_t *out, const struct wire_part *part)
+{
+    return put_part_message(out, part);
+}
+
+uint8_t *wire_batch_end(uint8_t *out, uint64_t expire_ms)
+{
+    return field_put(out, TAG_VARINT_3, expire_ms);
+}
+
+uint8_t *wire_batch_put_item(uint8_t *out, const void *key, size_t key_bytes, const struct wire_value *value)
+{
+    if (!value)
+        return put_bytes_field(out, TAG_BYTES_2, key, key_bytes);
+    *out++ = TAG_BYTES_2;
+    uint8_t *begin = out + varint_size(key_bytes + value->bytes + 6); /* three tags and three short lengths */
+    uint8_t *end = put_bytes_field(begin, TAG_BYTES_1, key, key_bytes);
+    *end = TAG_BYTES_2;
+    return length_fill(out, begin, put_value_message(end + 1, value), 0);
+}
+
+uint8_t *wire_put_batch_header(uint8_t *out, uint64_t id, uint32_t timeout_ms, unsigned field, size_t bytes)
+{
+    uint8_t *frame = out + varint_size(bytes);
+    uint8_t *end = field_put(field_put(frame, TAG_ID, id), TAG_TIMEOUT, timeout_ms);
+    return length_fill(out, frame, varint_put(put_bytes_tag(end, field), bytes), bytes);
 }
 
 /* ---- reading: fields may come in any order, and unknown ones are skipped ---- */
@@ -182,8 +224,14 @@ static bool decode_entry(struct field_cursor in, struct wire_dict_result *result
 {
     struct decoded_field field;
     bool ok = true;
-    while (ok && next_field(&in, &field))
-        ok = field.number != 2 || decode_value(field.inner, &result->value);
+    while (ok && next_field(&in, &field)) {
+        if (field.number == 2)
+            ok = decode_value(field.inner, &result->value);
+        else if (field.number == 3)
+            result->version = field.value;
+        else if (field.number == 4)
+            result->left_ms = field.value;
+    }
     return ok && in.at == in.end;
 }
 
@@ -214,6 +262,22 @@ bool wire_decode_dict_get_result(const uint8_t *message, size_t bytes, struct wi
         ok = decode_entry(field.inner, result);
     }
     return ok && in.at == in.end;
+}
+
+bool wire_batch_next_entry(const uint8_t **at, const uint8_t *end, struct wire_dict_result *entry)
+{
+    struct field_cursor in = {*at, end};
+    struct decoded_field field;
+    *entry = (struct wire_dict_result){0};
+    while (next_field(&in, &field)) {
+        if (field.number == 1 && !decode_entry(field.inner, entry))
+            return false;
+        *at = in.at;
+        entry->found = entry->version != 0;
+        if (field.number == 1)
+            return true;
+    }
+    return false;
 }
 
 bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_dict_result *result)

@@ -38,8 +38,12 @@ enum wire_step_kind { /* field numbers in message Step */
     WIRE_STEP_ADD = 4,
     WIRE_STEP_ALLOW = 5,
     WIRE_STEP_RENEW = 6,
+    WIRE_STEP_CHECK = 7,
     WIRE_STEP_APPEND = 13, /* appends to an event log, and has no key */
-    WIRE_STEP_ALLOW_STRICT = 14 /* has the same fields as WIRE_STEP_ALLOW */
+    WIRE_STEP_ALLOW_STRICT = 14,    /* has the same fields as WIRE_STEP_ALLOW */
+    WIRE_STEP_PUT_KEEP_EXPIRY = 15, /* has the same fields as WIRE_STEP_PUT */
+    WIRE_STEP_ADD_IF_PRESENT = 16,  /* has the same fields as WIRE_STEP_ADD */
+    WIRE_STEP_CLEAR = 17            /* has no fields */
 };
 
 /** An operation on one key. Fields that do not apply to its kind are 0. */
@@ -52,6 +56,8 @@ struct wire_step {
     uint64_t expire_ms;         /* PUT, ADD, RENEW */
     bool if_absent, if_present; /* PUT */
     bool want_before;           /* PUT, REMOVE */
+    bool has_version;           /* PUT, REMOVE, CHECK: the entry must have `version` */
+    uint64_t version;           /* 0 if the key must be absent, which a REMOVE cannot require */
     uint32_t count, limit;      /* ALLOW */
     uint64_t period_ms;
 };
@@ -73,6 +79,7 @@ uint8_t *wire_put_step(uint8_t *out, uint64_t id, uint32_t timeout_ms, const str
 struct wire_dict_result {
     bool found;
     struct wire_value value; /* the entry's value, or the sum after an ADD */
+    uint64_t version, left_ms; /* of the entry */
     bool allowed;            /* this and the next two fields are the result of ALLOW */
     uint32_t remaining;
     uint64_t retry_after_ms;
@@ -85,5 +92,23 @@ bool wire_decode_step_result(const uint8_t *message, size_t bytes, struct wire_d
 
 /** Strips the length prefix from the StepResult in a Resolve response. Returns false if there is none. */
 bool wire_step_result_find(const uint8_t **message, size_t *bytes);
+
+/* ---- batches ---- */
+
+#define WIRE_BATCH_KEYS_MAX 1024u
+#define WIRE_BATCH_VALUE_BYTES_MAX 4000u
+#define WIRE_BATCH_ITEM_OVERHEAD 24u /* maximum size of an encoded key or DictItem, excluding the bytes of its key and value */
+
+/** Encode a DictGetMany, DictPutMany or DictRemoveMany, and return the new end. Each item is a key, with its value unless that is NULL. The fields before
+ *  and after the items together take up to WIRE_HEADER_BYTES. */
+uint8_t *wire_batch_begin(uint8_t *out, const struct wire_part *part);
+uint8_t *wire_batch_put_item(uint8_t *out, const void *key, size_t key_bytes, const struct wire_value *value);
+uint8_t *wire_batch_end(uint8_t *out, uint64_t expire_ms);
+
+/** Encodes what precedes a batch of `bytes` bytes in its frame, and returns the end. `field` is the batch's field number in Request. */
+uint8_t *wire_put_batch_header(uint8_t *out, uint64_t id, uint32_t timeout_ms, unsigned field, size_t bytes);
+
+/** Decodes the next entry of a DictGetManyResult, and advances *at. Returns false at the end, where *at equals `end`, or if the message is malformed. */
+bool wire_batch_next_entry(const uint8_t **at, const uint8_t *end, struct wire_dict_result *entry);
 
 #endif

@@ -27,6 +27,7 @@ enum {
     TAG_RESTORE_DATA_HIGH = 0x01,
     TAG_DICT_GET_LOW = 0x82, /* bytes field 64 */
     TAG_DICT_GET_HIGH = 0x04,
+    TAG_DICT_GET_MANY_RESULT_LOW = 0xaa, /* bytes field 69; the second byte is that of field 64 */
     /* inside the operations and results */
     TAG_VARINT_1 = WIRE_TAG_VARINT(1),
     TAG_VARINT_2 = WIRE_TAG_VARINT(2),

@@ -119,8 +119,8 @@ static bool decode_fast(struct wire_response *response, const uint8_t *body, siz
     enum wire_op result = op_of_tag(tag);
     if (result != WIRE_OP_NONE)
         return cursor_bytes(&in, &inner) && in.at == in.end && decode_result(response, result, inner);
-    if (tag == TAG_DICT_GET_LOW && cursor_is_at(&in, TAG_DICT_GET_HIGH)) {
-        response->result = WIRE_OP_DICT_GET;
+    if ((tag == TAG_DICT_GET_LOW || tag == TAG_DICT_GET_MANY_RESULT_LOW) && cursor_is_at(&in, TAG_DICT_GET_HIGH)) {
+        response->result = tag == TAG_DICT_GET_LOW ? WIRE_OP_DICT_GET : WIRE_OP_DICT_GET_MANY;
         in.at++;
         if (!cursor_bytes(&in, &inner) || in.at != in.end)
             return false;
@@ -168,7 +168,7 @@ static bool take_result(struct wire_response *response, Mcomp__V1__Response *ful
         break;
     }
     bool plain = response->result == WIRE_OP_READ || response->result == WIRE_OP_WRITE ||
-                 response->result == WIRE_OP_FETCH_ADD || response->result == WIRE_OP_COMPARE_AND_SWAP || response->result == WIRE_OP_DICT_GET;
+                 response->result == WIRE_OP_FETCH_ADD || response->result == WIRE_OP_COMPARE_AND_SWAP || wire_result_is_raw(response->result);
     response->full = plain || full->result_case == MCOMP__V1__RESPONSE__RESULT__NOT_SET ? NULL : full;
     return true;
 }
@@ -177,7 +177,8 @@ static bool take_result(struct wire_response *response, Mcomp__V1__Response *ful
 static void take_raw(struct wire_response *response, const uint8_t *body, size_t bytes)
 {
     struct wire_blob found;
-    if (response->result == WIRE_OP_DICT_GET && dict_find_raw(body, bytes, MCOMP__V1__RESPONSE__RESULT_DICT_GET, &found)) {
+    unsigned field = response->result == WIRE_OP_DICT_GET ? MCOMP__V1__RESPONSE__RESULT_DICT_GET : MCOMP__V1__RESPONSE__RESULT_DICT_GET_MANY;
+    if (wire_result_is_raw(response->result) && dict_find_raw(body, bytes, field, &found)) {
         response->data = found.data;
         response->data_bytes = found.bytes;
     } else if (response->txn && dict_find_raw(body, bytes, MCOMP__V1__RESPONSE__RESULT_TRANSACTION, &found)) {

@@ -205,13 +205,19 @@ struct wire_response {
     const char *message;      /* not terminated; NULL when empty */
     size_t message_bytes;
     enum wire_op result;      /* which result is there; WIRE_OP_NONE: none */
-    const uint8_t *data;      /* READ; DICT_GET: the message DictGetResult */
+    const uint8_t *data;      /* READ; if wire_result_is_raw(): the encoded result */
     uint64_t data_bytes;
     uint64_t value;           /* FETCH_ADD: before; COMPARE_AND_SWAP: found */
     bool swapped;
     struct wire_txn_result *txn; /* result EXECUTE, which stands for all four of the requests that it answers; NULL else */
     Mcomp__V1__Response *full;   /* HELLO, MULTI, STATUS, RESTORE_…, …_SESSION, LIST_TRANSACTIONS, MAP, WATCH, STATS results and WrongNode; NULL else */
 };
+
+/** Returns true for the results that the response decoder leaves to dict.h. */
+static inline bool wire_result_is_raw(enum wire_op result)
+{
+    return result == WIRE_OP_DICT_GET || result == WIRE_OP_DICT_GET_MANY;
+}
 
 bool wire_response_decode(struct wire_response *response, const uint8_t *body, size_t bytes, struct arena *arena);
 bool wire_response_decode_generated(struct wire_response *response, const uint8_t *body, size_t bytes, struct arena *arena);

@@ -1,0 +1,350 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Takes a worker's jobs, and stops it.
+ *
+ *  With one job queue, the take itself waits on the node. With several, a waiting take could deliver a job from each, so the worker tries them in order
+ *  without waiting, and then sleeps until a JobWait on one of them is answered. */
+#include "client/structures/worker.h"
+
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "client/conn/connect.h"
+#include "client/queue.h"
+#include "client/structures/dict_operation.h"
+#include "client/structures/wait.h"
+#include "client/submit.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+#define DEFAULT_GRACE_MS 8000u /* Docker kills a container 10 s after SIGTERM */
+#define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
+#define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
+#define OUTAGE_PAUSE_MS 200u
+
+static uint64_t after_ms(uint64_t ms)
+{
+    return clock_mono_ns() + ms * NS_PER_MS;
+}
+
+/* ---- stopping ---- */
+
+void mcomp_worker_stop(struct mcomp_worker *worker)
+{
+    int saved_errno = errno;
+    uint64_t running = NEVER;
+    if (!atomic_compare_exchange_strong(&worker->grace_end_ns, &running, after_ms(worker->options.grace_ms)))
+        atomic_store(&worker->grace_end_ns, 0);
+    (void)eventfd_write(worker->stop_fd, 1);
+    (void)eventfd_write(worker->watchdog_fd, 1);
+    errno = saved_errno;
+}
+
+uint32_t mcomp_worker_time_left_ms(const struct mcomp_worker *worker)
+{
+    return long_wait_remaining_ms(atomic_load(&worker->grace_end_ns));
+}
+
+static bool is_stopped(const struct mcomp_worker *worker)
+{
+    return atomic_load(&worker->grace_end_ns) != NEVER;
+}
+
+/* ---- requests ---- */
+
+static void record_failure(struct job_source *source, enum mcomp_status status, const struct mcomp_error *error)
+{
+    source->error = *error;
+    if (long_wait_is_outage(status)) {
+        source->is_down = true;
+        source->retry_ns = after_ms(OUTAGE_PAUSE_MS);
+    } else {
+        source->status = status;
+    }
+    source->worker->has_event = true;
+}
+
+static void on_take_done(void *arg, const struct mcomp_completion *completion)
+{
+    struct job_source *source = arg;
+    source->is_taking = source->is_down = false;
+    source->has_job = completion->status == MCOMP_OK;
+    source->has_moved = completion->status == MCOMP_ABORTED;
+    source->worker->has_event |= source->has_job || source->has_moved;
+    if (!source->has_job && !source->has_moved && completion->status != MCOMP_NOT_FOUND)
+        record_failure(source, completion->status, completion->error);
+}
+
+static void on_wait_done(void *arg, const struct mcomp_completion *completion)
+{
+    struct job_source *source = arg;
+    source->is_waiting = source->is_down = false;
+    source->worker->has_event = true;
+    if (completion->status == MCOMP_NOT_FOUND) {
+        location_mark_stale(&source->jobs->structure.location, &source->part, false);
+        source->has_moved = true;
+    } else if (completion->status != MCOMP_OK) {
+        record_failure(source, completion->status, completion->error);
+    }
+}
+
+static void start_take(struct job_source *source, uint32_t wait_ms, uint32_t timeout_ms)
+{
+    struct mcomp_worker *worker = source->worker;
+    struct mcomp_error error;
+    enum mcomp_status status = MCOMP_OK;
+    if (source->has_moved)
+        status = mcomp_jobs_refresh(source->jobs, SLOW_NODE_MS, &error);
+    if (status == MCOMP_OK)
+        status = mcomp_queue_jobs_take(worker->queue, source->jobs, wait_ms, worker->options.lease_ms, &source->job, timeout_ms, on_take_done, source, &error);
+    source->is_taking = status == MCOMP_OK;
+    if (status != MCOMP_OK)
+        record_failure(source, status, &error);
+}
+
+/** Sends a JobWait, unless one is in flight or the source is pausing. For a node that was down, it does not wait, and only tests whether it is back. */
+static void start_wait(struct job_source *source, uint32_t timeout_ms)
+{
+    struct mcomp_worker *worker = source->worker;
+    struct mcomp_error error;
+    if (source->is_waiting || source->is_taking || clock_mono_ns() < source->retry_ns)
+        return;
+    source->part = dict_first_part(&source->jobs->structure);
+    source->part_message = dict_part_to_message(&source->part);
+    source->wait = (Mcomp__V1__JobWait)MCOMP__V1__JOB_WAIT__INIT;
+    source->wait.part = &source->part_message;
+    source->wait.wait_ms = source->is_down ? 0 : long_wait_next_request_ms(NEVER);
+    source->query = query_create(WIRE_OP_JOB_WAIT, &source->wait, NULL, NULL);
+    struct submission submission = {.kind = WIRE_OP_JOB_WAIT, .node = split_node(&worker->grid->segment, source->part.address), .query = &source->query};
+    timeout_ms = long_wait_extend_timeout(worker->grid, timeout_ms, source->wait.wait_ms);
+    enum mcomp_status status = submit_async(worker->queue, &submission, timeout_ms, on_wait_done, source, &error);
+    source->is_waiting = status == MCOMP_OK;
+    if (status != MCOMP_OK)
+        record_failure(source, status, &error);
+}
+
+/** Sends pending requests, and handles responses. Returns after the first activity, when the worker is stopped, or at `until_ns`. */
+static void run_queue(struct mcomp_worker *worker, uint64_t until_ns)
+{
+    struct pollfd fds[] = {{.fd = mcomp_queue_fd(worker->queue), .events = POLLIN}, {.fd = worker->stop_fd, .events = POLLIN}};
+    mcomp_queue_flush(worker->queue);
+    (void)poll(fds, 2, (int)earlier(long_wait_remaining_ms(until_ns), INT32_MAX));
+    (void)mcomp_queue_run(worker->queue, 0);
+}
+
+static bool has_take_in_flight(const struct mcomp_worker *worker)
+{
+    for (size_t i = 0; i < worker->count; i++)
+        if (worker->sources[i].is_taking)
+            return true;
+    return false;
+}
+
+/** Returns the jobs that were taken but not handed out, without counting their attempts. If that fails, their leases expire. */
+static void return_unused_jobs(struct mcomp_worker *worker)
+{
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
+        if (source->has_job)
+            (void)!jobs_release(source->jobs, &source->job, false, WORKER_FINISH_MS);
+        source->has_job = false;
+    }
+}
+
+/** Ends the takes in flight. A take may already have obtained a job, so this waits for their outcomes. */
+static void abandon_takes(struct mcomp_worker *worker)
+{
+    uint64_t until_ns = after_ms(SLOW_NODE_MS);
+    transact_interrupt(worker->queue);
+    while (has_take_in_flight(worker) && clock_mono_ns() < until_ns)
+        (void)mcomp_queue_run(worker->queue, (int)long_wait_remaining_ms(until_ns));
+    mcomp_queue_cancel(worker->queue);
+    return_unused_jobs(worker);
+}
+
+/* ---- taking ---- */
+
+/** Returns the first source that has a job or an error, or NULL. */
+static struct job_source *find_result(struct mcomp_worker *worker)
+{
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++)
+        if (source->has_job || source->status != MCOMP_OK)
+            return source;
+    return NULL;
+}
+
+static void take_from_one(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
+{
+    struct job_source *source = worker->sources;
+    do {
+        start_take(source, long_wait_next_request_ms(until_ns), timeout_ms);
+        while (source->is_taking && !is_stopped(worker))
+            run_queue(worker, NEVER);
+        while (source->is_down && !is_stopped(worker) && clock_mono_ns() < earlier(source->retry_ns, until_ns))
+            run_queue(worker, earlier(source->retry_ns, until_ns));
+    } while (!is_stopped(worker) && !find_result(worker) && (clock_mono_ns() < until_ns || (source->has_moved && !source->is_down)));
+}
+
+/** Tries to take a job without waiting for one. If the node is unreachable or slow, leaves the take in flight. */
+static void try_source(struct job_source *source, uint32_t timeout_ms)
+{
+    struct mcomp_worker *worker = source->worker;
+    uint64_t until_ns = after_ms(SLOW_NODE_MS);
+    do {
+        start_take(source, 0, timeout_ms);
+        uint32_t node = split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address);
+        while (source->is_taking && !is_stopped(worker) && clock_mono_ns() < until_ns) {
+            run_queue(worker, after_ms(CONNECT_CHECK_MS));
+            if (worker->queue->conns[node] && conn_is_unreachable(worker->queue->conns[node]))
+                return;
+        }
+    } while (source->has_moved && !source->is_taking && !source->is_down && source->status == MCOMP_OK && !is_stopped(worker));
+}
+
+static bool are_all_down(const struct mcomp_worker *worker)
+{
+    for (size_t i = 0; i < worker->count; i++)
+        if (!worker->sources[i].is_down)
+            return false;
+    return true;
+}
+
+/** Sleeps until a queue may have a job. Takes that are still in flight are awaited even after `until_ns`. */
+static void wait_for_event(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
+{
+    while (!worker->has_event && !is_stopped(worker)) {
+        bool is_over = clock_mono_ns() >= until_ns;
+        uint64_t wake_ns = is_over ? NEVER : until_ns;
+        if (is_over && !has_take_in_flight(worker))
+            return;
+        for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !is_over; source++) {
+            start_wait(source, timeout_ms);
+            if (!source->is_waiting && !source->is_taking)
+                wake_ns = earlier(wake_ns, source->retry_ns);
+        }
+        run_queue(worker, wake_ns);
+    }
+}
+
+static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, uint32_t timeout_ms)
+{
+    bool try_all = are_all_down(worker); /* there is no healthy queue to hold up */
+    do {
+        worker->has_event = false;
+        for (struct job_source *source = worker->sources; source < worker->sources + worker->count && !find_result(worker) && !is_stopped(worker); source++) {
+            if (source->is_down && !try_all)
+                start_wait(source, timeout_ms);
+            else if (!source->is_taking)
+                try_source(source, timeout_ms);
+        }
+        try_all = false;
+        if (!find_result(worker))
+            wait_for_event(worker, until_ns, timeout_ms);
+    } while (!is_stopped(worker) && !find_result(worker) && (clock_mono_ns() < until_ns || has_take_in_flight(worker)));
+}
+
+/** Moves the source's job to the caller, who gets it with its lease being renewed. */
+static enum mcomp_status hand_out_job(struct job_source *source, struct mcomp_job *job, struct mcomp_error *error)
+{
+    const struct mcomp_value buffer = job->value;
+    *job = source->job;
+    source->job.value = buffer;
+    source->has_job = false;
+    return jobs_start_renewal(source->jobs, job, source->worker->options.lease_ms, error);
+}
+
+/** Reports why no job is handed out. `failed` is the source with an error, or NULL. */
+static enum mcomp_status report_no_job(struct mcomp_worker *worker, struct job_source *failed, struct mcomp_error *error)
+{
+    if (!failed && !are_all_down(worker))
+        return error_set(error, MCOMP_NOT_FOUND, 0, MCOMP_NO_NODE, "there is no job that can be taken now");
+    failed = failed ? failed : worker->sources;
+    failed->status = MCOMP_OK;
+    if (error)
+        *error = failed->error;
+    return failed->error.status;
+}
+
+enum mcomp_status mcomp_worker_take(struct mcomp_worker *worker, uint32_t wait_ms, struct mcomp_job *job, size_t *queue, uint32_t timeout_ms,
+                                    struct mcomp_error *error)
+{
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = 0; i < worker->count && status == MCOMP_OK; i++)
+        status = lease_renewer_prepare(&worker->sources[i].jobs->renewer, job, error);
+    if (status != MCOMP_OK)
+        return status;
+    if (mcomp_queue_pending(worker->queue) > 0)
+        (void)mcomp_queue_run(worker->queue, 0);
+    return_unused_jobs(worker); /* they arrived while nobody renewed their leases */
+    if (!is_stopped(worker))
+        (worker->count == 1 ? take_from_one : take_from_several)(worker, long_wait_deadline_ns(wait_ms), timeout_ms);
+    if (is_stopped(worker)) {
+        abandon_takes(worker);
+        return error_set(error, MCOMP_CANCELLED, 0, MCOMP_NO_NODE, "the worker was stopped");
+    }
+    struct job_source *source = find_result(worker);
+    if (source && queue)
+        *queue = (size_t)(source - worker->sources);
+    status = source && source->has_job ? hand_out_job(source, job, error) : report_no_job(worker, source, error);
+    return_unused_jobs(worker);
+    return status;
+}
+
+/* ---- opening ---- */
+
+static enum mcomp_status open_descriptors(struct mcomp_worker *worker, struct mcomp_error *error)
+{
+    struct err err;
+    worker->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    worker->watchdog_fd = worker->stop_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (worker->watchdog_fd >= 0)
+        return mcomp_queue_open(worker->grid, &worker->queue, error);
+    (void)err_sys(&err, errno, "eventfd");
+    return error_from(error, MCOMP_NO_NODE, &err);
+}
+
+enum mcomp_status mcomp_worker_open(struct mcomp_jobs *const *queues, size_t count, const struct mcomp_worker_options *options, struct mcomp_worker **worker,
+                                    struct mcomp_error *error)
+{
+    if (count == 0)
+        return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "a worker needs at least one job queue");
+    for (size_t i = 1; i < count; i++)
+        if (queues[i]->structure.grid != queues[0]->structure.grid)
+            return error_set(error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE, "the job queues belong to different grid handles: open them with the same one");
+    struct mcomp_worker *created = calloc(1, sizeof *created + count * sizeof *created->sources);
+    if (!created)
+        return error_memory(error);
+    created->grid = queues[0]->structure.grid;
+    if (options)
+        created->options = *options;
+    if (created->options.grace_ms == 0)
+        created->options.grace_ms = DEFAULT_GRACE_MS;
+    created->options.grace_ms = (uint32_t)earlier(created->options.grace_ms, INT32_MAX); /* the time left must differ from MCOMP_NO_TIMEOUT */
+    atomic_init(&created->grace_end_ns, NEVER);
+    created->count = count;
+    for (size_t i = 0; i < count; i++) {
+        created->sources[i].worker = created;
+        created->sources[i].jobs = queues[i];
+    }
+    enum mcomp_status status = open_descriptors(created, error);
+    if (status == MCOMP_OK)
+        *worker = created;
+    else
+        mcomp_worker_close(created);
+    return status;
+}
+
+void mcomp_worker_close(struct mcomp_worker *worker)
+{
+    if (!worker)
+        return;
+    if (worker->queue)
+        abandon_takes(worker);
+    mcomp_queue_close(worker->queue);
+    for (size_t i = 0; i < worker->count; i++)
+        mcomp_value_free(&worker->sources[i].job.value);
+    if (worker->stop_fd >= 0)
+        close(worker->stop_fd);
+    if (worker->watchdog_fd >= 0)
+        close(worker->watchdog_fd);
+    free(worker);
+}
