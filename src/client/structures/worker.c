@@ -88,11 +88,14 @@ static void on_wait_done(void *arg, const struct mcomp_completion *completion)
     }
 }
 
-static void start_take(struct job_source *source, uint32_t wait_ms, uint32_t timeout_ms)
+/** Sends a take. Its timeout lasts as long as the caller's wait, because a take that timed out during an outage might have obtained a job. */
+static void start_take(struct job_source *source, uint64_t until_ns, uint32_t timeout_ms)
 {
     struct mcomp_worker *worker = source->worker;
     struct mcomp_error error;
     enum mcomp_status status = MCOMP_OK;
+    uint32_t wait_ms = worker->count == 1 ? long_wait_next_request_ms(until_ns) : 0;
+    timeout_ms = long_wait_extend_timeout(worker->grid, timeout_ms, long_wait_remaining_ms(until_ns));
     if (source->has_moved)
         status = mcomp_jobs_refresh(source->jobs, SLOW_NODE_MS, &error);
     if (status == MCOMP_OK)
@@ -176,7 +179,7 @@ static void take_from_one(struct mcomp_worker *worker, uint64_t until_ns, uint32
 {
     struct job_source *source = worker->sources;
     do {
-        start_take(source, long_wait_next_request_ms(until_ns), timeout_ms);
+        start_take(source, until_ns, timeout_ms);
         while (source->is_taking && !is_stopped(worker))
             run_queue(worker, NEVER);
         while (source->is_down && !is_stopped(worker) && clock_mono_ns() < earlier(source->retry_ns, until_ns))
@@ -185,14 +188,14 @@ static void take_from_one(struct mcomp_worker *worker, uint64_t until_ns, uint32
 }
 
 /** Tries to take a job without waiting for one. If the node is unreachable or slow, leaves the take in flight. */
-static void try_source(struct job_source *source, uint32_t timeout_ms)
+static void try_source(struct job_source *source, uint64_t until_ns, uint32_t timeout_ms)
 {
     struct mcomp_worker *worker = source->worker;
-    uint64_t until_ns = after_ms(SLOW_NODE_MS);
+    uint64_t give_up_ns = after_ms(SLOW_NODE_MS);
     do {
-        start_take(source, 0, timeout_ms);
+        start_take(source, until_ns, timeout_ms);
         uint32_t node = split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address);
-        while (source->is_taking && !is_stopped(worker) && clock_mono_ns() < until_ns) {
+        while (source->is_taking && !is_stopped(worker) && clock_mono_ns() < give_up_ns) {
             run_queue(worker, after_ms(CONNECT_CHECK_MS));
             if (worker->queue->conns[node] && conn_is_unreachable(worker->queue->conns[node]))
                 return;
@@ -234,7 +237,7 @@ static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, ui
             if (source->is_down && !try_all)
                 start_wait(source, timeout_ms);
             else if (!source->is_taking)
-                try_source(source, timeout_ms);
+                try_source(source, until_ns, timeout_ms);
         }
         try_all = false;
         if (!find_result(worker))

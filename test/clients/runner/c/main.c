@@ -11,6 +11,7 @@
 #include "mcomp_txn.h"
 
 #define TIMEOUT_MS 300000u
+#define HOUR_MS 3600000u
 #define GRIDS 3u
 #define HANDLES_MAX 32u
 #define LAST_ARGUMENTS TIMEOUT_MS, &error
@@ -23,6 +24,7 @@ struct handle {
     struct mcomp_jobs *jobs;
     struct mcomp_log *log;
     struct mcomp_job job; /* the job most recently taken from the queue */
+    uint64_t number;      /* the job number from the last push_unique */
 };
 
 /** A step, with its arguments decoded. */
@@ -39,6 +41,7 @@ struct call {
 static struct mcomp *grids[GRIDS];
 static struct handle handles[HANDLES_MAX];
 static struct mcomp_error error;
+static uint64_t version; /* from the last entry */
 
 /* ---- arguments and results ---- */
 
@@ -49,7 +52,7 @@ static uint64_t option(const struct call *call, const char *name)
     return json_is_true(value) ? 1 : (uint64_t)json_integer_value(value);
 }
 
-/** Decodes a tagged value. The caller frees the value's data. */
+/** Decodes a tagged value. Its data ends with a NUL, and must be freed with free_untagged(). */
 static struct mcomp_value untag(const json_t *leaf)
 {
     const char *text = json_is_string(leaf) ? json_string_value(leaf) : "b:";
@@ -58,10 +61,15 @@ static struct mcomp_value untag(const json_t *leaf)
     if (*text == 'r')
         return mcomp_real(strtod(text + 2, NULL));
     size_t bytes = strlen(text + 2) / 2;
-    uint8_t *data = malloc(bytes + 1);
+    uint8_t *data = calloc(bytes + 1, 1);
     for (size_t i = 0; i < bytes; i++)
         data[i] = (uint8_t)strtoul((char[]){text[2 + 2 * i], text[3 + 2 * i], 0}, NULL, 16);
     return mcomp_bytes(*text == 't' ? MCOMP_VALUE_TEXT : *text == 'j' ? MCOMP_VALUE_JSON : MCOMP_VALUE_DATA, data, bytes);
+}
+
+static void free_untagged(struct mcomp_value value)
+{
+    free((void *)(uintptr_t)value.data);
 }
 
 static json_t *tag(struct mcomp_value value)
@@ -87,7 +95,7 @@ static json_t *tag_count(uint64_t count)
 static enum mcomp_status as_boolean(struct call *call, enum mcomp_status status)
 {
     call->result = json_boolean(status == MCOMP_OK);
-    return status == MCOMP_NOT_FOUND || status == MCOMP_ALREADY_EXISTS ? MCOMP_OK : status;
+    return status == MCOMP_NOT_FOUND || status == MCOMP_ALREADY_EXISTS || (status == MCOMP_ABORTED && option(call, "if_version")) ? MCOMP_OK : status;
 }
 
 /* ---- dictionaries ---- */
@@ -97,6 +105,10 @@ static enum mcomp_status as_boolean(struct call *call, enum mcomp_status status)
 static enum mcomp_status run_put(struct call *call)
 {
     enum mcomp_put_condition when = option(call, "if_absent") ? MCOMP_PUT_IF_ABSENT : option(call, "if_present") ? MCOMP_PUT_IF_PRESENT : MCOMP_PUT_ALWAYS;
+    const struct mcomp_put_options options = {option(call, "expire_ms"), (int)option(call, "keep_expiry"), when, (int)option(call, "if_version"), version};
+    if (options.keep_expiry || options.check_version)
+        return call->txn ? mcomp_txn_dict_put_with(call->txn, DICT_KEY, call->value, &options, &error)
+                         : as_boolean(call, mcomp_dict_put_with(DICT_KEY, call->value, &options, NULL, LAST_ARGUMENTS));
     return call->txn ? mcomp_txn_dict_put(call->txn, DICT_KEY, call->value, option(call, "expire_ms"), when, &error)
                      : as_boolean(call, mcomp_dict_put(DICT_KEY, call->value, option(call, "expire_ms"), when, NULL, LAST_ARGUMENTS));
 }
@@ -113,11 +125,17 @@ static enum mcomp_status run_pop(struct call *call)
 
 static enum mcomp_status run_remove(struct call *call)
 {
+    if (option(call, "if_version"))
+        return call->txn ? mcomp_txn_dict_remove_if_version(call->txn, DICT_KEY, version, &error)
+                         : as_boolean(call, mcomp_dict_remove_if_version(DICT_KEY, version, LAST_ARGUMENTS));
     return call->txn ? mcomp_txn_dict_remove(call->txn, DICT_KEY, &error) : as_boolean(call, mcomp_dict_remove(DICT_KEY, NULL, LAST_ARGUMENTS));
 }
 
 static enum mcomp_status run_add(struct call *call)
 {
+    if (option(call, "if_present"))
+        return call->txn ? mcomp_txn_dict_add_if_present(call->txn, DICT_KEY, call->value, NULL, &error)
+                         : mcomp_dict_add_if_present(DICT_KEY, call->value, &call->found, LAST_ARGUMENTS);
     return call->txn ? mcomp_txn_dict_add(call->txn, DICT_KEY, call->value, option(call, "expire_ms"), NULL, &error)
                      : mcomp_dict_add(DICT_KEY, call->value, option(call, "expire_ms"), &call->found, LAST_ARGUMENTS);
 }
@@ -125,6 +143,41 @@ static enum mcomp_status run_add(struct call *call)
 static enum mcomp_status run_renew(struct call *call)
 {
     return mcomp_dict_renew(DICT_KEY, option(call, "expire_ms"), &call->found, LAST_ARGUMENTS);
+}
+
+static enum mcomp_status run_ttl(struct call *call)
+{
+    uint64_t left_ms = 0;
+    enum mcomp_status status = mcomp_dict_ttl(DICT_KEY, &left_ms, LAST_ARGUMENTS);
+    call->result = left_ms ? tag_count((left_ms + HOUR_MS - 1) / HOUR_MS) : tag(mcomp_integer(-1));
+    return status;
+}
+
+static enum mcomp_status run_persist(struct call *call)
+{
+    return as_boolean(call, mcomp_dict_persist(DICT_KEY, LAST_ARGUMENTS));
+}
+
+static enum mcomp_status run_entry(struct call *call)
+{
+    return mcomp_dict_get_entry(DICT_KEY, &call->found, &version, NULL, LAST_ARGUMENTS);
+}
+
+static enum mcomp_status run_check(struct call *call)
+{
+    return mcomp_txn_dict_check(call->txn, DICT_KEY, version, &error);
+}
+
+static enum mcomp_status double_value(void *arg, const struct mcomp_value *current, struct mcomp_value *updated)
+{
+    (void)arg;
+    *updated = mcomp_integer(current->type == MCOMP_VALUE_NONE ? 1 : 2 * current->integer);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status run_double(struct call *call)
+{
+    return mcomp_dict_update(DICT_KEY, double_value, NULL, 0, &call->found, LAST_ARGUMENTS);
 }
 
 static enum mcomp_status run_count(struct call *call)
@@ -142,26 +195,107 @@ static int collect_entry(void *all, const struct mcomp_dict_entry *entry)
 
 static enum mcomp_status run_items(struct call *call)
 {
-    return mcomp_dict_scan(call->dict, 0, collect_entry, call->result = json_array(), LAST_ARGUMENTS);
-}
-
-static int remove_entry(void *dict, const struct mcomp_dict_entry *entry)
-{
-    return mcomp_dict_remove(dict, entry->key, entry->key_bytes, NULL, LAST_ARGUMENTS) != MCOMP_OK;
+    const struct mcomp_value prefix = untag(json_object_get(call->step, "prefix"));
+    enum mcomp_status status = mcomp_dict_scan_prefix(call->dict, prefix.data, prefix.bytes, 0, collect_entry, call->result = json_array(), LAST_ARGUMENTS);
+    free_untagged(prefix);
+    return status;
 }
 
 static enum mcomp_status run_clear(struct call *call)
 {
-    return mcomp_dict_scan(call->dict, 1, remove_entry, call->dict, LAST_ARGUMENTS);
+    return mcomp_dict_clear(call->dict, LAST_ARGUMENTS);
+}
+
+/* ---- batches ---- */
+
+/** The keys and values of a step. Without values in the step, `values` is zeroed. */
+struct batch {
+    size_t count;
+    struct mcomp_key *keys;
+    struct mcomp_value *values;
+};
+
+static struct batch untag_batch(const struct call *call)
+{
+    const json_t *keys = json_object_get(call->step, "keys"), *values = json_object_get(call->step, "values");
+    size_t count = json_array_size(keys);
+    struct batch batch = {count, calloc(count + 1, sizeof *batch.keys), calloc(count + 1, sizeof *batch.values)};
+    for (size_t i = 0; i < count; i++) {
+        const struct mcomp_value key = untag(json_array_get(keys, i));
+        batch.keys[i] = (struct mcomp_key){key.data, key.bytes};
+        if (values)
+            batch.values[i] = untag(json_array_get(values, i));
+    }
+    return batch;
+}
+
+static void free_batch(struct batch *batch)
+{
+    for (size_t i = 0; i < batch->count; i++) {
+        free((void *)(uintptr_t)batch->keys[i].data);
+        free_untagged(batch->values[i]);
+    }
+    free(batch->keys);
+    free(batch->values);
+}
+
+static enum mcomp_status run_get_many(struct call *call)
+{
+    struct batch batch = untag_batch(call);
+    enum mcomp_status status = mcomp_dict_get_many(call->dict, batch.keys, batch.values, batch.count, LAST_ARGUMENTS);
+    call->result = json_array();
+    for (size_t i = 0; i < batch.count; i++) {
+        json_array_append_new(call->result, batch.values[i].type == MCOMP_VALUE_NONE ? json_array() : json_pack("[o]", tag(batch.values[i])));
+        mcomp_value_free(&batch.values[i]);
+    }
+    free_batch(&batch);
+    return status;
+}
+
+static enum mcomp_status run_put_many(struct call *call)
+{
+    struct batch batch = untag_batch(call);
+    enum mcomp_status status = mcomp_dict_put_many(call->dict, batch.keys, batch.values, batch.count, option(call, "expire_ms"), LAST_ARGUMENTS);
+    free_batch(&batch);
+    return status;
+}
+
+static enum mcomp_status run_remove_many(struct call *call)
+{
+    struct batch batch = untag_batch(call);
+    size_t removed = 0;
+    enum mcomp_status status = mcomp_dict_remove_many(call->dict, batch.keys, batch.count, &removed, LAST_ARGUMENTS);
+    call->result = tag_count(removed);
+    free_batch(&batch);
+    return status;
+}
+
+/* ---- limiters ---- */
+
+static struct mcomp_limit limit_option(const struct call *call)
+{
+    return (struct mcomp_limit){option(call, "count") ? (uint32_t)option(call, "count") : 1, (uint32_t)option(call, "limit"), option(call, "per_ms")};
 }
 
 static enum mcomp_status run_allow(struct call *call)
 {
-    const struct mcomp_limit limit = {option(call, "count") ? (uint32_t)option(call, "count") : 1, (uint32_t)option(call, "limit"), option(call, "per_ms")};
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status = (option(call, "strict") ? mcomp_dict_allow_strict : mcomp_dict_allow)(DICT_KEY, limit, &answer, LAST_ARGUMENTS);
+    enum mcomp_status status = (option(call, "strict") ? mcomp_dict_allow_strict : mcomp_dict_allow)(DICT_KEY, limit_option(call), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;
+}
+
+static enum mcomp_status run_peek(struct call *call)
+{
+    struct mcomp_allowance answer = {0};
+    enum mcomp_status status = mcomp_dict_peek(DICT_KEY, limit_option(call), (int)option(call, "strict"), &answer, LAST_ARGUMENTS);
+    call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
+    return status;
+}
+
+static enum mcomp_status run_reset_limit(struct call *call)
+{
+    return mcomp_dict_reset(DICT_KEY, LAST_ARGUMENTS);
 }
 
 /* ---- queues ---- */
@@ -187,8 +321,20 @@ static enum mcomp_status run_done(struct call *call)
     return call->txn ? mcomp_txn_jobs_done(call->txn, QUEUE_JOB, &error) : as_boolean(call, mcomp_jobs_done(QUEUE_JOB, LAST_ARGUMENTS));
 }
 
+static enum mcomp_status run_retry_with_error(struct call *call)
+{
+    const struct mcomp_value reason = untag(json_object_get(call->step, "error"));
+    uint64_t delay_ms = option(call, "delay_ms");
+    enum mcomp_status status = call->txn ? mcomp_txn_jobs_retry_with_error(call->txn, QUEUE_JOB, delay_ms, reason.data, &error)
+                                         : as_boolean(call, mcomp_jobs_retry_with_error(QUEUE_JOB, delay_ms, reason.data, LAST_ARGUMENTS));
+    free_untagged(reason);
+    return status;
+}
+
 static enum mcomp_status run_retry(struct call *call)
 {
+    if (json_object_get(call->step, "error"))
+        return run_retry_with_error(call);
     return call->txn ? mcomp_txn_jobs_retry(call->txn, QUEUE_JOB, option(call, "delay_ms"), &error)
                      : as_boolean(call, mcomp_jobs_retry(QUEUE_JOB, option(call, "delay_ms"), 0, LAST_ARGUMENTS));
 }
@@ -213,6 +359,98 @@ static enum mcomp_status run_failed(struct call *call)
 {
     call->result = json_array();
     return mcomp_jobs_scan(call->handle->jobs, 1, collect_job, call, LAST_ARGUMENTS);
+}
+
+#define QUEUE_KEY call->handle->jobs, call->key.data, call->key.bytes
+
+static enum mcomp_status run_push_unique(struct call *call)
+{
+    uint64_t period_ms = option(call, "period_ms"), delay_ms = option(call, "delay_ms"), *number = &call->handle->number;
+    int added = 0;
+    if (call->txn)
+        return mcomp_txn_jobs_put_unique(call->txn, QUEUE_KEY, call->value, delay_ms, number, NULL, &error);
+    enum mcomp_status status = period_ms ? mcomp_jobs_put_periodic(QUEUE_KEY, call->value, period_ms, number, &added, NULL, LAST_ARGUMENTS)
+                                         : mcomp_jobs_put_unique(QUEUE_KEY, call->value, delay_ms, number, &added, LAST_ARGUMENTS);
+    call->result = json_boolean(added);
+    return status;
+}
+
+static enum mcomp_status run_lookup(struct call *call)
+{
+    struct mcomp_job_info info = {0};
+    enum mcomp_status status = json_object_get(call->step, "key") ? mcomp_jobs_get_by_key(QUEUE_KEY, &info, LAST_ARGUMENTS)
+                                                                  : mcomp_jobs_get(call->handle->jobs, call->handle->number, &info, LAST_ARGUMENTS);
+    call->result = json_pack("[oo]", tag(info.job.value), tag_count(info.job.state));
+    mcomp_value_free(&info.job.value);
+    return status;
+}
+
+static enum mcomp_status run_cancel(struct call *call)
+{
+    enum mcomp_status status = json_object_get(call->step, "key") ? mcomp_jobs_cancel_by_key(QUEUE_KEY, LAST_ARGUMENTS)
+                                                                  : mcomp_jobs_cancel(call->handle->jobs, call->handle->number, LAST_ARGUMENTS);
+    return as_boolean(call, status == MCOMP_FAILED_PRECONDITION ? MCOMP_NOT_FOUND : status);
+}
+
+/** Inserts [number, description] into a list that is ordered by job number. */
+static void collect_error(void *all, const struct mcomp_job_info *info)
+{
+    json_int_t number = (json_int_t)info->job.number;
+    size_t at = 0;
+    while (at < json_array_size(all) && json_integer_value(json_array_get(json_array_get(all, at), 0)) < number)
+        at++;
+    json_array_insert_new(all, at, json_pack("[I[oob]]", number, tag(info->job.value), tag(mcomp_text(info->error)), info->failed_at_ms > 0));
+}
+
+static enum mcomp_status run_errors(struct call *call)
+{
+    json_t *all = json_array();
+    uint64_t cursor = 0;
+    enum mcomp_status status;
+    do
+        status = mcomp_jobs_list(call->handle->jobs, 1, (uint32_t)option(call, "page"), &cursor, collect_error, all, LAST_ARGUMENTS);
+    while (status == MCOMP_OK && cursor > 0);
+    call->result = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++)
+        json_array_append(call->result, json_array_get(json_array_get(all, i), 1));
+    json_decref(all);
+    return status;
+}
+
+static enum mcomp_status run_retry_failed(struct call *call)
+{
+    uint64_t count = 0;
+    enum mcomp_status status = mcomp_jobs_retry_failed(call->handle->jobs, &count, LAST_ARGUMENTS);
+    call->result = tag_count(count);
+    return status;
+}
+
+static enum mcomp_status run_remove_failed(struct call *call)
+{
+    uint64_t count = 0;
+    enum mcomp_status status = mcomp_jobs_remove_failed(call->handle->jobs, &count, LAST_ARGUMENTS);
+    call->result = tag_count(count);
+    return status;
+}
+
+static enum mcomp_status run_take_any(struct call *call)
+{
+    struct mcomp_jobs *queues[2] = {call->handle->jobs, NULL};
+    struct mcomp_worker *worker = NULL;
+    struct mcomp_job job = {0};
+    size_t queue = 0;
+    const char *second = json_string_value(json_object_get(call->step, "second"));
+    enum mcomp_status status = mcomp_jobs_open(grids[option(call, "grid")], second, NULL, &queues[1], LAST_ARGUMENTS);
+    if (status == MCOMP_OK)
+        status = mcomp_worker_open(queues, 2, NULL, &worker, &error);
+    if (status == MCOMP_OK)
+        status = mcomp_worker_take(worker, TIMEOUT_MS, &job, &queue, LAST_ARGUMENTS);
+    if (status == MCOMP_OK)
+        status = mcomp_jobs_done(queues[queue], &job, LAST_ARGUMENTS);
+    call->found = job.value;
+    mcomp_worker_close(worker);
+    mcomp_jobs_close(queues[1]);
+    return status;
 }
 
 /* ---- logs ---- */
@@ -287,6 +525,11 @@ static const struct operation {
 } operations[] = {
     {"put", DICT, run_put}, {"get", DICT, run_get}, {"pop", DICT, run_pop}, {"remove", DICT, run_remove}, {"add", DICT, run_add}, {"renew", DICT, run_renew},
     {"count", DICT, run_count}, {"items", DICT, run_items}, {"clear", DICT, run_clear}, {"allow", DICT, run_allow},
+    {"ttl", DICT, run_ttl}, {"persist", DICT, run_persist}, {"entry", DICT, run_entry}, {"check", DICT, run_check}, {"double", DICT, run_double},
+    {"get_many", DICT, run_get_many}, {"put_many", DICT, run_put_many}, {"remove_many", DICT, run_remove_many},
+    {"peek", DICT, run_peek}, {"reset_limit", DICT, run_reset_limit},
+    {"push_unique", QUEUE, run_push_unique}, {"lookup", QUEUE, run_lookup}, {"cancel", QUEUE, run_cancel}, {"errors", QUEUE, run_errors},
+    {"retry_failed", QUEUE, run_retry_failed}, {"remove_failed", QUEUE, run_remove_failed}, {"take_any", QUEUE, run_take_any},
     {"push", QUEUE, run_push}, {"take", QUEUE, run_take}, {"done", QUEUE, run_done}, {"retry", QUEUE, run_retry}, {"counts", QUEUE, run_counts},
     {"failed", QUEUE, run_failed}, {"append", LOG, run_append}, {"read", LOG, run_read}, {"state", LOG, run_state},
     {"transaction", NONE, run_transaction}, {"reset", NONE, run_reset}};
@@ -328,8 +571,8 @@ static enum mcomp_status run_step(const json_t *step, struct mcomp_txn *txn, jso
         json_object_set_new(reply, "value", call.result ? json_incref(call.result) : call.found.type ? tag(call.found) : json_null());
     json_decref(call.result);
     mcomp_value_free(&call.found);
-    free((void *)(uintptr_t)call.key.data);
-    free((void *)(uintptr_t)call.value.data);
+    free_untagged(call.key);
+    free_untagged(call.value);
     return status;
 }
 
