@@ -58,7 +58,7 @@ enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct w
     return status == MCOMP_OK && !dict->allows_malformed ? check_syntax(value, err) : status;
 }
 
-enum mcomp_status dict_check_key(size_t key_bytes, struct err *err)
+enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err)
 {
     if (key_bytes == 0 || key_bytes > KEY_BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", key_bytes, KEY_BYTES_MAX);
@@ -165,7 +165,7 @@ static enum mcomp_status check_step(const struct mcomp_dict *dict, const struct 
     struct mcomp_error local_error;
     const struct region_call call = {.error = error ? error : &local_error};
     struct err err;
-    bool is_valid = dict_check_key(step->key_bytes, &err) == MCOMP_OK && check_arguments(dict, step, &err) == MCOMP_OK;
+    bool is_valid = dict_check_key_length(step->key_bytes, &err) == MCOMP_OK && check_arguments(dict, step, &err) == MCOMP_OK;
     return is_valid ? MCOMP_OK : region_set_error(&call, &err);
 }
 

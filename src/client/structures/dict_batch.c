@@ -277,7 +277,7 @@ static enum mcomp_status check_items(const struct batch_call *call, size_t count
 {
     struct err err;
     for (size_t i = 0; i < count; i++) {
-        enum mcomp_status status = dict_check_key(call->keys[i].bytes, &err);
+        enum mcomp_status status = dict_check_key_length(call->keys[i].bytes, &err);
         if (status == MCOMP_OK && call->values) {
             const struct wire_value value = dict_value_to_wire(&call->values[i]);
             status = dict_check_value(call->dict, &value, &err);

@@ -111,7 +111,7 @@ enum mcomp_status mcomp_dict_scan_prefix(struct mcomp_dict *dict, const void *pr
 {
     struct scan scan = {.prefix = {prefix, prefix_bytes}, .only_keys = only_keys, .count = 1, .ranges = {{.range = {0, UINT32_MAX}}}};
     struct err err;
-    bool stop = prefix_bytes > 0 && dict_check_key(prefix_bytes, &err) != MCOMP_OK; /* no key is that long */
+    bool stop = prefix_bytes > 0 && dict_check_key_length(prefix_bytes, &err) != MCOMP_OK; /* no key is that long */
     while (scan.count > 0 && !stop) {
         struct part_location part;
         struct dict_page *page;

@@ -39,7 +39,7 @@ struct wire_value dict_value_to_wire(const struct mcomp_value *value);
 MUST_CHECK enum mcomp_status dict_check_value(const struct mcomp_dict *dict, const struct wire_value *value, struct err *err);
 
 /** Checks the length of a dictionary key. Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status dict_check_key(size_t key_bytes, struct err *err);
+MUST_CHECK enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err);
 
 /** Lets this handle store text that is not UTF-8, and invalid JSON. Old clients stored such values, and loading or restoring a dictionary must not lose them.
  *  Call it before other threads use the handle. */
