@@ -21,14 +21,17 @@ from ._base.status import ConnectedUser, NodeStatus, OperationCount, PreparedTra
 from ._client.grid import Grid
 from ._client.handles import Region, Transaction
 from ._client.watch import Watch
+from ._client.worker import Worker
 from ._data.calls import Committed, Swap
 from ._data.locks import Lock, LockHolder, LockState
 from ._data.regions import RegionInfo
 from ._data.watch_state import Change, ChangeKind
 from ._structures.dicts import Allowance, Dictionary, Limiter
-from ._structures.jobs import Job, JobCounts, Queue
+from ._structures.jobs import Job, Queue
 from ._structures.logs import Log, LogEntry, LogState
 from ._structures.values import Serializer
+from ._structures.queue_ops import JobCounts
+from ._structures.schedule import Schedule
 from ._version import VERSION
 from .config import Config, Endpoint, NodeConfig
 from .snapshot import Snapshot, SnapshotHeader
@@ -49,8 +52,8 @@ __all__ = [
     "ConnectedUser", "DataLoss", "Diagnosis", "Dictionary", "Endpoint", "Error", "FailedPrecondition", "Grid", "Hook", "hooks", "InvalidArgument", "Job",
     "JobCounts", "KeyNotFound", "Latency", "Limiter", "Lock", "LockHolder", "LockState", "Log", "LogEntry", "LogState", "MapCell", "Mismatch", "NodeConfig",
     "NodeStatus", "NotFound", "OperationCount", "OperationStats", "Outcome", "OutOfRange", "PeerState", "PermissionDenied", "PreparedTransaction",
-    "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Serializer", "Snapshot", "SnapshotHeader", "Span",
-    "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "WriteMap"]
+    "ProtocolError", "Queue", "ReadOnly", "Region", "RegionInfo", "ResourceExhausted", "RestoreState", "Schedule", "Serializer", "Snapshot", "SnapshotHeader",
+    "Span", "Status", "StepRefused", "Swap", "TimedOut", "Transaction", "Unauthenticated", "Unavailable", "Watch", "Worker", "WriteMap"]
 
 _LAZY = {"aio": "mcomp.aio", "telemetry": "mcomp.telemetry", "GridArray": "mcomp._arrays.array", "SnapshotArray": "mcomp._arrays.variants",
          "Restored": "mcomp._snapshots.restore", "SnapshotFile": "mcomp._snapshots.files",

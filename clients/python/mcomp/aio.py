@@ -49,6 +49,7 @@ from ._snapshots import restore as restoring
 from ._snapshots.files import SnapshotFile, SnapshotList, SnapshotRef
 from ._snapshots.restore import Restored
 from ._structures.aio_jobs import AsyncQueueMixin
+from ._structures.aio_workers import AsyncWorkerMixin
 from ._structures.dicts import AsyncDictMixin
 from ._structures.leases import has_jobs, is_failing, return_jobs
 from ._structures.logs import AsyncLogMixin
@@ -299,7 +300,7 @@ class Transaction(TransactionItems):
         return await self._grid._run(self._commit(attempts, wait), timeout)
 
 
-class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncLogMixin):
+class Grid(AsyncDictMixin, AsyncQueueMixin, AsyncWorkerMixin, AsyncLogMixin):
     """As :class:`mcomp.Grid`, with coroutines, which may be under way in any number; they share one connection to each node.
 
     It belongs to the event loop in which it is first used, and to its thread, until that loop is closed. When a task is cancelled, its operation is: a read

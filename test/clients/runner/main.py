@@ -60,6 +60,7 @@ class Runner:
     def __init__(self, grids: list[Any]) -> None:
         self.grids = grids
         self.jobs: dict[str, Any] = {}  # the job last taken from each queue
+        self.numbers: dict[str, int] = {}  # the number that push_unique last got from each queue
         self.open = functools.cache(lambda grid, kind, name, **options: getattr(grids[grid], kind)(name, **options))
 
     def dict(self, step: Step) -> Any:
@@ -78,6 +79,7 @@ class Runner:
     def op_reset(self, _: Step) -> None:
         self.open.cache_clear()
         self.jobs.clear()
+        self.numbers.clear()
 
     def op_put(self, step: Step, txn: Any = None) -> Any:
         return self.call(txn, self.dict(step), "put", untag(step["key"]), untag(step["value"]), expire=seconds(step, "expire_ms"),
@@ -126,7 +128,7 @@ class Runner:
         return self.call(txn, self.jobs[step["name"]], "done")
 
     def op_retry(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0)
+        return self.call(txn, self.jobs[step["name"]], "retry", seconds(step, "delay_ms") or 0, error=untag(step.get("error")))
 
     def op_counts(self, step: Step) -> Any:
         return self.queue(step).counts()
@@ -135,6 +137,48 @@ class Runner:
         failed = await resolve(self.queue(step).failed())
         self.jobs.update({step["name"]: job for job in failed})
         return [job.data for job in failed]
+
+    async def op_push_unique(self, step: Step, txn: Any = None) -> Any:
+        queue, key, value, delay = self.queue(step), untag(step["key"]), untag(step["value"]), seconds(step, "delay_ms") or 0
+        if txn:
+            return txn.put(queue, value, delay=delay, key=key)
+        if "period_ms" in step:
+            return (await resolve(queue.put_periodic(key, value, seconds(step, "period_ms"))))[0]
+        self.numbers[step["name"]], added = await resolve(queue.put_unique(key, value, delay=delay))
+        return added
+
+    def job_selector(self, step: Step) -> Any:
+        return untag(step["key"]) if "key" in step else self.numbers[step["name"]]
+
+    async def op_lookup(self, step: Step) -> Any:
+        job = required(await resolve(self.queue(step).get(self.job_selector(step))))
+        return [job.data, 1 + mcomp.JobCounts._fields.index(job.state)]
+
+    def op_cancel(self, step: Step) -> Any:
+        return self.queue(step).cancel(self.job_selector(step))
+
+    async def op_errors(self, step: Step) -> Any:
+        jobs, cursor = await resolve(self.queue(step).failed_page(step["page"]))
+        while cursor is not None:
+            page, cursor = await resolve(self.queue(step).failed_page(step["page"], cursor))
+            jobs += page
+        return [[job.data, job.error or "", job.failed_at is not None] for job in sorted(jobs, key=lambda job: job.number)]
+
+    def op_retry_failed(self, step: Step) -> Any:
+        return self.queue(step).retry_failed()
+
+    def op_remove_failed(self, step: Step) -> Any:
+        return self.queue(step).remove_failed()
+
+    async def op_take_any(self, step: Step) -> Any:
+        worker = self.grids[step["grid"]].worker(self.queue(step), self.queue({**step, "name": step["second"]}), grace=TIMEOUT_S)
+        values = []
+
+        def work(job: Any) -> None:
+            values.append(job.data)
+            worker.stop()
+        await resolve(worker.run(work))
+        return values[0]
 
     def op_append(self, step: Step, txn: Any = None) -> Any:
         return self.call(txn, self.log(step), "append", untag(step["value"]))

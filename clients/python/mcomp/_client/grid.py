@@ -37,6 +37,7 @@ from ..errors import Closed, Error, InvalidArgument, NotFound, TimedOut
 from .handles import Region, Transaction
 from .options import Options, ConfigSource, _grids
 from .session import _Session, _move
+from .worker import WorkerMixin
 
 if TYPE_CHECKING:
     from .._arrays.array import GridArray
@@ -53,7 +54,7 @@ OF_ITS_OWN = ("_closed", "_locker", "_watches", "_sessions", "_idle", "_unmade",
 LOOK_AGAIN_S = 0.5  # who was to tell a waiting thread may have been interrupted just then
 
 
-class Grid(DictMixin, QueueMixin, LogMixin):
+class Grid(DictMixin, QueueMixin, WorkerMixin, LogMixin):
     """The memory of N machines as one array of bytes.
 
     ``config`` is the path of an mcomp.cfg, a :class:`Config`, a connection string such as ``mcomp://10.0.0.1:7100/GRID?timeout=5s``, or None for

@@ -8,14 +8,20 @@ import os
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
+from .._base.units import Duration, Size, to_seconds
 from .._data import regions
-from ..errors import Error
-from .jobs import ATTEMPTS, LEASE_S, PAUSE_S, BaseJob, JobCounts, QueueOps, is_exit, recover_take, retry_ending
+from ..errors import Closed, Error
+from .jobs import BaseJob, is_exit, recover_take
 from .leases import DONE, Ending, Lease
+from .queue_ops import ATTEMPTS, LEASE_S, MAX_PAUSE_S, PAUSE_S, JobCounts, Key, QueueOps, encode_key, retry_fields, retry_policy
+from .schedule import BaseSchedule
+from .values import Serializer
 from .waits import Wait
 
 if TYPE_CHECKING:
     from ..aio import Grid
+
+_schedule_tasks: set[asyncio.Task[None]] = set()  # an event loop refers to its tasks only weakly
 
 
 class AsyncJob(BaseJob):
@@ -28,6 +34,8 @@ class AsyncJob(BaseJob):
                     found: bool = await self._grid._steps_within(self._end(ending), timeout)
                     return found
                 except Error as error:
+                    if self._is_overdue:
+                        raise
                     await asyncio.sleep(waiting.retry_pause(error))
         finally:
             self._hand_over(ending)
@@ -36,24 +44,77 @@ class AsyncJob(BaseJob):
         """Like :meth:`mcomp.Job.done`. It takes effect even if the task is cancelled meanwhile."""
         return await self._finish(DONE, Wait(0, self._steps.region))
 
-    async def retry(self, delay: float = 0) -> bool:
+    async def retry(self, delay: Duration = 0, *, error: str | BaseException | None = None) -> bool:
         """Like :meth:`mcomp.Job.retry`."""
-        return await self._finish(retry_ending(delay), Wait(0, self._steps.region))
+        return await self._finish(Ending("job_retry", retry_fields(delay, error)), Wait(0, self._steps.region))
+
+    def _interrupt(self) -> None:
+        """Cancels the task in the `async with` block if the job is overdue. Called by the event loop."""
+        if self._may_interrupt():
+            self._is_interrupted = True
+            self._block_owner.cancel()
 
     async def __aenter__(self) -> AsyncJob:
-        self._block_pid = os.getpid()
+        self._block_pid, self._block_owner = os.getpid(), asyncio.current_task()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
+        was_interrupted = self._is_interrupted
+        try:
+            await self._leave_block(error)
+        except asyncio.CancelledError:
+            if was_interrupted or not self._withdraw_interrupt():
+                raise
+            self._abandon(error)
+        else:
+            if self._withdraw_interrupt() and isinstance(error, asyncio.CancelledError):
+                return True
+        finally:
+            self._block_owner = None
+        return self._suppresses(error)
+
+    def _withdraw_interrupt(self) -> bool:
+        """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has cancelled the task, too."""
+        return self._is_interrupted and not (hasattr(self._block_owner, "uncancel") and self._block_owner.uncancel())  # Python 3.11 added uncancel()
+
+    async def _leave_block(self, error: BaseException | None) -> None:
         ending = self._block_ending(error)
         if ending is not None:
             waiting, timeout = self._block_wait(error)
             try:
                 self._warn_if_lost(await self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # an error from finishing the job must not replace the cancellation
+                if not is_exit(error) and not self._is_overdue:  # an error from finishing the job must not replace the cancellation
                     raise
-        return self._suppresses(error)
+
+
+class AsyncSchedule(BaseSchedule):
+    """Like :class:`mcomp.Schedule`, with a task in place of the thread. Use ``with`` or ``async with``."""
+
+    def __init__(self, steps: QueueOps, fields: dict[str, Any]) -> None:
+        super().__init__(steps, fields)
+        self._task = asyncio.get_running_loop().create_task(self._run())
+        _schedule_tasks.add(self._task)
+        self._task.add_done_callback(_schedule_tasks.discard)
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                pause = await self._steps.grid._steps_within(self._put(), None)
+            except Closed:
+                return
+            await asyncio.sleep(pause)
+
+    def stop(self) -> None:
+        """Cancel the task. A put that it has already sent may still take effect."""
+        self._task.cancel()
+
+    async def __aenter__(self) -> AsyncSchedule:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.stop()
+        await asyncio.wait([self._task])
 
 
 class AsyncQueue:
@@ -63,27 +124,49 @@ class AsyncQueue:
         self._grid: Grid = grid
         self._steps = steps
 
-    async def put(self, value: Any, *, delay: float = 0) -> int:
-        """Like :meth:`mcomp.Queue.put`."""
-        number: int = await self._grid._steps_within(self._steps.put(value, delay), None)
-        return number
+    def __repr__(self) -> str:
+        return f"<mcomp.aio.AsyncQueue {self._steps.name}>"
 
-    async def take(self, wait: float = 0) -> AsyncJob | None:
+    async def put(self, value: Any, *, delay: Duration = 0, key: Key | None = None) -> int:
+        """Like :meth:`mcomp.Queue.put`."""
+        return (await self._grid._steps_within(self._steps.put(value, delay, key), None))[0]
+
+    async def put_unique(self, key: Key, value: Any, *, delay: Duration = 0) -> tuple[int, bool]:
+        """Like :meth:`mcomp.Queue.put_unique`."""
+        return await self._grid._steps_within(self._steps.put(value, delay, encode_key(key)), None)
+
+    async def put_periodic(self, key: Key, value: Any, every: Duration) -> tuple[bool, float]:
+        """Like :meth:`mcomp.Queue.put_periodic`."""
+        return await self._grid._steps_within(self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None)
+
+    def schedule(self, key: Key, value: Any, every: Duration) -> AsyncSchedule:
+        """Like :meth:`mcomp.Queue.schedule`, with a task of the running event loop. Not a coroutine."""
+        return AsyncSchedule(self._steps, self._steps.periodic_fields(key, value, every))
+
+    async def get(self, job: int | Key) -> AsyncJob | None:
+        """Like :meth:`mcomp.Queue.get`."""
+        found = await self._grid._steps_within(self._steps.get(job), None)
+        return None if found is None else AsyncJob(self._grid, self._steps, found)
+
+    async def cancel(self, job: int | Key) -> bool:
+        """Like :meth:`mcomp.Queue.cancel`."""
+        return await self._grid._steps_within(self._steps.cancel(job), None)
+
+    async def take(self, wait: Duration = 0) -> AsyncJob | None:
         """Like :meth:`mcomp.Queue.take`. If the call is cancelled, a job that arrives for it is returned, and the attempt does not count."""
-        waiting = Wait(max(wait, 0), self._steps.region)
+        waiting = Wait(max(to_seconds(wait), 0), self._steps.region)
         while True:
             lease = Lease(self._steps, asyncio.get_running_loop())
             try:
-                job = await self._take_once(lease, waiting.request_seconds())
+                job = await self._take_once(lease, waiting.request_seconds(), self._grid._options.timeout)
                 if job is not None or waiting.is_over():
                     return job
             except BaseException as error:  # pylint: disable=broad-except
                 await asyncio.sleep(recover_take(lease, waiting, error))
 
-    async def _take_once(self, lease: Lease, wait: float) -> AsyncJob | None:
+    async def _take_once(self, lease: Lease, wait: float, timeout: float) -> AsyncJob | None:
         grid = self._grid
-        found = await regions.run_async(self._steps.take(wait), lambda call, timeout: grid._run(lease.track(call), timeout), wait + grid._options.timeout,
-                                        for_all=True)
+        found = await regions.run_async(self._steps.take(wait), lambda call, left: grid._run(lease.track(call), left), wait + timeout, for_all=True)
         if found is not None:
             return AsyncJob(grid, self._steps, found, lease)
         lease.forget()
@@ -103,16 +186,26 @@ class AsyncQueue:
 
     async def failed(self) -> list[AsyncJob]:
         """Like :meth:`mcomp.Queue.failed`."""
-        jobs, position = await self._grid._steps_within(self._steps.failed_page(0), None)
-        while position:
-            page, position = await self._grid._steps_within(self._steps.failed_page(position), None)
-            jobs += page
-        return sorted((AsyncJob(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
+        return [AsyncJob(self._grid, self._steps, job) for job in await self._grid._steps(self._steps.failed(), None)]
+
+    async def failed_page(self, limit: int = 100, cursor: int | None = None) -> tuple[list[AsyncJob], int | None]:
+        """Like :meth:`mcomp.Queue.failed_page`."""
+        jobs, cursor = await self._grid._steps(self._steps.failed_page(limit, cursor), None)
+        return [AsyncJob(self._grid, self._steps, job) for job in jobs], cursor
+
+    async def retry_failed(self) -> int:
+        """Like :meth:`mcomp.Queue.retry_failed`."""
+        return await self._grid._steps(self._steps.change_failed("job_retry"), None)
+
+    async def remove_failed(self) -> int:
+        """Like :meth:`mcomp.Queue.remove_failed`."""
+        return await self._grid._steps(self._steps.change_failed("job_done"), None)
 
 
 class AsyncQueueMixin:
     """Mixin that adds jobs() to :class:`mcomp.aio.Grid`."""
 
-    def jobs(self, name: str, size: int | str | None = None, *, attempts: int = ATTEMPTS, lease: float = LEASE_S, pause: float = PAUSE_S) -> AsyncQueue:
+    def jobs(self, name: str, size: Size | None = None, *, attempts: int = ATTEMPTS, lease: Duration = LEASE_S, pause: Duration = PAUSE_S,
+             backoff: float = 1, max_pause: Duration = MAX_PAUSE_S, serializer: Serializer | None = None) -> AsyncQueue:
         """Like :meth:`mcomp.Grid.jobs`."""
-        return AsyncQueue(self, QueueOps(self, name, size, attempts, lease, pause))
+        return AsyncQueue(self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer))

@@ -1,92 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Job queues; see docs/use/jobs.md. A node executes each step. Operations are generators of calls, so that the blocking and the asyncio interface share
-them."""
+"""Jobs and job queues of the blocking interface, and what asyncio shares with them; see docs/use/jobs.md."""
 from __future__ import annotations
 
 import math
 import os
+import threading
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from types import FrameType
+from typing import Any
 
-from .._base import wire
 from .._base.hooks import logger, report_exception
+from .._base.units import Duration, Size, to_seconds
 from .._data import regions
-from .._data.regions import JOBS_PREFIX, Steps
-from ..errors import Error, FailedPrecondition, InvalidArgument
+from .._data.regions import Steps
+from ..errors import Error, FailedPrecondition
 from .leases import DONE, UNUSED, Ending, Lease, is_failure
-from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
-from .values import decode, encode
+from .queue_ops import ATTEMPTS, FAILED, LEASE_S, MAX_PAUSE_S, PAUSE_S, TAKEN, JobCounts, Key, QueueOps, encode_error, encode_key, retry_fields, retry_policy
+from .schedule import Schedule
+from .values import Serializer, decode_text
 from .waits import OUTAGE, Wait, back_off
-
-ATTEMPTS, LEASE_S, PAUSE_S = 5, 30.0, 10.0  # defaults of Grid.jobs()
-ATTEMPTS_MAX, LEASE_MAX_S = 10000, 86400
-FAILED = 3  # enum JobPhase
-
-
-class JobCounts(NamedTuple):
-    """The number of jobs in a queue, by state."""
-
-    waiting: int  #: ready to be taken
-    delayed: int  #: not due yet
-    taken: int  #: held by a worker
-    failed: int  #: have used up their attempts
-
-
-def milliseconds(seconds: float, what: str) -> int:
-    """Converts a delay or lease from seconds to milliseconds. `what` names it in the error."""
-    if not 0 <= seconds <= SECONDS_MAX:
-        raise InvalidArgument(f"{what} {seconds} is not a valid duration: use seconds from 0 to {SECONDS_MAX}")
-    return math.ceil(seconds * 1000)
-
-
-class QueueOps(Structure):
-    """The operations on a job queue, shared by both interfaces."""
-
-    def __init__(self, grid: Any, name: str, size: int | str | None, attempts: int, lease: float, pause: float) -> None:
-        super().__init__(grid, JOBS_PREFIX, name, size, {"jobs": {"attempts": check_integer(attempts, "attempts", ATTEMPTS_MAX)}})
-        self.lease = lease or LEASE_S  # 0 means the default, as it does for the node
-        self.lease_ms, self.pause_ms = milliseconds(lease, "lease"), milliseconds(pause, "pause")
-        if lease > LEASE_MAX_S:
-            raise InvalidArgument(f"lease {lease} is too long: use seconds from 1 to {LEASE_MAX_S}")
-
-    def check_state(self, found: Any) -> Any:
-        if not found.HasField("jobs"):
-            raise FailedPrecondition(f"{self.region} holds no job queue")
-        return found.jobs
-
-    def put(self, value: Any, delay: float) -> Steps[int]:
-        """Adds a job and returns its number."""
-        number: int = (yield from self.step("job_put", {"value": encode(value), "delay_ms": milliseconds(delay, "delay")})).number
-        return number
-
-    def take(self, wait: float) -> Steps[Any]:
-        """Takes a job. Returns its Job message, or None if there is none."""
-        try:
-            return (yield from self.step("job_take", {"lease_ms": self.lease_ms}, wait)).jobs[0]
-        except Refused as error:
-            if error.refusal != NO_JOB:
-                raise
-            return None
-
-    def change(self, kind: str, number: int, token: int, fields: dict[str, Any]) -> Steps[bool]:
-        """Renews, removes or returns a job. Returns false if the token is no longer valid."""
-        try:
-            yield from self.step(kind, {"number": number, "token": token, **fields})
-        except Refused as error:
-            if error.refusal != JOB_LOST:
-                raise
-            return False
-        return True
-
-    def counts(self) -> Steps[JobCounts]:
-        """Returns the number of jobs in each state."""
-        state = yield from self.open(True)
-        return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
-
-    def failed_page(self, position: int) -> Steps[tuple[list[Any], int]]:
-        """Returns the failed jobs of one page, as Job messages, and the position of the next page, which is 0 after the last."""
-        page = yield from self.query(wire.JOB_SCAN, {"from": position})
-        return [job for job in page.jobs if job.phase == FAILED], page.next
 
 
 def recover_take(lease: Lease, waiting: Wait, error: BaseException) -> float:
@@ -106,26 +38,59 @@ def is_exit(error: BaseException | None) -> bool:
     return error is not None and not isinstance(error, Exception)
 
 
+def _state_name(job: Any) -> str:
+    """Returns the field of JobCounts that counts a Job message."""
+    if job.phase == FAILED:
+        return "failed"
+    if job.phase == TAKEN:
+        return "taken"
+    return "delayed" if job.due_ms else "waiting"
+
+
 class BaseJob:
-    """Base class of Job and AsyncJob. A failed job has no lease."""
+    """Base class of Job and AsyncJob. A job that was looked up or listed has no lease."""
+
+    _block_owner: Any = None  # the thread's identifier or the task, while it is in the job's `with` block
+    _is_overdue = False  # true once the grace period of the job's worker is over. Set by another thread
+    _is_interrupted = False  # true once the worker has interrupted the `with` block
+    _load_error: str | None = None  # why the queue's serializer could not load the value
 
     def __init__(self, grid: Any, steps: QueueOps, job: Any, lease: Lease | None = None) -> None:
         self._grid, self._steps, self._lease = grid, steps, lease
+        self.queue: str = steps.name  #: the name of the job's queue
         self.number: int = job.number  #: jobs are numbered from 1, in the order in which they were put
         self.attempts: int = job.attempts  #: how often the job has been taken, including this time
         self.token: int = job.token
-        self.data: Any = decode(job.value)  #: the value passed to put()
+        self.state: str = "taken" if lease else _state_name(job)  #: "waiting", "delayed", "taken" or "failed", when this object was created
+        self.key: Key | None = decode_text(job.key) or None  #: the key passed to put(), if the job was looked up or listed
+        self.error: str | None = job.error.decode(errors="replace") or None  #: why a failed job's last attempt failed, if that is known
+        self.failed_at: float | None = job.failed_at_ms / 1000 or None  #: when the job failed, like time.time(), if that is known
+        try:
+            self._data = steps.codec.decode(job.value)
+        except FailedPrecondition as error:  # raised later, in the `with` block, so that the job fails and not its worker
+            self._load_error = str(error)
         self._ended = False  # true once the job is done or returned
         self._block_pid = os.getpid()  # the process that entered the job's `with` block
         if lease is not None:
             lease.hold(self)
+
+    @property
+    def data(self) -> Any:
+        """The value passed to put(). Raises :class:`FailedPrecondition` if the queue's serializer cannot load it."""
+        if self._load_error is not None:
+            raise FailedPrecondition(self._load_error)
+        return self._data
+
+    @data.setter
+    def data(self, value: Any) -> None:
+        self._data, self._load_error = value, None
 
     def __repr__(self) -> str:
         return f"<mcomp job {self.number} of {self._steps.name}>"
 
     def __getstate__(self) -> dict[str, Any]:
         """Omits the lease: a pickled copy can finish the job, but only the original renews it."""
-        return {**vars(self), "_lease": None}
+        return {**vars(self), "_lease": None, "_block_owner": None}
 
     def _mark_ended(self) -> None:
         self._ended = True
@@ -156,29 +121,34 @@ class BaseJob:
             return None
         if error is None:
             return DONE
+        if self._is_interrupted:  # the block may have turned the interrupt into another exception
+            return UNUSED
         if is_failure(error) or isinstance(error, GeneratorExit):  # a generator cannot see whether its consumer has failed
-            return Ending("job_retry", {"delay_ms": self._steps.pause_ms})
+            return Ending("job_retry", {"delay_ms": self._steps.retries.delay_ms(self.attempts), "error": encode_error(error)})
         return UNUSED
 
     def _suppresses(self, error: BaseException | None) -> bool:
         """Returns true if a `with` block swallows this exception. A child forked inside the block must not continue as a worker."""
         return isinstance(error, Exception) and self._block_pid == os.getpid()
 
+    def _may_interrupt(self) -> bool:
+        """Returns true if the worker is to interrupt the `with` block. A job that is done already would lose the rest of its work."""
+        return self._is_overdue and self._block_owner is not None and not self._is_interrupted and not self._ended
+
+    def _abandon(self, error: BaseException | None) -> None:
+        """Leaves it to the renewer thread to finish the job, because the grace period ended while the `with` block was being left."""
+        self._hand_over(DONE if error is None else UNUSED)
+
     def _block_wait(self, error: BaseException | None) -> tuple[Wait, float | None]:
         """Returns how long the end of a `with` block waits for a node that is down, and the timeout of each request. A program that exits does not wait."""
-        if is_exit(error):
+        if is_exit(error) or self._is_overdue:
             return Wait(0, self._steps.region), self._grid._options.connect_timeout
         return Wait(math.inf, self._steps.region), None
 
     def _warn_if_lost(self, found: bool, ending: Ending, waiting: Wait) -> None:
         if ending is DONE and not found:
-            cause = "its node was away" if waiting.had_outage else "its lease had ended"
+            cause = "its worker had stopped" if self._is_overdue else "its node was away" if waiting.had_outage else "its lease had ended"
             logger().warning("%r was done, but %s, so another worker may do it again", self, cause)
-
-
-def retry_ending(delay: float) -> Ending:
-    """Returns the step that requeues the job for Job.retry()."""
-    return Ending("job_retry", {"delay_ms": milliseconds(delay, "delay")})
 
 
 # ---- blocking interface ----
@@ -194,6 +164,8 @@ class Job(BaseJob):
                     found: bool = self._grid._steps_within(self._end(ending), timeout)
                     return found
                 except Error as error:
+                    if self._is_overdue:
+                        raise
                     back_off(waiting.retry_pause(error))
         finally:
             self._hand_over(ending)
@@ -203,24 +175,44 @@ class Job(BaseJob):
         in the background."""
         return self._finish(DONE, Wait(0, self._steps.region))
 
-    def retry(self, delay: float = 0) -> bool:
-        """Return the job to the queue, to be taken again after ``delay`` seconds. A failed job starts over. Otherwise like done()."""
-        return self._finish(retry_ending(delay), Wait(0, self._steps.region))
+    def retry(self, delay: Duration = 0, *, error: str | BaseException | None = None) -> bool:
+        """Return the job to the queue, to be taken again after ``delay`` seconds. If this was its last attempt, it has failed, and keeps the first 1000 bytes
+        of ``error``. A failed job starts over. Otherwise like done()."""
+        return self._finish(Ending("job_retry", retry_fields(delay, error)), Wait(0, self._steps.region))
+
+    def _interrupt(self, frame: FrameType | None) -> None:
+        """Raises KeyboardInterrupt if the job is overdue and this thread is in its `with` block. Called by a signal handler, with the interrupted frame."""
+        if frame is not None and frame.f_code in (Job.__enter__.__code__, Job.__exit__.__code__):
+            return  # __exit__() could not catch the exception. The signal is repeated
+        if self._may_interrupt() and self._block_owner == threading.get_ident():
+            self._is_interrupted = True
+            raise KeyboardInterrupt("the worker has stopped, and its grace period is over")
 
     def __enter__(self) -> Job:
-        self._block_pid = os.getpid()
+        self._block_pid, self._block_owner = os.getpid(), threading.get_ident()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: Any) -> bool:
+        was_interrupted = self._is_interrupted
+        try:
+            self._leave_block(error)
+        except KeyboardInterrupt:
+            if was_interrupted or not self._is_interrupted:
+                raise
+            self._abandon(error)
+        finally:
+            self._block_owner = None
+        return self._suppresses(error) or was_interrupted and isinstance(error, KeyboardInterrupt)
+
+    def _leave_block(self, error: BaseException | None) -> None:
         ending = self._block_ending(error)
         if ending is not None:
             waiting, timeout = self._block_wait(error)
             try:
                 self._warn_if_lost(self._finish(ending, waiting, timeout), ending, waiting)
             except Error:
-                if not is_exit(error):  # an error from finishing the job must not replace the exit or the interrupt
+                if not is_exit(error) and not self._is_overdue:  # an error from finishing the job must not replace the exit or the interrupt
                     raise
-        return self._suppresses(error)
 
 
 class Queue:
@@ -232,14 +224,43 @@ class Queue:
     def __repr__(self) -> str:
         return f"<mcomp.Queue {self._steps.name}>"
 
-    def put(self, value: Any, *, delay: float = 0) -> int:
-        """Add a job that becomes available after ``delay`` seconds, and return its number. Accepts the same values as dictionaries."""
-        number: int = self._grid._steps_within(self._steps.put(value, delay), None)
+    def put(self, value: Any, *, delay: Duration = 0, key: Key | None = None) -> int:
+        """Add a job that becomes available after ``delay`` seconds, and return its number. Accepts the same values as dictionaries.
+
+        If a job with the same ``key`` is waiting, delayed or taken, nothing is added, and that job's number is returned."""
+        number: int = self._grid._steps_within(self._steps.put(value, delay, key), None)[0]
         return number
 
-    def take(self, wait: float = 0) -> Job | None:
+    def put_unique(self, key: Key, value: Any, *, delay: Duration = 0) -> tuple[int, bool]:
+        """Like :meth:`put` with a key. Returns the job's number, and whether the job was added."""
+        found: tuple[int, bool] = self._grid._steps_within(self._steps.put(value, delay, encode_key(key)), None)
+        return found
+
+    def put_periodic(self, key: Key, value: Any, every: Duration) -> tuple[bool, float]:
+        """Add a job unless one with this key was added in the current period of ``every`` seconds. Returns whether it was added, and the seconds until the
+        next period."""
+        found: tuple[bool, float] = self._grid._steps_within(self._steps.put_periodic(self._steps.periodic_fields(key, value, every)), None)
+        return found
+
+    def schedule(self, key: Key, value: Any, every: Duration) -> Schedule:
+        """Call :meth:`put_periodic` now and in each period, from a daemon thread, until the returned schedule is stopped or the grid is closed. However many
+        processes do this, each period gets one job. Periods that pass during an outage get none."""
+        return Schedule(self._steps, self._steps.periodic_fields(key, value, every))
+
+    def get(self, job: int | Key) -> Job | None:
+        """Return the job with this number, or the newest one with this key, without taking it. Returns None if there is none, for example because it is
+        done."""
+        found = self._grid._steps_within(self._steps.get(job), None)
+        return None if found is None else Job(self._grid, self._steps, found)
+
+    def cancel(self, job: int | Key) -> bool:
+        """Remove the job that :meth:`get` would return. Returns false if there is none, or if a worker has it."""
+        found: bool = self._grid._steps_within(self._steps.cancel(job), None)
+        return found
+
+    def take(self, wait: Duration = 0) -> Job | None:
         """Take the next job, or return None if there is none within ``wait`` seconds. Also waits that long for a node that is down."""
-        waiting = Wait(max(wait, 0), self._steps.region)
+        waiting = Wait(max(to_seconds(wait), 0), self._steps.region)
         while True:
             lease = Lease(self._steps)
             try:
@@ -272,17 +293,30 @@ class Queue:
 
     def failed(self) -> list[Job]:
         """Return the failed jobs. Call retry() or done() on each."""
-        jobs, position = self._grid._steps_within(self._steps.failed_page(0), None)
-        while position:
-            page, position = self._grid._steps_within(self._steps.failed_page(position), None)
-            jobs += page
-        return sorted((Job(self._grid, self._steps, job) for job in jobs), key=lambda job: job.number)
+        return [Job(self._grid, self._steps, job) for job in self._grid._steps(self._steps.failed(), None)]
+
+    def failed_page(self, limit: int = 100, cursor: int | None = None) -> tuple[list[Job], int | None]:
+        """Return up to ``limit`` failed jobs, and the cursor of the next page, which is None after the last. The pages are in no particular order, and the
+        last may be empty. Servers of release 0.3 may return more than ``limit`` jobs."""
+        jobs, cursor = self._grid._steps(self._steps.failed_page(limit, cursor), None)
+        return [Job(self._grid, self._steps, job) for job in jobs], cursor
+
+    def retry_failed(self) -> int:
+        """Let all failed jobs start over, and return how many. A job that fails again meanwhile is not retried twice."""
+        count: int = self._grid._steps(self._steps.change_failed("job_retry"), None)
+        return count
+
+    def remove_failed(self) -> int:
+        """Remove all failed jobs, and return how many."""
+        count: int = self._grid._steps(self._steps.change_failed("job_done"), None)
+        return count
 
 
 class QueueMixin:
     """Mixin that adds jobs() to :class:`mcomp.Grid`."""
 
-    def jobs(self, name: str, size: int | str | None = None, *, attempts: int = ATTEMPTS, lease: float = LEASE_S, pause: float = PAUSE_S) -> Queue:
+    def jobs(self, name: str, size: Size | None = None, *, attempts: int = ATTEMPTS, lease: Duration = LEASE_S, pause: Duration = PAUSE_S,
+             backoff: float = 1, max_pause: Duration = MAX_PAUSE_S, serializer: Serializer | None = None) -> Queue:
         """Return the job queue with this name, which is created on first use::
 
             mails = grid.jobs("mails")
@@ -291,7 +325,8 @@ class QueueMixin:
                 with job:
                     send(job.data)
 
-        ``size``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only to a new queue. ``lease``: seconds until the job of a
-        dead worker becomes available again. ``pause``: seconds until a job is retried after its worker raised an exception.
+        ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts; applies only to a new queue. ``lease``: seconds
+        until the job of a dead worker becomes available again. ``pause``: seconds until a job is retried after its worker raised an exception.
+        ``backoff``: if above 1, the pause grows by this factor with each attempt, up to ``max_pause``, and is shortened at random by up to half.
         """
-        return Queue(self, QueueOps(self, name, size, attempts, lease, pause))
+        return Queue(self, QueueOps(self, name, size, attempts, lease, retry_policy(pause, backoff, max_pause), serializer))

@@ -7,6 +7,7 @@ The thread has its own connections, so it depends neither on an event loop nor o
 from __future__ import annotations
 
 import atexit
+import contextlib
 import math
 import os
 import queue
@@ -30,11 +31,12 @@ if TYPE_CHECKING:
 
     from .._client.grid import Grid
     from .._conn.engine import Engine
-    from .jobs import BaseJob, QueueOps
+    from .queue_ops import QueueOps
 
 RENEWALS = 3  # minimum number of renewals per lease period
 RENEWAL_MAX_S = 10.0  # maximum renewal interval: a restarted node reassigns unrenewed jobs after 15 s
 RETRY_S = 1.0  # pause before a failed request is retried
+CRASH_ERROR = b"the worker exited with an error while it had the job"
 
 
 class Ending(NamedTuple):
@@ -75,8 +77,9 @@ class Lease:
     """Tracks one take and the job that it returns. `loop` is the event loop that awaits the take, if any."""
 
     number = token = 0  # identify the job; 0 until one is known
+    attempts = 0  # of the job, once the application has it
     plan: StepPlan | None = None  # the take's transaction, while its outcome is unknown
-    job: weakref.ref[BaseJob] | None = None  # set when the application gets the job. Renewal stops if the job is garbage collected
+    job: weakref.ref[Any] | None = None  # set when the application gets the job. Renewal stops if the job is garbage collected
     ending: Ending | None = None  # the step with which the application wants to complete or requeue the job
     is_handed_over = False  # true if the renewer thread must send that step
     is_cancelled = False  # true if the take was cancelled at the node
@@ -104,10 +107,10 @@ class Lease:
             self.check_open()
         return call
 
-    def hold(self, job: BaseJob) -> None:
+    def hold(self, job: Any) -> None:
         """Records that the take has returned this job. Raises Closed."""
         self.number, self.token, self.renewed_at = job.number, job.token, time.monotonic()
-        self.plan = None
+        self.plan, self.attempts = None, job.attempts
         self.check_open()
         self.job = weakref.ref(job)
 
@@ -115,6 +118,10 @@ class Lease:
         """Stops tracking the lease, because there is no job or it has ended."""
         if self.renewer is not None:
             self.renewer.leases.discard(self)
+
+    def is_tracked(self) -> bool:
+        """Returns true until the job has ended, or the take is known to have none."""
+        return self.renewer is not None and self in self.renewer.leases
 
     def hand_over(self, ending: Ending) -> None:
         """Has the renewer thread end the job, if there is one. Does not block. Does nothing in a forked child."""
@@ -231,11 +238,13 @@ class _Renewer:
         leases = sorted(list(self.leases), key=lambda lease: lease.number)  # cancel takes first, or they would get the returned jobs
         self.leases.difference_update(leases)
         self.alarm.put(None)
-        held = Ending("job_retry", {"delay_ms": self.steps.pause_ms}) if has_failed else UNUSED
         with self.steps.grid._open_blocking_copy() as grid:
             try:
                 for lease in leases:
-                    lease.end(grid, lease.ending or (UNUSED if lease.job is None else held), grid._options.connect_timeout)
+                    ending = UNUSED
+                    if has_failed and lease.job is not None:
+                        ending = Ending("job_retry", {"delay_ms": lease.steps.retries.delay_ms(lease.attempts), "error": CRASH_ERROR})
+                    lease.end(grid, lease.ending or ending, grid._options.connect_timeout)
             except Error:
                 pass
 
@@ -291,6 +300,14 @@ def return_jobs(grid: object, has_failed: bool) -> None:
     for renewer in list(_state.renewers.values()):
         if renewer.steps.grid is grid:
             renewer.return_jobs(has_failed)
+
+
+def flush_leases(leases: list[Lease]) -> None:
+    """Ends leases that were handed over, without waiting for their renewer threads, which keep trying after an error. Blocks."""
+    for lease in leases:
+        if lease.is_tracked() and lease.ending is not None:
+            with lease.steps.grid._open_blocking_copy() as grid, contextlib.suppress(Error):
+                lease.end(grid, lease.ending, grid._options.connect_timeout)
 
 
 def _return_all_jobs(has_failed: bool) -> None:

@@ -8,6 +8,7 @@ import zlib
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar, Union, cast, overload
 
 from .._base import wire
+from .._base.units import Duration
 from .._data import calls
 from .._data.calls import Committed
 from .._data.epochs import execute
@@ -16,9 +17,9 @@ from .._txn.coordinator import Reason, Says
 from .._txn.plan import Item, Plan, Share, compare_failed
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .dicts import AsyncDictionary, Dictionary
-from .jobs import milliseconds as delay_ms
 from .layout import Layout, PartLocation
 from .parts import FULL, JOB_LOST, RANGE, TYPE, Structure, Step, StepResult, milliseconds
+from .queue_ops import Key, retry_fields
 from .values import decode, encode
 
 if TYPE_CHECKING:
@@ -178,7 +179,7 @@ class TransactionItems(calls.Items):
         ...
 
     @overload
-    def put(self: SelfT, where: AnyQueue, value: Any, *, delay: float = 0) -> SelfT:
+    def put(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT:
         ...
 
     def put(self: SelfT, where: Any, *given: Any, **options: Any) -> SelfT:
@@ -195,9 +196,9 @@ class TransactionItems(calls.Items):
         condition = {"if_present": True} if if_present else {"if_absent": True} if if_absent else {}
         return self._step(entries, "dict_put", {**fields, **condition}, f"put {key!r} into {entries.name}")
 
-    def _put_job(self: SelfT, where: AnyQueue, value: Any, *, delay: float = 0) -> SelfT:
-        return self._step(where._steps, "job_put", {"value": encode(value), "delay_ms": delay_ms(delay, "delay")}, f"put a job into {where._steps.name}",
-                          lambda found: found.number)
+    def _put_job(self: SelfT, where: AnyQueue, value: Any, *, delay: Duration = 0, key: Key | None = None) -> SelfT:
+        kind, fields = where._steps.put_step(value, delay, key)
+        return self._step(where._steps, kind, fields, f"put a job into {where._steps.name}", lambda found: found.number)
 
     @overload
     def add(self: SelfT, address: int, delta: int) -> SelfT:
@@ -234,9 +235,9 @@ class TransactionItems(calls.Items):
         """Remove a job that this process has taken. If another worker has it by now, the whole transaction has no effect."""
         return self._end_job(job, "job_done", {})
 
-    def retry(self: SelfT, job: AnyJob, delay: float = 0) -> SelfT:
+    def retry(self: SelfT, job: AnyJob, delay: Duration = 0, *, error: str | BaseException | None = None) -> SelfT:
         """Return a job to its queue, like :meth:`Job.retry`, under the same condition as :meth:`done`."""
-        return self._end_job(job, "job_retry", {"delay_ms": delay_ms(delay, "delay")})
+        return self._end_job(job, "job_retry", retry_fields(delay, error))
 
     def _end_job(self: SelfT, job: AnyJob, kind: str, fields: dict[str, Any]) -> SelfT:
         return self._step(job._steps, kind, {"number": job.number, "token": job.token, **fields}, f"job {job.number} of {job._steps.name}", job=job)

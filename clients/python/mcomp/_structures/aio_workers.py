@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Workers for asyncio. See workers.py."""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import os
+from collections.abc import AsyncGenerator
+from typing import Any, Callable
+
+from .._base.units import Duration
+from ..errors import Error
+from . import shutdown
+from .aio_jobs import AsyncJob, AsyncQueue
+from .leases import Lease, flush_leases
+from .workers import GRACE_S, BaseLoop, BaseWorker, Source
+
+
+class _AsyncLoop(BaseLoop):
+    """Searches for each job in a task of its own, so that stopping never cancels the application's task."""
+
+    def __init__(self, worker: BaseWorker) -> None:
+        super().__init__(worker)
+        self.event_loop = asyncio.get_running_loop()
+        self.search: asyncio.Task[AsyncJob | None] | None = None
+        self.watches: dict[Source, asyncio.Task[None]] = {}
+
+    def _call_soon(self, function: Callable[[], None]) -> None:
+        with contextlib.suppress(RuntimeError):  # the event loop is closed
+            self.event_loop.call_soon_threadsafe(function)
+
+    def wake(self) -> None:
+        self._call_soon(self._cancel_search)
+
+    def interrupt(self, job: Any) -> None:
+        self._call_soon(job._interrupt)
+
+    def _cancel_search(self) -> None:
+        if self.search is not None:
+            self.search.cancel()
+
+    async def next_job(self) -> AsyncJob | None:
+        """Waits for a job. Returns None if the worker has stopped."""
+        search = self.search = self.event_loop.create_task(self._search())
+        await asyncio.wait([search])
+        self.search = None
+        return None if search.cancelled() and self.worker.stopping else search.result()
+
+    async def _search(self) -> AsyncJob | None:
+        while not self.worker.stopping:
+            for source in [source for source, watch in self.watches.items() if watch.done()]:
+                self.watches.pop(source).result()
+            for source in self.sources:
+                job = None if source.is_down or self.worker.stopping else await self._take(source)
+                if job is not None:
+                    return job
+                if source.is_down:
+                    self._start_watch(source)
+            if len(self.sources) > 1:
+                for source in self.sources:
+                    self._start_watch(source)
+                await asyncio.wait(self.watches.values(), return_when=asyncio.FIRST_COMPLETED)
+        return None
+
+    async def _take(self, source: Source) -> AsyncJob | None:
+        wait, timeout = (source.waiting.request_seconds(), self.grid._options.timeout) if len(self.sources) == 1 else (0, source.timeout)
+        self.lease = Lease(source.steps, self.event_loop)
+        try:
+            job: AsyncJob | None = await source.queue._take_once(self.lease, wait, timeout)
+        except Error as error:
+            await asyncio.sleep(self.take_failed(source, error))
+            return None
+        source.take_succeeded()
+        if job is None:
+            self.lease = None
+        return job
+
+    def _start_watch(self, source: Source) -> None:
+        if source not in self.watches:
+            self.watches[source] = self.event_loop.create_task(self._watch(source))
+
+    async def _watch(self, source: Source) -> None:
+        while True:
+            try:
+                if await self.grid._steps_within(source.watch(), source.watch_timeout()):
+                    return
+            except Error as error:
+                await asyncio.sleep(source.waiting.retry_pause(error))
+
+    async def close(self) -> None:
+        """Cancels the tasks, and returns a job that the application has not got."""
+        tasks = [task for task in (self.search, *self.watches.values()) if task is not None]
+        for task in tasks:
+            task.cancel()
+        try:
+            await asyncio.gather(*tasks, return_exceptions=True)  # until then, a take may still be sent
+        finally:
+            leases = self.abandon_take()
+        if leases:
+            await self.event_loop.run_in_executor(None, flush_leases, leases)
+
+
+class AsyncWorker(BaseWorker):
+    """Like :class:`mcomp.Worker`, for ``async for`` and ``async with job``. Several tasks may use it at once. When the grace period ends, a running job's task
+    is cancelled, and its ``async with`` block absorbs the cancellation."""
+
+    async def __aiter__(self) -> AsyncGenerator[AsyncJob, None]:
+        loop = _AsyncLoop(self)
+        try:
+            shutdown.add_loop(loop)
+            while loop.pid == os.getpid():
+                job = await loop.next_job()
+                if not loop.deliver(job):
+                    return
+                assert job is not None
+                yield job
+                del job  # drop the reference, or the job's lease would be renewed while we wait for the next job
+                loop.release_job()
+        finally:
+            try:
+                if loop.pid == os.getpid():
+                    await loop.close()
+            finally:
+                shutdown.remove_loop(loop)
+
+    async def run(self, function: Callable[[AsyncJob], Any]) -> None:
+        """Like :meth:`mcomp.Worker.run`. What the function returns is awaited, if it can be."""
+        if not callable(function):
+            raise TypeError(f"{function!r} is not a function")
+        jobs = self.__aiter__()  # pylint: disable=unnecessary-dunder-call  # aiter() needs Python 3.10
+        try:
+            async for job in jobs:
+                async with job:
+                    result = function(job)
+                    if inspect.isawaitable(result):
+                        await result
+        finally:
+            await jobs.aclose()
+
+
+class AsyncWorkerMixin:
+    """Mixin that adds worker() to :class:`mcomp.aio.Grid`."""
+
+    def worker(self, *queues: str | AsyncQueue, grace: Duration = GRACE_S) -> AsyncWorker:
+        """Like :meth:`mcomp.Grid.worker`."""
+        return AsyncWorker(self, queues, AsyncQueue, grace)

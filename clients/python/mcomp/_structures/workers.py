@@ -1,0 +1,183 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the workers of both interfaces share: stopping, the grace period, and the state of each queue.
+
+A worker on one queue waits in its take. One on several queues tries them in order before each job. If all are empty, it sends each a JobWait, which takes
+nothing, and keeps the unanswered ones for the next time. A queue whose take has failed is skipped until its JobWait is answered."""
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Sequence
+from types import FrameType
+from typing import Any
+
+from .._base.hooks import logger
+from .._base.units import Duration, to_seconds
+from .._data.regions import Steps
+from ..errors import Error, InvalidArgument
+from . import shutdown, waits
+from .jobs import BaseJob, recover_take
+from .leases import UNUSED, Lease
+from .queue_ops import QueueOps
+from .waits import Wait
+
+GRACE_S = 8.0  # with UNWIND_S, less than the 10 s after which Docker kills a container
+UNWIND_S = 1.0  # time for an interrupted job to leave its `with` block, before it is returned in any case
+INTERRUPT_INTERVAL_S = 0.05  # an interrupt is repeated, since the job may be about to enter its block
+
+
+class BaseWorker:
+    """Base class of Worker and AsyncWorker."""
+
+    def __init__(self, grid: Any, queues: Sequence[Any], kind: type, grace: Duration) -> None:
+        if not queues:
+            raise InvalidArgument("a worker needs at least one queue")
+        self._grid, self._grace = grid, to_seconds(grace)
+        self._queues = [grid.jobs(queue) if isinstance(queue, str) else queue for queue in queues]
+        for queue in self._queues:
+            if not isinstance(queue, kind):
+                raise TypeError(f"{queue!r} is not a queue of this interface: pass names, or what this grid's jobs() returns, as separate arguments")
+            if getattr(queue, "_grid") is not grid:
+                raise InvalidArgument(f"{queue!r} was opened with another Grid object: open it with that of the worker")
+        if not self._grace >= 0:
+            raise InvalidArgument(f"grace {self._grace} is not a number of seconds from 0 on")
+        self._deadline: float | None = None  # monotonic time at which the grace period ends, once the worker is stopped
+
+    def __repr__(self) -> str:
+        return f"<mcomp worker of {', '.join(queue._steps.name for queue in self._queues)}>"
+
+    @property
+    def stopping(self) -> bool:
+        """True after :meth:`stop` or a signal. A long job can poll it."""
+        return self._deadline is not None
+
+    def stop(self) -> None:
+        """Take no more jobs, and start the grace period of those that are running. Does not wait. May be called from any thread, from a signal handler, and
+        repeatedly. A stopped worker cannot be restarted."""
+        self._stop_within(self._grace)
+
+    def _stop_within(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        if self._deadline is None or deadline < self._deadline:
+            self._deadline = deadline
+            shutdown.wake_monitor()
+
+
+class Source:
+    """One queue of a loop."""
+
+    def __init__(self, queue: Any) -> None:
+        self.queue = queue
+        self.steps: QueueOps = queue._steps
+        self.waiting = Wait(math.inf, self.steps.region)
+        self.is_down = False  # true from a failed take until the node responds to a JobWait
+        self.timeout: float = self.steps.grid._options.connect_timeout  # of a take that other queues have to wait for
+
+    def take_succeeded(self) -> None:
+        """Records that the node has responded to a take, with or without a job."""
+        self.waiting.had_outage, self.timeout = False, self.steps.grid._options.connect_timeout
+
+    def take_failed(self) -> None:
+        """Records an outage. The next take gets more time, in case the node is only slow."""
+        self.is_down, self.timeout = True, max(self.timeout, min(2 * self.timeout, self.steps.grid._options.timeout))
+
+    def watch_timeout(self) -> float:
+        """Returns the timeout for watch()."""
+        seconds: float = waits.REQUEST_WAIT_S + self.steps.grid._options.timeout
+        return seconds
+
+    def watch(self) -> Steps[bool]:
+        """Sends a JobWait. Returns true if the queue has a job, or has come back."""
+        was_down = self.is_down
+        is_ready = yield from self.steps.wait_for_job(0 if was_down else waits.REQUEST_WAIT_S)
+        self.is_down = False
+        return is_ready or was_down
+
+
+class BaseLoop:
+    """One iteration over a worker, by one thread or task. Implements shutdown.Supervised."""
+
+    def __init__(self, worker: BaseWorker) -> None:
+        self.worker, self.grid, self.pid = worker, worker._grid, os.getpid()
+        self.sources = [Source(queue) for queue in worker._queues]
+        self.job: BaseJob | None = None  # the job that the application has now
+        self.lease: Lease | None = None  # of the take in progress, until the application gets its job
+        self.unsettled: list[Lease] = []  # leases that were handed to a renewer thread
+        self.is_woken = False
+
+    def wake(self) -> None:
+        """Makes the loop notice that its worker has stopped. Called by the monitor thread."""
+        raise NotImplementedError
+
+    def interrupt(self, job: Any) -> None:
+        """Has an overdue job interrupted, if possible. Called by the monitor thread."""
+        raise NotImplementedError
+
+    def on_interrupt_signal(self, frame: FrameType | None) -> None:
+        """See shutdown.Supervised."""
+
+    def stop(self, at_once: bool) -> None:
+        """See shutdown.Supervised."""
+        self.worker._stop_within(0 if at_once else self.worker._grace)
+
+    def supervise(self, now: float) -> float:
+        """See shutdown.Supervised."""
+        deadline, job = self.worker._deadline, self.job
+        if deadline is None:
+            return math.inf
+        if not self.is_woken:
+            self.is_woken = True
+            self.wake()
+        if now < deadline:
+            return deadline
+        lease = None if job is None or job._ended else job._lease
+        if job is None or lease is None or lease.is_handed_over:
+            return math.inf
+        if not job._is_overdue:
+            job._is_overdue = True
+            logger().warning("%r has not finished within its worker's grace period, and is returned to the queue", job)
+        if now < deadline + UNWIND_S:
+            self.interrupt(job)
+        else:
+            lease.hand_over(lease.ending or UNUSED)
+        return now + INTERRUPT_INTERVAL_S
+
+    def take_failed(self, source: Source, error: Error) -> float:
+        """Cleans up after a take that raised an error. Returns the seconds to wait before the next one, or raises the error unless it is an outage."""
+        lease, self.lease = self.lease, None
+        assert lease is not None
+        self._track(lease)
+        pause = recover_take(lease, source.waiting, error)
+        if len(self.sources) == 1:
+            return pause
+        if pause:  # otherwise the take was cancelled only because the event loop was blocked
+            source.take_failed()
+        return 0.0
+
+    def deliver(self, job: BaseJob | None) -> bool:
+        """Returns true if the application is to get the job. Otherwise abandon_take() returns it unused."""
+        self.job = job  # before the check, so that the monitor thread sees every job that the application gets
+        if job is None or self.worker.stopping:
+            self.job = None
+            return False
+        self.lease = None
+        return True
+
+    def release_job(self) -> None:
+        """Records that the application is back from its job."""
+        job, self.job = self.job, None
+        if job is not None and job._lease is not None and job._lease.ending is not None:
+            self._track(job._lease)
+
+    def abandon_take(self) -> list[Lease]:
+        """Cancels the take in progress. Returns the leases to end before the loop does: after that, another signal could kill the process."""
+        self.release_job()
+        lease, self.lease = self.lease, None
+        if lease is not None:
+            lease.hand_over(UNUSED)
+            self._track(lease)
+        return [lease for lease in self.unsettled if lease.is_tracked()]
+
+    def _track(self, lease: Lease) -> None:
+        self.unsettled = [one for one in (*self.unsettled, lease) if one.is_tracked()]
