@@ -98,7 +98,7 @@ static struct wire_step build_put_with_step(const void *key, size_t key_bytes, c
     struct wire_step step = build_put_step(key, key_bytes, value, options->expire_ms, options->condition, before);
     step.kind = options->keep_expiry ? WIRE_STEP_PUT_KEEP_EXPIRY : WIRE_STEP_PUT;
     step.has_version = options->check_version;
-    step.version = options->version;
+    step.version = options->check_version ? options->version : 0;
     return step;
 }
 

@@ -93,12 +93,9 @@ uint8_t *wire_step_put(uint8_t *out, const struct wire_step *step)
     case WIRE_STEP_PUT_KEEP_EXPIRY:
         *end = TAG_BYTES_2;
         end = field_put(put_value_message(end + 1, &step->value), TAG_VARINT_3, step->expire_ms);
-        end = field_put(end, TAG_VARINT_4, step->if_absent);
+        end = field_put(end, TAG_VARINT_4, step->if_absent || (step->has_version && step->version == 0)); /* nodes ignore an if_version of 0 */
         end = field_put(end, WIRE_TAG_VARINT(5), step->if_present);
-        if (step->has_version) { /* a oneof field, which is written even if it is 0 */
-            *end = WIRE_TAG_VARINT(6);
-            end = varint_put(end + 1, step->version);
-        }
+        end = field_put(end, WIRE_TAG_VARINT(6), step->version);
         end = field_put(end, WIRE_TAG_VARINT(7), step->want_before);
         break;
     case WIRE_STEP_REMOVE:
