@@ -566,14 +566,15 @@ static enum dict_status eval_by_kind(struct eval_context *eval)
     return DICT_DONE;
 }
 
-enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
-                                struct dict_step_result *result)
+/** Evaluates a step on a block whose current header is at `header`. */
+static inline enum dict_status eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us, struct dict_change *change,
+                                         struct dict_step_result *result, const uint8_t *header)
 {
     struct eval_context eval = {.block = block, .step = step, .now_us = now_us, .change = change, .result = result};
     change->store_count = 0;
     change->refusal = 0;
     *result = (struct dict_step_result){0};
-    if (!block_header_load(block, &eval.head) ||
+    if (!block_header_load(header, &eval.head) ||
         !find_key(block, &eval.head, step->hash, step->key, step->key_bytes, step->is_piece, now_us / US_PER_MS, &eval.found))
         return DICT_DAMAGED;
     eval.is_cleared = block_is_cleared(&eval.head, generation);
@@ -587,6 +588,20 @@ enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const
     if (status == DICT_DONE && !block_header_is_valid(&eval.head)) /* The counters overflowed, so the block header was already corrupt. */
         return DICT_DAMAGED;
     return status;
+}
+
+__attribute__((flatten)) enum dict_status dict_eval_step(const uint8_t *block, uint32_t generation, const struct dict_step *step, uint64_t now_us,
+                                                         struct dict_change *change, struct dict_step_result *result)
+{
+    return eval_step(block, generation, step, now_us, change, result, block);
+}
+
+enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first, const struct dict_step *step, uint64_t now_us,
+                                       struct dict_change *change)
+{
+    struct dict_step_result result;
+    bool has_header = first->store_count > 0 && first->store[0].at == 0;
+    return eval_step(block, 0, step, now_us, change, &result, has_header ? (const uint8_t *)first->block_header : block);
 }
 
 /* ---- the entry that owns a long value ---- */

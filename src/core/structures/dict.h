@@ -64,14 +64,14 @@ enum dict_status {
 };
 
 /** Reasons for refusing a step. The values match the protocol's Refusal. */
-enum dict_refusal { DICT_PRESENT = 1, DICT_ABSENT, DICT_VERSION, DICT_FULL, DICT_NO_JOB, DICT_JOB_LOST, DICT_TYPE, DICT_RANGE };
+enum dict_refusal { DICT_PRESENT = 1, DICT_ABSENT, DICT_VERSION, DICT_FULL, DICT_NO_JOB, DICT_JOB_LOST, DICT_TYPE, DICT_RANGE, DICT_JOB_TAKEN };
 
 /** The key under which one piece of a long value is stored. */
 struct dict_piece {
     uint64_t id;     /* Id of the long value. */
     uint64_t owner;  /* Hash of the key that holds the long value. */
     uint32_t number; /* Index of the piece, from 0. */
-    uint32_t unused;
+    uint32_t kind;   /* 0, except for the records that a queue stores as pieces (job_records.h). */
 };
 
 /* ---- the region ---- */
@@ -384,6 +384,11 @@ MUST_CHECK enum dict_status dict_eval_step(const uint8_t *block, uint32_t genera
  *  the key's value, of type DICT_LIMIT, or NULL if the key is absent. */
 void dict_peek(const struct dict_step *step, const struct dict_value *state, uint64_t now_us, struct dict_step_result *result);
 
+/** Like dict_eval_step(), for a step on a queue's block that follows the change `first`, which is not yet applied to the block. Their keys must be in
+ *  different chains. If both write the block's header, the second write replaces the first. */
+MUST_CHECK enum dict_status dict_eval_second_step(const uint8_t *block, const struct dict_change *first, const struct dict_step *step, uint64_t now_us,
+                                                  struct dict_change *change);
+
 /* ---- freeing space ---- */
 
 #define DICT_NO_BLOCK UINT32_MAX
@@ -398,7 +403,7 @@ uint32_t dict_choose_target_block(const struct dict *dict, uint32_t from, uint64
 #define DICT_MOVED_SLOTS_MAX 16384u
 #define DICT_BLOCK_ENTRIES_MAX 1982u
 #define DICT_BLOCK_PIECES_MAX 991u
-#define DICT_PLANNED_MAX 100u
+#define DICT_PLANNED_MAX 200u
 
 /** An entry that the same transaction is about to store, and for which space must be left. */
 struct dict_planned_entry {
@@ -447,7 +452,7 @@ struct dict_full_block {
     uint32_t entry_bytes;                     /* Space needed, from dict_step_bytes(). */
     const struct dict_planned_entry *planned; /* Other entries that need space at the same time, at most DICT_PLANNED_MAX. */
     uint32_t planned_count;
-    const uint64_t *released_ids;             /* Sorted ids of unreferenced long values, whose pieces are discarded. */
+    const uint64_t *released_ids;             /* Sorted ids of unreferenced long values and numbers of removed jobs, whose pieces are discarded. */
     uint32_t released_count;
     const struct dict_read_bitmap *reads;     /* For a cache, the read bitmap of the full block. May be NULL. */
     bool (*is_pinned)(uint64_t id);           /* For a cache: returns true if this long value is still being stored. May be NULL. */

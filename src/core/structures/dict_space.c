@@ -7,6 +7,7 @@
 #include "core/structures/dict_block.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/dict_reads.h"
+#include "core/structures/job_records.h"
 
 #define UNITS_ALL (UNITS_END - UNITS_BEGIN)
 #define UNITS_FULL (UNITS_ALL / 8 * 7) /* Leave an eighth of a rewritten block free, or it would soon be full again. */
@@ -53,14 +54,20 @@ static int compare_ids(const void *a, const void *b)
     return item < other ? -1 : item > other;
 }
 
-/** Returns true if the entry is a piece of an unreferenced long value. */
-static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at, const struct entry_header *entry)
+/** Returns true if the entry is a piece of an unreferenced long value, or a record of a removed job that is no longer needed. */
+static bool is_garbage(const struct dict_full_block *full, const uint8_t *block, uint32_t at, const struct entry_header *entry, uint64_t now_ms)
 {
-    uint64_t id;
+    struct dict_piece piece;
+    struct job_record_header record;
     if (full->released_count == 0 || !entry_is_piece(entry))
         return false;
-    memcpy(&id, entry_key(block, at) + offsetof(struct dict_piece, id), sizeof id);
-    return bsearch(&id, full->released_ids, full->released_count, sizeof id, compare_ids);
+    memcpy(&piece, entry_key(block, at), sizeof piece);
+    if (piece.kind == 0)
+        return bsearch(&piece.id, full->released_ids, full->released_count, sizeof piece.id, compare_ids);
+    if (entry->value_bytes < sizeof record)
+        return false;
+    memcpy(&record, entry_key(block, at) + sizeof piece, sizeof record);
+    return record.until_ms <= now_ms && bsearch(&record.job, full->released_ids, full->released_count, sizeof record.job, compare_ids);
 }
 
 /** Lists the block's entries, except expired and cleared ones and unreferenced pieces. Returns false if the block is damaged. */
@@ -80,7 +87,7 @@ static bool list_entries(struct entry_list *list, const struct dict *dict, const
             if (left-- == 0 || !entry_header_load(block, &list->head, at, &entry))
                 return false;
             if ((list->was_cleared && !entry_is_piece(&entry)) || entry_has_expired(&entry, now_ms) || entry_is_foreign(dict, block, at, &entry) ||
-                is_garbage(full, block, at, &entry)) {
+                is_garbage(full, block, at, &entry, now_ms)) {
                 record_removal(list, entry.version);
                 continue;
             }

@@ -2,6 +2,7 @@
 #include "core/structures/jobs.h"
 
 #include "base/le.h"
+#include "base/text.h"
 #include "core/structures/dict_block.h"
 
 #define US_PER_MS 1000u
@@ -11,7 +12,7 @@ struct job_header {
     uint64_t due_us;
     uint32_t attempts;
     uint8_t phase, type; /* `type` is the type of the payload that follows. */
-    uint16_t unused;
+    uint16_t flags;
 };
 _Static_assert(sizeof(struct job_header) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");
 _Static_assert(sizeof(struct jobs_header) == 16 && JOBS_HEADER_AT + sizeof(struct jobs_header) <= DICT_TABLE_AT, "format");
@@ -35,13 +36,37 @@ bool jobs_parse_entry(const struct dict_entry *entry, struct job *job)
     if (entry->key_bytes != JOBS_KEY_BYTES || (entry->value.type & ~DICT_LONG) != DICT_DATA || entry->value.bytes < sizeof header)
         return false;
     memcpy(&header, entry->value.data, sizeof header);
-    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = header.attempts, .phase = (enum job_phase)header.phase,
-                        .due_us = header.due_us};
+    *job = (struct job){.number = le64_get(entry->key), .token = entry->version, .attempts = header.attempts, .phase = header.phase,
+                        .flags = header.flags, .due_us = header.due_us};
     job->value = (struct dict_value){(enum dict_type)(header.type | (entry->value.type & DICT_LONG)), entry->value.bytes - (uint32_t)sizeof header,
                                      entry->value.data + sizeof header};
     bool is_number = header.type == DICT_INTEGER || header.type == DICT_REAL;
     return header.phase >= JOB_WAITING && header.phase <= JOB_FAILED && header.type >= DICT_DATA && header.type <= DICT_JSON &&
            (!is_number || job->value.bytes == DICT_NUMBER_BYTES) && (!dict_value_is_long(&job->value) || job->value.bytes == sizeof(struct dict_long_ref));
+}
+
+static inline enum dict_status get_job(const uint8_t *block, uint64_t hash, const uint8_t key[JOBS_KEY_BYTES], struct job *job)
+{
+    struct dict_entry entry;
+    enum dict_status status = dict_get(block, 0, hash, key, JOBS_KEY_BYTES, 0, &entry);
+    return status == DICT_DONE && !jobs_parse_entry(&entry, job) ? DICT_DAMAGED : status;
+}
+
+enum dict_status jobs_get(const struct dict *dict, const uint8_t *block, uint64_t number, struct job *job)
+{
+    uint8_t key[JOBS_KEY_BYTES];
+    jobs_encode_key(number, key);
+    return get_job(block, dict_hash(dict, key, sizeof key), key, job);
+}
+
+bool jobs_get_details(const struct dict *dict, const uint8_t *block, const struct job *job, struct job_details *details)
+{
+    *details = (struct job_details){0};
+    if (job->flags & JOB_HAS_DETAILS && job_details_get(dict, block, job->number, details) == DICT_DAMAGED)
+        return false;
+    if (job->phase != JOB_FAILED || job->due_us == 0 || !(job->flags & JOB_HAS_ERROR))
+        details->error_bytes = 0; /* The text is from an earlier failure. */
+    return true;
 }
 
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
@@ -50,12 +75,12 @@ uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
     return job->due_us > min_us ? job->due_us : min_us;
 }
 
-/** Marks the job as failed. Its token changes predictably, so that a client that saw the failed job in a scan can retry it, whether or not the failure
- *  has been stored since. */
+/** Marks the job as failed at the end of its lease. Its token changes predictably, so that a client that saw the failed job in a scan can retry it, whether or
+ *  not the failure has been stored since. */
 static void mark_failed(struct job *job)
 {
     job->phase = JOB_FAILED;
-    job->due_us = 0;
+    job->flags = (job->flags & JOB_HAS_DETAILS) | JOB_LEASE_EXPIRED;
     job->token++;
 }
 
@@ -100,6 +125,35 @@ bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t no
     return dict_for_each(dict, block, 0, count_job, &context) == DICT_DONE && !context.is_damaged; /* The time is 0 because jobs never expire. */
 }
 
+struct due_context {
+    const struct dict *dict;
+    uint64_t started_us, due_us;
+    bool is_damaged;
+};
+
+static uint64_t earlier_due_time(uint64_t a, uint64_t b)
+{
+    return a == 0 || (b != 0 && b < a) ? b : a;
+}
+
+static void update_due_time(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+{
+    struct due_context *context = arg;
+    struct job job;
+    if (!jobs_parse_entry(entry, &job))
+        context->is_damaged = true;
+    else if (job.phase != JOB_FAILED && job.attempts < context->dict->attempts)
+        context->due_us = earlier_due_time(context->due_us, jobs_due_us(&job, context->started_us));
+}
+
+bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t started_us, uint64_t *due_us)
+{
+    struct due_context context = {.dict = dict, .started_us = started_us};
+    bool is_valid = dict_for_each(dict, block, 0, update_due_time, &context) == DICT_DONE && !context.is_damaged;
+    *due_us = context.due_us;
+    return is_valid;
+}
+
 /* ---- the next job of a block ---- */
 
 struct next_job {
@@ -107,11 +161,6 @@ struct next_job {
     uint64_t due_us;
     uint64_t after_us; /* Due time of the job after this one, or 0 if there is none. */
 };
-
-static uint64_t earlier_due_time(uint64_t a, uint64_t b)
-{
-    return a == 0 || (b != 0 && b < a) ? b : a;
-}
 
 static void update_next_job(struct next_job *next, const struct job *job, uint64_t due_us)
 {
@@ -169,12 +218,33 @@ static void update_job(const struct jobs_step_input *view, const struct job *job
     front.entry.version = !new_token ? job->token : view->now_us > job->token ? view->now_us : job->token + 1;
     front.head.due_us = job->due_us;
     front.head.attempts = job->attempts;
-    front.head.phase = (uint8_t)job->phase;
+    front.head.phase = job->phase;
+    front.head.flags = job->flags;
     memcpy(block->entry, &front, sizeof front);
     block->store[block->store_count++] = (struct dict_block_write){at, sizeof front, block->entry};
     change->job = *job;
     change->job.token = front.entry.version;
 }
+
+/** Adds the writes that store the job's details, or remove them if `details` is NULL, to a change of the job. Leaves the change as it is if that fails. */
+static __attribute__((noinline)) enum dict_status change_details(const struct jobs_step_input *view, uint64_t number, const struct job_details *details,
+                                                                 struct jobs_change *change)
+{
+    struct dict_change *block = &change->block, second;
+    enum dict_status status = job_details_eval(view->dict, view->block, block, number, details, view->now_us, &second);
+    for (uint32_t i = 0; status == DICT_DONE && i < second.store_count; i++) {
+        struct dict_block_write write = second.store[i];
+        if (write.at != 0) {
+            write.data = memcpy(write.data == &second.link ? (void *)&change->details_link : change->value, write.data, write.bytes);
+            change->details[change->details_count++] = write;
+            continue;
+        }
+        write.data = memcpy(block->block_header, write.data, write.bytes);
+        block->store[block->store_count > 0 && block->store[0].at == 0 ? 0 : block->store_count++] = write;
+    }
+    return status;
+}
+_Static_assert(JOB_RECORD_BYTES + JOB_UNIQUE_KEY_BYTES_MAX + JOB_ERROR_BYTES_MAX <= DICT_STORED_BYTES_MAX, "a record fits into jobs_change.value");
 
 static enum dict_status refuse_step(struct jobs_change *change, enum dict_refusal refusal)
 {
@@ -193,7 +263,7 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
 {
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     uint8_t key[JOBS_KEY_BYTES];
-    struct job_header header = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type};
+    struct job_header header = {.phase = JOB_WAITING, .type = (uint8_t)step->value.type, .flags = step->details.key_bytes ? JOB_HAS_DETAILS : 0};
     struct dict_step_result result;
     if (step->value.bytes > DICT_VALUE_BYTES_MAX)
         return DICT_NO_SPACE;
@@ -209,6 +279,8 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
                                     .value = {(enum dict_type)(DICT_DATA | (step->value.type & DICT_LONG)), (uint32_t)sizeof header + step->value.bytes,
                                               change->value}};
     enum dict_status status = dict_eval_step(view->block, 0, &entry, view->now_us, &change->block, &result);
+    if (status == DICT_DONE && header.flags)
+        status = change_details(view, change->job.number, &step->details, change);
     announce_job(view, header.due_us, change);
     return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A new job number cannot exist already. */
 }
@@ -229,8 +301,27 @@ static enum dict_status eval_take(const struct jobs_step_input *view, const stru
     return DICT_DONE;
 }
 
+/** Adds the error text of a job that fails to the change, and sets the job's flags. */
+static enum dict_status store_error(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+{
+    struct job_details details;
+    if (!jobs_get_details(view->dict, view->block, job, &details))
+        return DICT_DAMAGED;
+    details.error = step->details.error;
+    details.error_bytes = step->details.error_bytes;
+    while (details.error_bytes > 0) {
+        enum dict_status status = change_details(view, job->number, &details, change);
+        if (status == DICT_DONE)
+            job->flags |= JOB_HAS_DETAILS | JOB_HAS_ERROR;
+        if (status != DICT_NO_SPACE || !view->is_full)
+            return status;
+        details.error_bytes = (uint32_t)text_whole((const char *)details.error, details.error_bytes / 2);
+    }
+    return DICT_DONE;
+}
+
 /** Requeues a job that a worker returns, or a failed job that an operator restarts. */
-static void eval_retry(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
+static enum dict_status eval_retry(const struct jobs_step_input *view, const struct job_step *step, struct job *job, struct jobs_change *change)
 {
     if (job->phase == JOB_FAILED)
         job->attempts = 0;
@@ -239,39 +330,47 @@ static void eval_retry(const struct jobs_step_input *view, const struct job_step
     bool has_failed = job->attempts >= view->dict->attempts;
     uint64_t now_us = jobs_now_us(&view->head, view->now_us);
     job->phase = has_failed ? JOB_FAILED : JOB_WAITING;
-    job->due_us = has_failed ? 0 : now_us + step->after_ms * US_PER_MS;
+    job->flags &= JOB_HAS_DETAILS;
+    job->due_us = has_failed ? now_us : now_us + step->after_ms * US_PER_MS;
     change->head.time_us = now_us;
+    enum dict_status status = has_failed ? store_error(view, step, job, change) : DICT_DONE;
     update_job(view, job, true, change);
     if (!has_failed)
         announce_job(view, job->due_us, change);
+    return status;
 }
 
-/** Evaluates KEEP, DONE or RETRY, which refer to an existing job. */
+static enum dict_status remove_job(const struct jobs_step_input *view, const struct job *job, const uint8_t key[JOBS_KEY_BYTES], uint64_t hash,
+                                   struct jobs_change *change)
+{
+    const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = JOBS_KEY_BYTES, .hash = hash};
+    struct dict_step_result result;
+    enum dict_status status = dict_eval_step(view->block, 0, &removal, view->now_us, &change->block, &result);
+    change->released = result.released;
+    return status == DICT_DONE && job->flags & JOB_HAS_DETAILS ? change_details(view, job->number, NULL, change) : status;
+}
+
+/** Evaluates KEEP, DONE, RETRY or CANCEL, which refer to an existing job. */
 static enum dict_status eval_step_on_job(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change)
 {
     uint8_t key[JOBS_KEY_BYTES];
-    struct dict_entry entry;
-    struct dict_step_result result;
     struct job job;
+    bool is_cancel = step->kind == JOB_CANCEL;
     jobs_encode_key(step->number, key);
     uint64_t hash = dict_hash(view->dict, key, sizeof key);
-    enum dict_status status = dict_get(view->block, 0, hash, key, sizeof key, 0, &entry);
-    if (status == DICT_DAMAGED || (status == DICT_DONE && !jobs_parse_entry(&entry, &job)))
-        return DICT_DAMAGED;
-    if (status == DICT_DONE && job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
+    enum dict_status status = get_job(view->block, hash, key, &job);
+    if (status != DICT_DONE)
+        return status == DICT_REFUSED ? refuse_step(change, is_cancel ? DICT_ABSENT : DICT_JOB_LOST) : status;
+    if (is_cancel && job.phase == JOB_TAKEN && jobs_due_us(&job, view->started_us) > jobs_now_us(&view->head, view->now_us))
+        return refuse_step(change, DICT_JOB_TAKEN);
+    if (job.token != step->token) /* Until the failure is stored, the worker's token stays valid, so that it may still finish the job. */
         jobs_update_phase(&job, view->dict, jobs_now_us(&view->head, view->now_us), view->started_us);
-    if (status != DICT_DONE || job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN))
+    if (!is_cancel && (job.token != step->token || (step->kind == JOB_KEEP && job.phase != JOB_TAKEN)))
         return refuse_step(change, DICT_JOB_LOST);
-    if (step->kind == JOB_DONE) {
-        const struct dict_step removal = {.kind = DICT_REMOVE, .key = key, .key_bytes = sizeof key, .hash = hash};
-        status = dict_eval_step(view->block, 0, &removal, view->now_us, &change->block, &result);
-        change->released = result.released;
-        return status;
-    }
-    if (step->kind == JOB_RETRY) {
-        eval_retry(view, step, &job, change);
-        return DICT_DONE;
-    }
+    if (step->kind == JOB_DONE || is_cancel)
+        return remove_job(view, &job, key, hash, change);
+    if (step->kind == JOB_RETRY)
+        return eval_retry(view, step, &job, change);
     job.due_us = jobs_now_us(&view->head, view->now_us) + step->after_ms * US_PER_MS;
     update_job(view, &job, false, change);
     change->due_us = earlier_due_time(view->due_us, job.due_us);
@@ -281,7 +380,7 @@ static enum dict_status eval_step_on_job(const struct jobs_step_input *view, con
 static void init_change(const struct jobs_step_input *view, struct jobs_change *change)
 {
     change->block.refusal = 0;
-    change->block.store_count = 0;
+    change->block.store_count = change->details_count = 0;
     change->has_head = false;
     change->head = view->head;
     change->due_us = view->due_us;
@@ -306,6 +405,7 @@ enum dict_status jobs_correct_due_time(const struct jobs_step_input *view, struc
     change->due_us = next.due_us;
     if (!is_due(view, &next) || next.job.attempts < view->dict->attempts)
         return DICT_DONE;
+    next.job.due_us = next.due_us;
     mark_failed(&next.job);
     update_job(view, &next.job, false, change);
     change->due_us = next.after_us;

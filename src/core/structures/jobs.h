@@ -8,7 +8,7 @@
 #ifndef CORE_STRUCTURES_JOBS_H
 #define CORE_STRUCTURES_JOBS_H
 
-#include "core/structures/dict.h"
+#include "core/structures/job_records.h"
 
 #define JOBS_ATTEMPTS 5u           /* Default for the maximum attempts per job. */
 #define JOBS_ATTEMPTS_MAX 10000u
@@ -29,23 +29,31 @@ struct jobs_header {
 /** States of a job. The values match the protocol's JobPhase. */
 enum job_phase { JOB_WAITING = 1, JOB_TAKEN, JOB_FAILED };
 
+/** Bits of job.flags. The last two are valid only in a failed job whose due_us is not 0, because older servers do not update them. */
+#define JOB_HAS_DETAILS 1u   /* A details record was stored for the job (job_records.h). */
+#define JOB_HAS_ERROR 2u     /* The error text in that record is about this failure. */
+#define JOB_LEASE_EXPIRED 4u /* The job failed because the lease of its last attempt expired. */
+
 struct job {
     uint64_t number, token;
     uint32_t attempts;
-    enum job_phase phase;
-    uint64_t due_us;         /* When the job can be taken, or 0 if it has failed. */
+    uint8_t phase;           /* An enum job_phase. */
+    uint16_t flags;
+    uint64_t due_us;         /* When the job can be taken. For a failed job: when it failed, or 0 if an older server marked it as failed. */
     struct dict_value value; /* Points into the block. */
 };
 
 /** Kinds of steps on a queue. The values match the field numbers of the protocol's Step. */
-enum job_step_kind { JOB_PUT = 8, JOB_TAKE, JOB_KEEP, JOB_DONE, JOB_RETRY };
+enum job_step_kind { JOB_PUT = 8, JOB_TAKE, JOB_KEEP, JOB_DONE, JOB_RETRY, JOB_CANCEL = 19 };
 
 struct job_step {
     enum job_step_kind kind; /* 0 if this is not a queue step. */
-    uint64_t number, token;  /* KEEP, DONE, RETRY: the job. PUT: a reserved job number, or 0 for the next free one. */
+    uint64_t number, token;  /* KEEP, DONE, RETRY, CANCEL: the job. PUT: a reserved job number, or 0 for the next free one. */
     uint64_t after_ms;       /* PUT, RETRY: the delay. TAKE, KEEP: the lease. At most DICT_EXPIRE_MS_MAX. */
     bool refund_attempt;     /* RETRY: do not count this attempt. */
     struct dict_value value; /* PUT: the job's payload. */
+    struct job_details details; /* PUT: the de-duplication key, if any. CANCEL: a key instead of a number. RETRY: the error text, in UTF-8. */
+    uint64_t period_ms;      /* PUT with a key: the length of its period, or 0. At most DICT_EXPIRE_MS_MAX. */
 };
 
 /** The state of the queue that a step reads. None of it may change during the step. */
@@ -56,17 +64,21 @@ struct jobs_step_input {
     uint64_t due_us;       /* The block's due time (see dict_due_offset). */
     uint64_t now_us;
     uint64_t started_us;   /* When the node started to serve the queue. */
+    bool is_full;          /* No space can be freed in the block, so RETRY shortens its error text until it fits. */
 };
 
 /** The changes that a queue step produces. They must be applied atomically. */
 struct jobs_change {
     struct dict_change block;
+    uint32_t details_count;        /* Number of further writes to the block, for the job's details record. */
+    uint16_t details_link;
+    struct dict_block_write details[DICT_STORES_MAX - 1];
     bool has_head;                 /* `header` has changed and must be stored. */
     struct jobs_header head;
     uint64_t due_us;               /* New due time of the block. */
     struct job job;                /* Out: the job that TAKE returns. PUT sets only the number. */
-    struct dict_long_ref released; /* Out: the long value of a job that DONE removed. */
-    uint8_t value[DICT_STORED_BYTES_MAX];
+    struct dict_long_ref released; /* Out: the long value of a job that DONE or CANCEL removed. */
+    uint8_t value[DICT_STORED_BYTES_MAX]; /* Scratch space, and then the data of a write in `details`. */
 };
 
 /** Returns the queue's current time, which is never before header->time_us. */
@@ -81,11 +93,17 @@ void jobs_encode_key(uint64_t number, uint8_t key[JOBS_KEY_BYTES]);
 /** Parses a dictionary entry as a job. Returns false if it is damaged. */
 MUST_CHECK bool jobs_parse_entry(const struct dict_entry *entry, struct job *job);
 
+/** Looks up a job in its block. Returns DICT_REFUSED if it is absent. */
+MUST_CHECK enum dict_status jobs_get(const struct dict *dict, const uint8_t *block, uint64_t number, struct job *job);
+
+/** Looks up the key of a job in its block, and the error text of a stored failure. Returns false if they are damaged. */
+MUST_CHECK bool jobs_get_details(const struct dict *dict, const uint8_t *block, const struct job *job, struct job_details *details);
+
 /** Returns when the job can be taken. A lease from before the server's start is prolonged, so that its worker has time to renew it. */
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us);
 
 /** Updates the phase of a job that was read from a block. If the lease of its last attempt has expired, the job becomes FAILED and gets a new token,
- *  even if jobs_correct_due_time() has not stored that yet. Otherwise sets due_us to jobs_due_us(). */
+ *  even if jobs_correct_due_time() has not stored that yet. Sets due_us to jobs_due_us(). */
 void jobs_update_phase(struct job *job, const struct dict *dict, uint64_t now_us, uint64_t started_us);
 
 struct job_counts {
@@ -95,7 +113,11 @@ struct job_counts {
 /** Adds the jobs of a block to *counts. Returns false if the block is damaged. */
 MUST_CHECK bool jobs_count_block(const struct dict *dict, const uint8_t *block, uint64_t now_us, uint64_t started_us, struct job_counts *counts);
 
-/** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_STALE_DUE_TIME if the block's due time is too early. */
+/** Sets *due_us to the earliest time at which a job of the block can be taken, or to 0 if it has no such job. Returns false if the block is damaged. */
+MUST_CHECK bool jobs_earliest_due_time(const struct dict *dict, const uint8_t *block, uint64_t started_us, uint64_t *due_us);
+
+/** Computes the changes of a queue step, without modifying the block. TAKE returns DICT_STALE_DUE_TIME if the block's due time is too early. A key's record
+ *  is in another block, so the caller handles it: PUT always adds a job, and CANCEL needs a number. */
 MUST_CHECK enum dict_status jobs_eval_step(const struct jobs_step_input *view, const struct job_step *step, struct jobs_change *change);
 
 /** Corrects the block's due time. Marks the next job as failed if the lease of its last allowed attempt has expired. */

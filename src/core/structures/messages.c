@@ -90,6 +90,17 @@ void job_message_init(struct job_message *message, const struct job *job, uint64
         message->job.due_ms = (job->due_us - now_us + US_PER_MS - 1) / US_PER_MS;
 }
 
+void job_message_add_details(struct job_message *message, const struct job *job, const struct job_details *details, int64_t wall_offset_us)
+{
+    static const char lease_expired[] = "the lease expired: the worker died, hung or lost its connection";
+    message->job.key = (ProtobufCBinaryData){details->key_bytes, (uint8_t *)details->key};
+    if (job->phase != JOB_FAILED || job->due_us == 0)
+        return;
+    message->job.failed_at_ms = (job->due_us + (uint64_t)wall_offset_us) / US_PER_MS;
+    message->job.error = job->flags & JOB_LEASE_EXPIRED ? (ProtobufCBinaryData){sizeof lease_expired - 1, (uint8_t *)lease_expired}
+                                                        : (ProtobufCBinaryData){details->error_bytes, (uint8_t *)details->error};
+}
+
 bool event_messages_init(struct event_message *messages, const uint8_t *at, const uint8_t *end, uint64_t first, uint32_t count,
                          Mcomp__V1__LogReadResult *result)
 {

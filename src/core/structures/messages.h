@@ -34,6 +34,8 @@ struct job_message {
 };
 /** Fills in the message. now_us is the time by the queue's clock. */
 void job_message_init(struct job_message *message, const struct job *job, uint64_t now_us);
+/** Adds the job's key, and the error and time of its failure. wall_offset_us converts the queue's time to wall-clock time. */
+void job_message_add_details(struct job_message *message, const struct job *job, const struct job_details *details, int64_t wall_offset_us);
 
 /** A LogEntry message with storage for its value. */
 struct event_message {

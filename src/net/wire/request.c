@@ -266,6 +266,10 @@ static const Mcomp__V1__Part *part_of(const Mcomp__V1__Request *full)
         return full->dict_scan->part;
     case MCOMP__V1__REQUEST__OP_JOB_SCAN:
         return full->job_scan->part;
+    case MCOMP__V1__REQUEST__OP_JOB_GET:
+        return full->job_get->part;
+    case MCOMP__V1__REQUEST__OP_JOB_WAIT:
+        return full->job_wait->part;
     case MCOMP__V1__REQUEST__OP_LOG_READ:
         return full->log_read->part;
     default:

@@ -189,9 +189,11 @@ static __attribute__((noinline)) uint64_t journal_position_of(const struct node 
     case WIRE_OP_DICT_GET:
     case WIRE_OP_DICT_GET_MANY:
     case WIRE_OP_DICT_PEEK:
+    case WIRE_OP_JOB_GET:
     case WIRE_OP_LOG_READ: return reply->position; /* these operations set reply->position themselves */
     case WIRE_OP_DICT_SCAN: return journal_position_of_part(node, request->full->dict_scan->part);
     case WIRE_OP_JOB_SCAN: return journal_position_of_part(node, request->full->job_scan->part);
+    case WIRE_OP_JOB_WAIT: return 0; /* its reply is only a hint */
     case WIRE_OP_OPEN_PART: return creates_structure(request) ? UINT64_MAX : journal_position_of_part(node, request->full->open_part->part);
     default: return UINT64_MAX;
     }
@@ -227,6 +229,7 @@ static __attribute__((noinline)) bool reveals_unjournaled_data(const struct node
     case WIRE_OP_DICT_PEEK:
     case WIRE_OP_DICT_SCAN:
     case WIRE_OP_JOB_SCAN:
+    case WIRE_OP_JOB_GET:
     case WIRE_OP_LOG_READ:
     case WIRE_OP_OPEN_PART: break;
     case WIRE_OP_MULTI:

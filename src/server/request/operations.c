@@ -65,8 +65,8 @@ const struct operation server_operations[WIRE_OP_COUNT] = {
     [WIRE_OP_DICT_SCAN] = {"dict-scan", OTHER, READS | OP_LOGGED | OP_SLOW, RIGHT_TO_REGION, check_dict_scan, zero_size, dict_scan_reply_size,
                            run_dict_scan},
     [WIRE_OP_JOB_SCAN] = {"job-scan", OTHER, READS | OP_LOGGED | OP_SLOW, RIGHT_TO_REGION, check_job_scan, zero_size, dict_scan_reply_size, run_job_scan},
-    [WIRE_OP_JOB_GET] = {"job-get", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
-    [WIRE_OP_JOB_WAIT] = {"job-wait", OTHER, 0, RIGHT_TO_CONNECT, check_unknown, zero_size, small_reply_size, NULL},
+    [WIRE_OP_JOB_GET] = {"job-get", OTHER, READS | OP_LOGGED, RIGHT_TO_REGION, check_job_get, zero_size, job_get_reply_size, run_job_get},
+    [WIRE_OP_JOB_WAIT] = {"job-wait", OTHER, READS | OP_LOGGED, RIGHT_TO_REGION, check_job_wait, zero_size, small_reply_size, run_job_wait},
     [WIRE_OP_LOG_READ] = {"log-read", OTHER, READS | OP_LOGGED, RIGHT_TO_REGION, check_log_read, zero_size, small_reply_size, run_log_read},
 
     [WIRE_OP_RESTORE_BEGIN] = {"restore-begin", OTHER, RESTORE | OP_SLOW, RIGHT_TO_RESTORE, check_restore_begin, zero_size, small_reply_size,

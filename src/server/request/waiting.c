@@ -212,7 +212,7 @@ static void add_waiter(struct waiting *waiting, struct retained_request *retaine
     uint64_t until_ns = retained->deadline_ns;
     if (wait_kind_polls_pages(wait->kind) && wait->until_ns && (!until_ns || wait->until_ns < until_ns))
         until_ns = wait->until_ns;
-    if (wait->kind == WAIT_MIGRATION && (!until_ns || wait->due_ns < until_ns))
+    if ((wait->kind == WAIT_MIGRATION || (wait->kind == WAIT_PAGE && wait->due_ns)) && (!until_ns || wait->due_ns < until_ns))
         until_ns = wait->due_ns;
     if (until_ns && wait->kind != WAIT_LOCK)
         timers_set(&list->timers, &waiter->timer, until_ns);

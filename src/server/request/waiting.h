@@ -47,7 +47,8 @@ struct wait_condition {
     uint64_t page_writes; /* PAGE, JOB: segment_page_writes() from before the bytes were read. MIGRATION: see waiting_migration_notifications(). */
     uint64_t until_ns;    /* PAGE, JOB: monotonic time of the final attempt. If 0, the request is rejected at its deadline. */
     uint64_t region_epoch; /* PAGE: if nonzero, also wake (to be rejected) when the node's region epoch differs. */
-    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION: when to try again in any case. */
+    uint64_t due_ns;    /* JOB: monotonic time when the next known job becomes available, or 0. MIGRATION, PAGE: when to try again in any case; 0 for
+                           a PAGE that has no such time. */
 };
 
 struct job_fifo;

@@ -9,6 +9,7 @@
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
+#include "server/structures/job_lookup.h"
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/long_value/long_value_garbage.h"
 #include "server/structures/structure_table.h"
@@ -160,16 +161,23 @@ static enum step_result run_free_space(struct segment_step *step, const uint8_t 
 _Static_assert(2 * DICT_BLOCK_BYTES + DICT_MOVED_SLOTS_MAX * DICT_WORD_BYTES + DICT_USED_BYTES + 8 <= DICTIONARY_MESSAGE_BYTES_MIN,
                "all of it fits into one record");
 
-/** Collects the unreferenced long values that have pieces in the full block or in the destination block. */
-static enum segment_outcome find_garbage(struct compaction_state *state)
+typedef enum segment_outcome garbage_finder(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage);
+
+static enum segment_outcome search_both_blocks(struct compaction_state *state, garbage_finder *find)
 {
     const struct dict_lookup *lookup = state->lookup;
-    if (!lookup->dict.has_pieces)
-        return SEGMENT_DONE;
-    enum segment_outcome outcome = long_garbage_find(lookup, lookup->block, state->compaction.from, &state->garbage);
+    enum segment_outcome outcome = find(lookup, lookup->block, state->compaction.from, &state->garbage);
     if (outcome == SEGMENT_DONE && state->to < lookup->dict.used)
-        outcome = long_garbage_find(lookup, state->to, state->compaction.from, &state->garbage);
+        outcome = find(lookup, state->to, state->compaction.from, &state->garbage);
     return outcome;
+}
+
+/** Collects the unreferenced long values and the removed jobs that have pieces in the full block or in the destination block. */
+static enum segment_outcome find_garbage(struct compaction_state *state)
+{
+    const struct dict *dict = &state->lookup->dict;
+    enum segment_outcome outcome = dict->has_pieces ? search_both_blocks(state, long_garbage_find) : SEGMENT_DONE;
+    return outcome == SEGMENT_DONE && dict->attempts ? search_both_blocks(state, job_lookup_garbage) : outcome;
 }
 
 static enum space_verdict demand_space(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, enum space_need need)
@@ -201,13 +209,27 @@ enum segment_outcome dict_lookup_free_space(struct dict_lookup *lookup)
     return dict_lookup_free_space_for(lookup, NULL, 0);
 }
 
+static bool region_has_grown(const struct dict_lookup *lookup)
+{
+    const struct space_demand shortage = {.id = lookup->dict.id, .offset = lookup->structure->offset, .length = lookup->structure->length};
+    return migration_has_grown(lookup->executor->node->migration, &shortage);
+}
+
+/** Finishes an attempt to free space. A refusal makes the client look up the region's new length, so a step that is never refused needs an error instead. */
+static enum segment_outcome report_growth(struct dict_lookup *lookup, enum segment_outcome outcome)
+{
+    if (outcome != SEGMENT_DONE || !lookup->is_out_of_space || !lookup->is_never_refused || !region_has_grown(lookup))
+        return outcome;
+    (void)err_set(lookup->err, MCOMP_NOT_FOUND, "the region is longer by now: look its name up, and open it again");
+    return SEGMENT_UNDONE;
+}
+
 enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, const struct dict_planned_entry *others, uint32_t count)
 {
     const struct executor *executor = lookup->executor;
-    const struct space_demand shortage = {.id = lookup->dict.id, .offset = lookup->structure->offset, .length = lookup->structure->length};
-    if (lookup->dict.used == lookup->dict.blocks && migration_has_grown(executor->node->migration, &shortage)) {
+    if (lookup->dict.used == lookup->dict.blocks && region_has_grown(lookup)) {
         lookup->is_out_of_space = true; /* The refusal makes the client look up the new length, instead of packing the old blocks ever tighter. */
-        return SEGMENT_DONE;
+        return report_growth(lookup, SEGMENT_DONE);
     }
     struct compaction_state *state = malloc(sizeof *state);
     if (!state) {
@@ -247,5 +269,6 @@ enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup, cons
     lookup->is_out_of_space = state->status == DICT_REFUSED || (!state->compaction.was_cleared && ++lookup->attempts == ROOM_ATTEMPTS);
     bool was_full = state->compaction.was_full;
     free(state);
-    return outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK) ? report_shortage(lookup, was_full) : outcome;
+    bool may_retry = outcome == SEGMENT_DONE || (outcome == SEGMENT_UNDONE && lookup->err->code == MCOMP_OK);
+    return may_retry ? report_growth(lookup, report_shortage(lookup, was_full)) : outcome;
 }

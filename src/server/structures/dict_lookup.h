@@ -47,6 +47,7 @@ struct dict_lookup {
     const struct dict_piece *piece;
     bool is_owner;         /* Look up the entry that owns the piece, not the piece itself. */
     uint32_t entry_bytes;  /* Maximum size of the key and value that the step stores. */
+    bool is_never_refused; /* The step stores less if no space can be freed. */
     /* Results: */
     uint8_t header[DICT_HEADER_BYTES]; /* The region's header as last read. */
     struct dict dict;      /* The parsed header. */
@@ -68,6 +69,7 @@ static inline void dict_lookup_init(struct dict_lookup *lookup, const struct exe
     lookup->key_bytes = step->dict.key_bytes;
     lookup->entry_bytes = step_entry_bytes(step);
     lookup->is_out_of_space = step->is_full;
+    lookup->is_never_refused = step->job.kind == JOB_RETRY;
     lookup->attempts = 0;
     err->code = MCOMP_OK;
 }

@@ -16,7 +16,7 @@ struct structure_ref structure_ref_from_part(const struct node *node, const Mcom
 enum execute_result dict_reply_not_executed(const struct node *node, const struct wire_request *request, struct reply *reply, enum segment_outcome outcome,
                             const struct err *err);
 
-/** Like reply_put(), for the result of a scan. Enlarges the reply for long values, and counts its bytes as read by the client. Workers only. */
+/** Like reply_put(), for the result of a scan. Enlarges the reply for long values, which takes a worker, and counts its bytes as read. */
 enum execute_result dict_reply_scan(const struct node *node, const struct wire_request *request, struct reply *reply, Mcomp__V1__Response__ResultCase which,
                                void *result);
 

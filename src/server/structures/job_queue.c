@@ -99,6 +99,7 @@ static const uint8_t *load_view(struct job_context *context, const uint8_t *byte
     view->due_us = le64_get(region + dict_due_offset(&lookup->dict, lookup->block));
     view->now_us = lookup->now_us;
     view->started_us = job_queue_started_us(lookup->executor->node, &context->step->time);
+    view->is_full = lookup->is_out_of_space;
     /* A concurrent put may have used this job number. */
     lookup->moved = context->step->job.kind == JOB_PUT && !context->step->job.number && view->head.last + 1 != context->number;
     return lookup->moved ? NULL : view->block;
@@ -112,11 +113,14 @@ static void add_stores(const struct job_context *context, const uint8_t *bytes, 
         const struct dict_block_write *one = &change->block.store[i];
         step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
     }
+    for (const struct dict_block_write *one = change->details; one < change->details + change->details_count; one++)
+        step->store[step->store_count++] = (struct step_store){(uint64_t)(block - bytes) + one->at, one->bytes, one->data};
     step->store[step->store_count++] = (struct step_store){lookup->structure->offset + dict_due_offset(&lookup->dict, lookup->block), DUE_BYTES,
                                                            &change->due_us};
     if (change->has_head)
         step->store[step->store_count++] = (struct step_store){job_queue_header_offset(lookup->structure), sizeof change->head, &change->head};
 }
+/* A step that stores an error text has one more write to the block than a put, but does not write the queue's header. */
 _Static_assert(DICT_STORES_MAX + 2 <= STEP_STORES_MAX, "all stores of a queue fit");
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
@@ -257,6 +261,46 @@ static enum segment_outcome find_block(void *arg)
     }
     jobs_encode_key(context->number, context->key);
     return dict_lookup_find(&context->lookup);
+}
+
+/* ---- waiting without taking ---- */
+
+/** Replaces a block's stored due time, which may be too early, with the exact one. `copy` is scratch space. */
+static enum segment_outcome read_exact_due_time(const struct executor *executor, const struct structure_ref *structure, const struct dict *dict, uint32_t block,
+                                                const struct structure_time *time, uint8_t copy[DICT_BLOCK_BYTES], uint64_t *due_us, struct err *err)
+{
+    uint64_t offset = structure->offset + dict_block_offset(dict, block);
+    enum segment_outcome outcome = segment_read(executor->node->segment, offset, DICT_BLOCK_BYTES, copy, executor->may_sleep);
+    if (outcome != SEGMENT_DONE || jobs_earliest_due_time(dict, copy, job_queue_started_us(executor->node, time), due_us))
+        return outcome;
+    dict_lookup_set_damaged(executor, offset, err);
+    return SEGMENT_UNDONE;
+}
+
+enum segment_outcome job_queue_peek(const struct executor *executor, const struct structure_ref *structure, struct job_wakeup *wakeup, struct err *err)
+{
+    uint8_t words[DUES_READ_MAX * DUE_BYTES], copy[DICT_BLOCK_BYTES];
+    struct structure_time time = {0};
+    struct dict dict = {0};
+    uint32_t blocks_read = 0;
+    *wakeup = (struct job_wakeup){.page_writes = segment_page_writes(executor->node->segment, job_queue_header_offset(structure))};
+    enum segment_outcome outcome = dictionary_read_header(executor, structure, &dict, err);
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(executor, structure, &time);
+    wakeup->now_us = time.now_us;
+    for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && !job_wakeup_is_due(wakeup); block++) {
+        uint32_t count = dict.used - block < DUES_READ_MAX ? dict.used - block : DUES_READ_MAX;
+        if (block % DUES_READ_MAX == 0)
+            outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block), count * DUE_BYTES, words, executor->may_sleep);
+        uint64_t due_us = outcome == SEGMENT_DONE ? le64_get(words + block % DUES_READ_MAX * DUE_BYTES) : 0;
+        if (due_us != 0 && due_us <= time.now_us && ++blocks_read > STEP_INLINE_ATTEMPTS && !executor->may_sleep)
+            return SEGMENT_BUSY;
+        if (due_us != 0 && due_us <= time.now_us)
+            outcome = read_exact_due_time(executor, structure, &dict, block, &time, copy, &due_us, err);
+        if (due_us != 0 && (wakeup->due_us == 0 || due_us < wakeup->due_us))
+            wakeup->due_us = due_us;
+    }
+    return outcome;
 }
 
 /* ---- transactions ---- */

@@ -5,9 +5,18 @@
 
 #include "server/structures/step.h"
 
-/** Executes a transaction that is one step on a job queue, freeing space if necessary. Call execute_with_long_values() instead if long values may be
- *  involved. */
+/** Executes a transaction that is one step without a key on a job queue, freeing space if necessary. Call execute_with_long_values() instead if long values
+ *  may be involved. */
 MUST_CHECK enum segment_outcome job_queue_execute(const struct executor *executor, struct step_txn *txn, struct err *err);
+
+/** Finds out whether a job can be taken now, or else when to check again. Changes nothing. Errors: as dictionary_read_header(), and DATA_LOSS. */
+MUST_CHECK enum segment_outcome job_queue_peek(const struct executor *executor, const struct structure_ref *structure, struct job_wakeup *wakeup,
+                                               struct err *err);
+
+static inline bool job_wakeup_is_due(const struct job_wakeup *wakeup)
+{
+    return wakeup->due_us != 0 && wakeup->due_us <= wakeup->now_us;
+}
 
 /** Reserves the number of a job that is put later, in a transaction of its own. Errors: as dictionary_read_header(). */
 MUST_CHECK enum segment_outcome job_queue_reserve_number(const struct executor *executor, const struct structure_ref *structure, uint64_t *number,

@@ -10,14 +10,18 @@
 #include "base/varint.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
+#include "server/structures/job_lookup.h"
 #include "server/structures/structure_clock.h"
 
 #define HEADER_BYTES (JOBS_HEADER_AT + sizeof(struct jobs_header))
 #define SPANS_OF_STEP 4u
-#define STORES_OF_STEP (DICT_STORES_MAX + 2)
+#define STORES_OF_STEP (DICT_STORES_MAX + 3) /* A step on a job may also write a link to its details, a due time and the queue's header. */
+#define SPANS_OF_KEY 6u                      /* A step with a job's key has two more blocks, each with a slot and a due time. */
+_Static_assert(SPANS_OF_STEP + SPANS_OF_KEY <= STORES_OF_STEP + MULTI_STEP_ITEMS_OF_KEY, "there are no more spans than stores");
+_Static_assert(DICT_STORES_MAX + 1 <= MULTI_STEP_ITEMS_OF_KEY && MULTI_STEP_MAX * MULTI_STEP_ITEMS_OF_KEY <= MULTI_STEP_ITEMS_MAX, "each step may have a key");
 _Static_assert(EVENTS_STORES <= STORES_OF_STEP, "an append has no more");
 _Static_assert(MULTI_STEP_MAX * STORES_OF_STEP + MULTI_STEP_ITEMS_MAX <= MULTI_RANGES_MAX, "all stores fit into a redo record");
-_Static_assert(MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all steps");
+_Static_assert(2 * MULTI_STEP_MAX <= DICT_PLANNED_MAX, "room can be made for all steps and their keys");
 
 /** A region that the transaction's steps use. */
 struct region_state {
@@ -26,14 +30,16 @@ struct region_state {
     bool is_queue, is_log, has_header;
     bool stores_time;      /* A step may store a time here. */
     struct structure_time time;
-    uint64_t last;         /* Number of the newest job, including those that this transaction puts. */
+    uint64_t last;         /* Number of the newest job, including those that this transaction may put. */
+    uint64_t found_last;   /* Number of the newest job when the blocks were looked up. */
+    bool is_outnumbered;   /* Another transaction has put a job since then, so the numbers chosen here are in use. */
 };
 
 /** A block that the transaction's steps use. */
 struct block_state {
     const struct region_state *region;
     uint64_t offset, due_at; /* Segment offsets of the block and, for a queue, of its due time. */
-    uint32_t steps;          /* Number of steps that use the block. */
+    uint32_t steps;          /* Number of accesses to the block. */
     const uint8_t *current;  /* The block's bytes after the steps so far. */
     uint8_t *copy;           /* Private copy if several steps use the block, else NULL. */
     uint64_t due_us;         /* The block's due time after the steps so far. */
@@ -41,15 +47,29 @@ struct block_state {
     bool is_changed;
 };
 
+/** A step's access to one block. */
+struct access {
+    struct dict_lookup lookup;
+    struct block_state *block; /* NULL if the step does not need this access. */
+    uint8_t key[JOBS_KEY_BYTES];
+    uint64_t number;      /* Number of the job, or 0. */
+    uint32_t added_bytes; /* Bytes by which this access has extended the block's used space. */
+};
+
+/** Indexes of a step's accesses. Only a step with a job's key has more than the first. */
+enum {
+    ACCESS_ENTRY,  /* The entry, job or log entry that the step is about. A cancellation by key has none. */
+    ACCESS_KEY,    /* The record of the job's key. */
+    ACCESS_HOLDER, /* The job that this record named when it was looked up, if any. */
+    ACCESSES_OF_KEY
+};
+
 /** Execution state of one step. */
 struct step_state {
-    struct dict_lookup lookup;
+    struct access *access;
     struct step *step;
     struct region_state *region;
-    struct block_state *block;
-    uint8_t key[JOBS_KEY_BYTES];
-    uint64_t number;      /* Number of the job. */
-    uint32_t added_bytes; /* Bytes by which this step has extended the block's used space. */
+    struct dict_change *key_change; /* For a step with a job's key, the change of the key's record. */
     union {
         struct dict_change dict;
         struct jobs_change job;
@@ -61,18 +81,19 @@ struct txn_context {
     const struct executor *executor;
     struct step_txn *txn;
     struct err *err;
-    struct step_state *state;       /* This array and the next three have one element per step. */
+    struct step_state *state;       /* This array and the next have one element per step. */
     struct region_state *region;
+    struct access *access;          /* The accesses of all steps, in order. The next two arrays have one element per access. */
     struct block_state *block;
     uint8_t **copy;
-    uint32_t region_count, block_count, copy_count;
+    uint32_t access_count, region_count, block_count, copy_count;
     uint64_t *sum;         /* The new value of each add item. */
     struct step_span *span;
     struct step_span *held_span; /* Spans that stay locked after a prepare (see struct step_arrays). */
     struct step_store *store;
     uint32_t span_count, held_count, store_count;
     bool moved;            /* A lookup is out of date and must be repeated. */
-    struct step_state *full;      /* The step that found its block full, or NULL. */
+    struct access *full;   /* The access that found its block full, or NULL. */
 };
 
 static bool is_job(const struct step_state *state)
@@ -83,6 +104,16 @@ static bool is_job(const struct step_state *state)
 static bool is_append(const struct step_state *state)
 {
     return !is_job(state) && state->step->dict.kind == DICT_APPEND;
+}
+
+static uint32_t access_count(const struct step *step)
+{
+    return step_has_job_key(step) ? ACCESSES_OF_KEY : 1;
+}
+
+static bool is_in_log(const struct access *access)
+{
+    return access->lookup.structure->kind == DICTIONARY_LOG;
 }
 
 /* ---- finding the blocks ---- */
@@ -101,10 +132,9 @@ static struct region_state *find_region(struct txn_context *context, const struc
     return region;
 }
 
-/** Returns the state of the step's block, adding it if it is new. Returns NULL if memory runs out. */
-static struct block_state *block_of(struct txn_context *context, const struct step_state *state)
+/** Returns the state of the lookup's block, adding it if it is new. Returns NULL if memory runs out. */
+static struct block_state *block_of(struct txn_context *context, const struct step_state *state, const struct dict_lookup *lookup)
 {
-    const struct dict_lookup *lookup = &state->lookup;
     uint64_t region_offset = lookup->structure->offset, offset = region_offset + dict_block_offset(&lookup->dict, lookup->block);
     struct block_state *block = context->block, *end = block + context->block_count;
     while (block < end && block->offset != offset)
@@ -121,22 +151,47 @@ static struct block_state *block_of(struct txn_context *context, const struct st
     return *copy ? block : NULL;
 }
 
-static enum segment_outcome find_step_block(struct txn_context *context, struct step_state *state)
+static enum segment_outcome find_block(struct txn_context *context, const struct step_state *state, struct access *access)
 {
-    const struct job_step *job = &state->step->job;
-    if (is_job(state)) {
-        state->number = job->kind == JOB_PUT && !job->number ? ++state->region->last : job->number;
-        jobs_encode_key(state->number, state->key);
-    }
-    enum segment_outcome outcome = (is_append(state) ? event_log_find : dict_lookup_find)(&state->lookup);
+    enum segment_outcome outcome = (is_in_log(access) ? event_log_find : dict_lookup_find)(&access->lookup);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    state->step->dict.hash = state->lookup.hash;
-    state->block = block_of(context, state);
-    if (state->block)
+    access->block = block_of(context, state, &access->lookup);
+    if (access->block)
         return SEGMENT_DONE;
     (void)err_set(context->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     return SEGMENT_UNDONE;
+}
+
+static enum segment_outcome find_job_block(struct txn_context *context, const struct step_state *state, struct access *access, uint64_t number)
+{
+    access->number = number;
+    jobs_encode_key(number, access->key);
+    return find_block(context, state, access);
+}
+
+/** Looks up the blocks of a key's record and of the job that it names. */
+static enum segment_outcome find_key_blocks(struct txn_context *context, struct step_state *state)
+{
+    const struct job_details *details = &state->step->job.details;
+    struct access *holder = &state->access[ACCESS_HOLDER];
+    holder->block = NULL;
+    enum segment_outcome outcome = job_lookup_key(context->executor, &state->step->structure, details->key, details->key_bytes, &holder->number, context->err);
+    if (outcome == SEGMENT_DONE && holder->number != 0)
+        outcome = find_job_block(context, state, holder, holder->number);
+    return outcome == SEGMENT_DONE ? find_block(context, state, &state->access[ACCESS_KEY]) : outcome;
+}
+
+static enum segment_outcome find_step_blocks(struct txn_context *context, struct step_state *state)
+{
+    const struct job_step *job = &state->step->job;
+    if (!is_job(state))
+        return find_block(context, state, state->access);
+    bool has_key = step_has_job_key(state->step);
+    enum segment_outcome outcome = has_key ? find_key_blocks(context, state) : SEGMENT_DONE;
+    if (outcome != SEGMENT_DONE || (has_key && job->kind == JOB_CANCEL))
+        return outcome;
+    return find_job_block(context, state, state->access, job->kind == JOB_PUT && !job->number ? ++state->region->last : job->number);
 }
 
 /** Looks up the blocks of all steps. */
@@ -151,10 +206,10 @@ static enum segment_outcome find_blocks(void *arg)
         struct jobs_header header = {0};
         if (region->is_queue)
             outcome = segment_read(executor->node->segment, job_queue_header_offset(region->structure), sizeof header, (uint8_t *)&header, executor->may_sleep);
-        region->last = header.last;
+        region->last = region->found_last = header.last;
     }
     for (uint32_t i = 0; outcome == SEGMENT_DONE && i < context->txn->step_count; i++)
-        outcome = find_step_block(context, &context->state[i]);
+        outcome = find_step_blocks(context, &context->state[i]);
     return outcome;
 }
 
@@ -170,8 +225,9 @@ static void collect_spans(struct txn_context *context)
     context->span_count = 0;
     for (const struct region_state *region = context->region; region < context->region + context->region_count; region++)
         add_span(context, region->structure->offset, region->is_log ? DICT_HEADER_BYTES : HEADER_BYTES, region->is_queue);
-    for (const struct step_state *state = context->state; state < context->state + txn->step_count; state++)
-        add_span(context, state->lookup.structure->offset + dict_slot_offset(state->lookup.slot), is_append(state) ? 0 : DICT_WORD_BYTES, false);
+    for (const struct access *access = context->access; access < context->access + context->access_count; access++)
+        if (access->block && !is_in_log(access))
+            add_span(context, access->lookup.structure->offset + dict_slot_offset(access->lookup.slot), DICT_WORD_BYTES, false);
     for (const struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         add_span(context, block->offset, DICT_BLOCK_BYTES, true);
         if (block->region->is_queue)
@@ -242,22 +298,24 @@ static uint8_t *eval_items(struct txn_context *context, const uint8_t *bytes)
 
 /* ---- steps ---- */
 
-/** Returns the offset after the last entry in the step's block. */
-static uint32_t used_bytes(const struct step_state *state, const uint8_t *block)
+/** Returns the offset after the last entry in the access's block. */
+static uint32_t used_bytes(const struct access *access, const uint8_t *block)
 {
     struct dict_counts counts;
     struct events_block_header events;
-    if (is_append(state))
+    if (is_in_log(access))
         return events_parse_header(block, &events) ? events.end : DICT_BLOCK_BYTES;
-    return dict_parse_counts(&state->lookup.dict, block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
+    return dict_parse_counts(&access->lookup.dict, block, &counts) ? counts.end : DICT_BLOCK_BYTES; /* Damage is reported later. */
 }
 
-/** Queues a step's writes to its block, and applies them to the block's private copy if it has one. */
-static void apply_stores(struct txn_context *context, struct step_state *state, const struct dict_block_write *stores, uint32_t count)
+/** Queues a step's writes to a block, and applies them to the block's private copy if it has one. */
+static void apply_stores(struct txn_context *context, struct access *access, const struct dict_block_write *stores, uint32_t count)
 {
-    struct block_state *block = state->block;
-    uint32_t end = used_bytes(state, block->current);
-    block->is_changed |= count > 0;
+    struct block_state *block = access->block;
+    if (count == 0)
+        return;
+    uint32_t end = used_bytes(access, block->current);
+    block->is_changed = true;
     if (block->copy && block->current != block->copy) {
         memcpy(block->copy, block->current, end);
         block->current = block->copy;
@@ -268,79 +326,172 @@ static void apply_stores(struct txn_context *context, struct step_state *state, 
         if (store->bytes > 0)
             add_store(context, block->offset + store->at, store->bytes, block->copy ? block->copy + store->at : store->data);
     }
-    state->added_bytes = block->copy ? used_bytes(state, block->copy) - end : 0;
+    access->added_bytes += block->copy ? used_bytes(access, block->copy) - end : 0;
 }
 
 /** Records the long values that the step involves. Returns false if the step cannot proceed yet. */
-static bool record_long_values(const struct step_state *state, struct dict_value *value, const struct dict_long_ref *removed)
+static bool record_long_values(struct step *step, const struct dict_lookup *lookup, struct dict_value *value, const struct dict_long_ref *removed)
 {
-    const struct dict_lookup *lookup = &state->lookup;
-    return !lookup->dict.has_pieces || long_refs_record(&state->step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
+    return !lookup->dict.has_pieces || long_refs_record(&step->refs, lookup->executor->may_sleep, lookup->hash, value, removed);
 }
 
-/** Evaluates a queue step. Like the next function, returns DICT_STALE_DUE_TIME if a long value keeps the step from proceeding. */
-static enum dict_status eval_job(struct txn_context *context, struct step_state *state, uint32_t *refusal)
+/** Evaluates a queue step on the job of `access`, without encoding its result. Like the following functions, returns DICT_STALE_DUE_TIME if the step cannot
+ *  proceed yet. */
+static enum dict_status change_job(struct txn_context *context, struct step_state *state, struct access *access, uint32_t *refusal)
 {
-    struct block_state *block = state->block;
+    struct block_state *block = access->block;
     struct region_state *region = state->region;
     struct jobs_change *change = &state->change.job;
-    const struct jobs_step_input view = {.dict = &state->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
-                                   .now_us = state->lookup.now_us, .started_us = job_queue_started_us(context->executor->node, &region->time)};
-    enum dict_status status = jobs_eval_step(&view, &state->step->job, change);
+    struct job_step step = state->step->job;
+    const struct jobs_step_input view = {.dict = &access->lookup.dict, .block = block->current, .head = region->header, .due_us = block->due_us,
+                                         .now_us = access->lookup.now_us, .started_us = job_queue_started_us(context->executor->node, &region->time),
+                                         .is_full = access->lookup.is_out_of_space};
+    context->moved = step.kind == JOB_PUT && !step.number && region->is_outnumbered;
+    if (context->moved)
+        return DICT_STALE_DUE_TIME;
+    step.number = access->number;
+    enum dict_status status = jobs_eval_step(&view, &step, change);
     *refusal = change->block.refusal;
-    if (status != DICT_DONE || !record_long_values(state, NULL, &change->released))
+    if (status != DICT_DONE || !record_long_values(state->step, &access->lookup, NULL, &change->released))
         return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;
-    state->step->encode(state->step, NULL, &change->job);
-    apply_stores(context, state, change->block.store, change->block.store_count);
+    apply_stores(context, access, change->block.store, change->block.store_count);
+    apply_stores(context, access, change->details, change->details_count);
     block->due_us = change->due_us;
     region->header = change->head;
     region->has_header |= change->has_head;
     return DICT_DONE;
 }
 
+static enum dict_status eval_job(struct txn_context *context, struct step_state *state, struct access *access, uint32_t *refusal)
+{
+    enum dict_status status = change_job(context, state, access, refusal);
+    if (status == DICT_DONE)
+        state->step->encode(state->step, NULL, &state->change.job.job);
+    return status;
+}
+
+/** Returns an access to the job that a key's record names now: this step's own, or that of an earlier step that has put the job. Returns NULL if another
+ *  transaction has changed the record since the lookup. */
+static struct access *find_holder(const struct txn_context *context, const struct step_state *state, uint64_t number)
+{
+    for (uint32_t i = (uint32_t)(state->access - context->access) + ACCESSES_OF_KEY; i-- > 0;) {
+        struct access *access = &context->access[i];
+        if (access->block && access->number == number && access->block->region == state->region)
+            return access;
+    }
+    return NULL;
+}
+
+/** Evaluates a put with a key. `holder` is the access to the job that `record` names, or NULL. Sets *last to the access that a failure refers to. */
+static enum dict_status eval_unique_put(struct txn_context *context, struct step_state *state, const struct job_key_record *record, struct access *holder,
+                                        struct access **last, uint32_t *refusal)
+{
+    const struct job_step *step = &state->step->job;
+    struct access *key = &state->access[ACCESS_KEY];
+    const struct dict *dict = &key->lookup.dict;
+    uint64_t now_us = jobs_now_us(&state->region->header, key->lookup.now_us), now_ms = now_us / 1000;
+    struct job job;
+    *last = holder;
+    enum dict_status status = holder ? jobs_get(dict, holder->block->current, holder->number, &job) : DICT_REFUSED;
+    if (status == DICT_DAMAGED)
+        return status;
+    if (status == DICT_DONE)
+        jobs_update_phase(&job, dict, now_us, job_queue_started_us(context->executor->node, &state->region->time));
+    const struct dict_step_result result = {.found = job_key_is_in_use(record, status == DICT_DONE && job.phase != JOB_FAILED, step->period_ms, now_us),
+                                            .retry_ms = step->period_ms ? job_period_end_ms(now_ms, step->period_ms) - now_ms : 0};
+    state->step->refs.is_unused = result.found;
+    state->step->encode(state->step, &result, &(struct job){.number = result.found ? record->header.job : state->access->number});
+    if (result.found)
+        return DICT_DONE;
+    *last = state->access;
+    status = change_job(context, state, state->access, refusal);
+    if (status != DICT_DONE)
+        return status;
+    *last = key;
+    status = job_key_eval_assign(dict, key->block->current, step->details.key, step->details.key_bytes, state->access->number, step->period_ms, now_us,
+                                 state->key_change);
+    if (status == DICT_DONE)
+        apply_stores(context, key, state->key_change->store, state->key_change->store_count);
+    return status;
+}
+
+/** Evaluates a put or a cancellation with a job's key. Sets *last to the access that a failure refers to. */
+static enum dict_status eval_job_with_key(struct txn_context *context, struct step_state *state, struct access **last, uint32_t *refusal)
+{
+    const struct job_step *step = &state->step->job;
+    struct access *key = &state->access[ACCESS_KEY];
+    struct job_key_record record;
+    *last = key;
+    if (job_key_get(&key->lookup.dict, key->block->current, step->details.key, step->details.key_bytes, &record) == DICT_DAMAGED)
+        return DICT_DAMAGED;
+    struct access *holder = record.header.job ? find_holder(context, state, record.header.job) : NULL;
+    context->moved = record.header.job && !holder;
+    if (context->moved)
+        return DICT_STALE_DUE_TIME;
+    if (step->kind == JOB_PUT)
+        return eval_unique_put(context, state, &record, holder, last, refusal);
+    *refusal = DICT_ABSENT;
+    *last = holder ? holder : key;
+    return holder ? eval_job(context, state, holder, refusal) : DICT_REFUSED;
+}
+
 static enum dict_status eval_entry(struct txn_context *context, struct step_state *state, uint32_t *refusal)
 {
+    struct access *access = state->access;
     struct dict_step_result answer;
-    enum dict_status status = dict_eval_step(state->block->current, state->lookup.dict.generation, &state->step->dict, state->lookup.now_us, &state->change.dict, &answer);
+    state->step->dict.hash = access->lookup.hash;
+    enum dict_status status = dict_eval_step(access->block->current, access->lookup.dict.generation, &state->step->dict, access->lookup.now_us,
+                                             &state->change.dict, &answer);
     *refusal = state->change.dict.refusal;
-    if (status != DICT_DONE || !record_long_values(state, answer.has_value ? &answer.value : NULL, &answer.released))
+    if (status != DICT_DONE || !record_long_values(state->step, &access->lookup, answer.has_value ? &answer.value : NULL, &answer.released))
         return status == DICT_DONE ? DICT_STALE_DUE_TIME : status;
     state->step->encode(state->step, &answer, NULL);
-    apply_stores(context, state, state->change.dict.store, state->change.dict.store_count);
+    apply_stores(context, access, state->change.dict.store, state->change.dict.store_count);
     return DICT_DONE;
 }
 
 static enum dict_status eval_append(struct txn_context *context, struct step_state *state)
 {
     struct events_change *change = &state->change.event;
-    enum dict_status status = events_append(state->block->current, &state->step->dict.value, state->lookup.now_us / 1000, change);
+    enum dict_status status = events_append(state->access->block->current, &state->step->dict.value, state->access->lookup.now_us / 1000, change);
     if (status != DICT_DONE)
         return status == DICT_REFUSED ? DICT_DAMAGED : status; /* A refusal means that the current block is closed, which only damage can cause. */
     state->step->encode(state->step, &(struct dict_step_result){.number = change->number}, NULL);
-    apply_stores(context, state, change->store, EVENTS_STORES);
+    apply_stores(context, state->access, change->store, EVENTS_STORES);
     return DICT_DONE;
 }
 
-/** Evaluates one step. A new kind of structure needs a case here and in find_step_block(). */
+/** Returns true if the step's blocks are still the ones that were looked up. */
+static bool lookups_are_current(const struct step_state *state, const uint8_t *bytes)
+{
+    if (is_append(state))
+        return event_log_header_unchanged(&state->access->lookup, bytes);
+    for (struct access *access = state->access; access < state->access + access_count(state->step); access++)
+        if (access->block && !dict_lookup_locked_block(&access->lookup, bytes))
+            return false;
+    return true;
+}
+
+/** Evaluates one step. A new kind of structure needs a case here and in find_block(). */
 static enum step_result eval_step(struct txn_context *context, struct step_state *state, const uint8_t *bytes, uint32_t *refusal)
 {
-    struct dict_lookup *lookup = &state->lookup;
-    bool is_next = state->step->job.kind == JOB_PUT && !state->step->job.number;
-    if (!(is_append(state) ? event_log_header_unchanged(lookup, bytes) : dict_lookup_locked_block(lookup, bytes) != NULL) ||
-        (is_next && state->region->header.last + 1 != state->number)) {
+    struct access *access = state->access;
+    if (!lookups_are_current(state, bytes)) {
         context->moved = context->err->code == MCOMP_OK;
         return STEP_NOTHING;
     }
-    enum dict_status status = is_job(state) ? eval_job(context, state, refusal)
-                              : is_append(state) ? eval_append(context, state) : eval_entry(context, state, refusal);
-    if (status == DICT_NO_SPACE && lookup->is_out_of_space) {
+    enum dict_status status = step_has_job_key(state->step) ? eval_job_with_key(context, state, &access, refusal)
+                              : is_job(state)               ? eval_job(context, state, access, refusal)
+                              : is_append(state)            ? eval_append(context, state)
+                                                            : eval_entry(context, state, refusal);
+    if (status == DICT_NO_SPACE && access->lookup.is_out_of_space) {
         *refusal = DICT_FULL;
         return STEP_REFUSED;
     }
     if (status == DICT_NO_SPACE)
-        context->full = state;
+        context->full = access;
     if (status == DICT_DAMAGED)
-        dict_lookup_set_damaged(context->executor, state->block->offset, context->err);
+        dict_lookup_set_damaged(context->executor, access->block->offset, context->err);
     return status == DICT_DONE ? STEP_DONE : status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
 }
 
@@ -354,12 +505,15 @@ static void load_state(struct txn_context *context, const uint8_t *bytes)
     for (struct region_state *region = context->region; region < context->region + context->region_count; region++) {
         memcpy(&region->header, bytes + job_queue_header_offset(region->structure), sizeof region->header);
         region->has_header = false;
+        region->is_outnumbered = region->header.last != region->found_last;
     }
     for (struct block_state *block = context->block; block < context->block + context->block_count; block++) {
         block->current = bytes + block->offset;
         block->due_us = block->found_due_us = block->region->is_queue ? le64_get(bytes + block->due_at) : 0;
         block->is_changed = false;
     }
+    for (struct access *access = context->access; access < context->access + context->access_count; access++)
+        access->added_bytes = 0;
 }
 
 static int compare_offsets(const void *a, const void *b)
@@ -455,8 +609,8 @@ static uint64_t store_bytes(const struct step_txn *txn)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < txn->step_count; i++)
-        if (!txn->steps[i].is_full) /* A step with is_full is refused, and its value's length is a placeholder. */
-            bytes += step_entry_bytes(&txn->steps[i]) + MULTI_STEP_STORED_BYTES;
+        if (!txn->steps[i].is_full) /* A step with is_full stores nothing, and its value's length is a placeholder. */
+            bytes += multi_step_stored_bytes(&txn->steps[i]);
     for (uint32_t i = 0; i < txn->item_count; i++)
         bytes += txn_item_changes(&txn->items[i]) ? txn->items[i].length : 0;
     return bytes;
@@ -492,19 +646,44 @@ enum segment_outcome multi_step_abort(const struct executor *executor, struct st
     return step_txn_submit(executor, txn, &items);
 }
 
-/** Frees space for the step that found its block full, and for the earlier steps in that block. */
+/** Frees space for the access that found its block full, and for the earlier ones in that block. */
 static enum segment_outcome free_space(void *arg)
 {
     struct txn_context *context = arg;
-    struct step_state *full = context->full;
-    struct dict_planned_entry planned[MULTI_STEP_MAX];
+    struct access *full = context->full;
+    struct dict_planned_entry planned[DICT_PLANNED_MAX];
     uint32_t count = 0;
-    if (is_append(full))
+    if (is_in_log(full))
         return event_log_advance(&full->lookup);
-    for (const struct step_state *state = context->state; state < full; state++)
-        if (state->block == full->block && state->added_bytes > 0)
-            planned[count++] = (struct dict_planned_entry){state->lookup.hash, state->added_bytes};
+    for (const struct access *access = context->access; access < full; access++)
+        if (access->block == full->block && access->added_bytes > 0)
+            planned[count++] = (struct dict_planned_entry){access->lookup.hash, access->added_bytes};
     return dict_lookup_free_space_for(&full->lookup, planned, count);
+}
+
+/** Initializes the accesses of a step. Returns false if memory runs out. */
+static bool init_accesses(struct txn_context *context, struct step_state *state)
+{
+    const struct step *step = state->step;
+    state->access = context->access + context->access_count;
+    context->access_count += access_count(step);
+    for (struct access *access = state->access; access < context->access + context->access_count; access++) {
+        dict_lookup_init(&access->lookup, context->executor, step, context->err);
+        access->block = NULL;
+        access->number = 0;
+        if (is_job(state)) {
+            access->lookup.key = access->key;
+            access->lookup.key_bytes = sizeof access->key;
+        }
+    }
+    if (!step_has_job_key(step))
+        return true;
+    struct dict_lookup *key = &state->access[ACCESS_KEY].lookup;
+    key->key = step->job.details.key;
+    key->key_bytes = step->job.details.key_bytes;
+    key->entry_bytes = JOB_RECORD_BYTES;
+    state->key_change = arena_alloc(context->executor->arena, sizeof *state->key_change);
+    return state->key_change;
 }
 
 /** Allocates and initializes the state of all steps. Returns false if memory runs out. */
@@ -512,30 +691,31 @@ static bool init_context(struct txn_context *context)
 {
     struct step_txn *txn = context->txn;
     struct arena *arena = context->executor->arena;
-    uint32_t steps = txn->step_count, items = txn->item_count;
+    uint32_t steps = txn->step_count, items = txn->item_count, keys = 0;
+    for (uint32_t i = 0; i < steps; i++)
+        keys += step_has_job_key(&txn->steps[i]);
+    uint32_t accesses = steps + keys * (ACCESSES_OF_KEY - 1), spans = steps * SPANS_OF_STEP + keys * SPANS_OF_KEY + items;
     context->state = arena_alloc(arena, steps * sizeof *context->state);
     context->region = arena_alloc(arena, steps * sizeof *context->region);
-    context->block = arena_alloc(arena, steps * sizeof *context->block);
-    context->copy = arena_alloc(arena, steps * sizeof *context->copy);
+    context->access = arena_alloc(arena, accesses * sizeof *context->access);
+    context->block = arena_alloc(arena, accesses * sizeof *context->block);
+    context->copy = arena_alloc(arena, accesses * sizeof *context->copy);
     context->sum = arena_alloc(arena, items * sizeof *context->sum);
-    context->span = arena_alloc(arena, (steps * SPANS_OF_STEP + items) * sizeof *context->span);
-    context->held_span = arena_alloc(arena, (steps * SPANS_OF_STEP + items) * sizeof *context->held_span);
-    context->store = arena_alloc(arena, (steps * STORES_OF_STEP + items) * sizeof *context->store);
-    if (!context->state || !context->region || !context->block || !context->copy || !context->sum || !context->span || !context->held_span || !context->store)
+    context->span = arena_alloc(arena, spans * sizeof *context->span);
+    context->held_span = arena_alloc(arena, spans * sizeof *context->held_span);
+    context->store = arena_alloc(arena, (steps * STORES_OF_STEP + keys * MULTI_STEP_ITEMS_OF_KEY + items) * sizeof *context->store);
+    if (!context->state || !context->region || !context->access || !context->block || !context->copy || !context->sum || !context->span ||
+        !context->held_span || !context->store)
         return false;
-    memset(context->copy, 0, steps * sizeof *context->copy);
+    memset(context->copy, 0, accesses * sizeof *context->copy);
     for (uint32_t i = 0; i < steps; i++) {
         struct step_state *state = &context->state[i];
         struct step *step = &txn->steps[i];
         state->step = step;
         state->region = find_region(context, &step->structure);
         state->region->stores_time |= is_job(state) || dict_step_stores_time(&step->dict);
-        dict_lookup_init(&state->lookup, context->executor, step, context->err);
-        state->lookup.hash = state->lookup.slot = 0; /* Appends to a log use no hash and no slot. */
-        if (is_job(state)) {
-            state->lookup.key = state->key;
-            state->lookup.key_bytes = sizeof state->key;
-        }
+        if (!init_accesses(context, state))
+            return false;
     }
     return true;
 }
@@ -552,7 +732,8 @@ static enum segment_outcome read_clocks(struct txn_context *context)
     }
     for (struct step_state *state = context->state; state < context->state + context->txn->step_count; state++) {
         state->step->time = state->region->time;
-        state->lookup.now_us = state->region->time.now_us;
+        for (uint32_t i = 0; i < access_count(state->step); i++)
+            state->access[i].lookup.now_us = state->region->time.now_us;
     }
     return outcome;
 }

@@ -7,7 +7,14 @@
 
 #define MULTI_STEP_MAX 100u
 #define MULTI_STEP_ITEMS_MAX 400u    /* Limited so that one redo record holds these items and all stores of the steps. */
+#define MULTI_STEP_ITEMS_OF_KEY 4u   /* Each step with a job's key has more stores, and so counts as this many items. */
 #define MULTI_STEP_STORED_BYTES 96u  /* Maximum that a step stores in addition to its key and value. */
+
+/** Returns the maximum number of bytes that a step stores. */
+static inline uint32_t multi_step_stored_bytes(const struct step *step)
+{
+    return step_entry_bytes(step) + MULTI_STEP_STORED_BYTES + (step_has_job_key(step) ? JOB_RECORD_BYTES + DICT_BLOCK_HEADER_BYTES : 0);
+}
 
 /** Packs the index of a refused step and its enum dict_refusal into one number, which is recorded with the bit STEP_REFUSAL. For step 0 it equals the
  *  refusal. */

@@ -279,7 +279,7 @@ enum execute_result run_dict_peek(const struct executor *executor, const struct 
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_DICT_PEEK, &result);
 }
 
-/* ---- DictScan, also for queues ---- */
+/* ---- DictScan ---- */
 
 struct run_visitor {
     const struct dictionary_run *run;

@@ -1,11 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Parses steps on job queues, and handles the request JobScan. op_steps.c executes the steps. */
+/** Parses steps on job queues, and handles the requests JobGet and JobWait. op_steps.c executes the steps. */
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/clock.h"
+#include "base/text.h"
 #include "core/structures/dict_long.h"
 #include "server/structures/dict_message.h"
+#include "server/structures/job_lookup.h"
+#include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
+
+#define NO_JOB_TEXT "the request names no job: set its number or its key"
 
 /* ---- steps ---- */
 
@@ -31,6 +37,48 @@ static void set_job_id(uint64_t number, uint64_t token, struct job_step *step)
     step->token = token;
 }
 
+static enum mcomp_status check_key(const ProtobufCBinaryData *key, struct err *err)
+{
+    if (key->len >= 1 && key->len <= JOB_UNIQUE_KEY_BYTES_MAX)
+        return MCOMP_OK;
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: a job's key has 1 to %u", key->len, JOB_UNIQUE_KEY_BYTES_MAX);
+}
+
+static enum mcomp_status parse_key(const ProtobufCBinaryData *key, struct job_step *step, struct err *err)
+{
+    step->details.key = key->data;
+    step->details.key_bytes = (uint32_t)key->len;
+    return check_key(key, err);
+}
+
+static enum mcomp_status parse_put_unique(const Mcomp__V1__JobPutUnique *put, struct job_step *step, struct err *err)
+{
+    step->kind = JOB_PUT;
+    step->period_ms = put->period_ms;
+    if (put->period_ms > DICT_EXPIRE_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "period_ms %" PRIu64 " is more than a hundred years", put->period_ms);
+    enum mcomp_status code = parse_key(&put->key, step, err);
+    if (code == MCOMP_OK)
+        code = parse_delay(put->delay_ms, step, err);
+    return code == MCOMP_OK ? dict_parse_value(put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
+}
+
+static enum mcomp_status parse_cancel(const Mcomp__V1__JobCancel *cancel, struct job_step *step, struct err *err)
+{
+    if (cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_KEY)
+        return parse_key(&cancel->key, step, err);
+    step->number = cancel->number;
+    return cancel->job_case == MCOMP__V1__JOB_CANCEL__JOB_NUMBER ? MCOMP_OK : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
+}
+
+/** Keeps the start of an error text, as far as it is valid UTF-8. A bad text must not keep the job from failing. */
+static void parse_error(const ProtobufCBinaryData *error, struct job_step *step)
+{
+    step->details.error = error->data;
+    if (error->len > 0)
+        step->details.error_bytes = (uint32_t)text_utf8_prefix((const char *)error->data, error->len < JOB_ERROR_BYTES_MAX ? error->len : JOB_ERROR_BYTES_MAX);
+}
+
 enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err)
 {
     enum mcomp_status code;
@@ -39,6 +87,10 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
     case MCOMP__V1__STEP__STEP_JOB_PUT:
         code = parse_delay(from->job_put->delay_ms, step, err);
         return code == MCOMP_OK ? dict_parse_value(from->job_put->value, DICT_LONG_BYTES_MAX, &step->value, err) : code;
+    case MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE:
+        return parse_put_unique(from->job_put_unique, step, err);
+    case MCOMP__V1__STEP__STEP_JOB_CANCEL:
+        return parse_cancel(from->job_cancel, step, err);
     case MCOMP__V1__STEP__STEP_JOB_TAKE:
         return parse_lease(from->job_take->lease_ms, step, err);
     case MCOMP__V1__STEP__STEP_JOB_KEEP:
@@ -50,6 +102,7 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
     case MCOMP__V1__STEP__STEP_JOB_RETRY:
         set_job_id(from->job_retry->number, from->job_retry->token, step);
         step->refund_attempt = from->job_retry->unused;
+        parse_error(&from->job_retry->error, step);
         return parse_delay(from->job_retry->delay_ms, step, err);
     default:
         return MCOMP_UNIMPLEMENTED;
@@ -57,91 +110,108 @@ enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *s
 }
 _Static_assert((int)MCOMP__V1__STEP__STEP_JOB_PUT == (int)JOB_PUT && (int)MCOMP__V1__STEP__STEP_JOB_TAKE == (int)JOB_TAKE &&
                    (int)MCOMP__V1__STEP__STEP_JOB_KEEP == (int)JOB_KEEP && (int)MCOMP__V1__STEP__STEP_JOB_DONE == (int)JOB_DONE &&
-                   (int)MCOMP__V1__STEP__STEP_JOB_RETRY == (int)JOB_RETRY,
+                   (int)MCOMP__V1__STEP__STEP_JOB_RETRY == (int)JOB_RETRY && (int)MCOMP__V1__STEP__STEP_JOB_CANCEL == (int)JOB_CANCEL,
                "steps have the same numbers in messages and in src/core/structures");
-_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_NO_JOB == (int)DICT_NO_JOB && (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST == (int)DICT_JOB_LOST,
+_Static_assert((int)MCOMP__V1__REFUSAL__REFUSAL_NO_JOB == (int)DICT_NO_JOB && (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_LOST == (int)DICT_JOB_LOST &&
+                   (int)MCOMP__V1__REFUSAL__REFUSAL_JOB_TAKEN == (int)DICT_JOB_TAKEN,
                "so have refusals");
 _Static_assert((int)MCOMP__V1__JOB_PHASE__JOB_PHASE_WAITING == (int)JOB_WAITING && (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN == (int)JOB_TAKEN &&
                    (int)MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED == (int)JOB_FAILED,
                "and phases");
 
-/* ---- jobs ---- */
-
-struct scan_context {
-    struct arena *arena;
-    struct dict dict;
-    uint64_t now_us, started_us;
-    struct dict_list list;
-    bool is_damaged;
-};
-
-/** Parses an entry as a job and updates its phase. Returns false if the entry is damaged. */
-static bool parse_job(struct scan_context *context, const struct dict_entry *entry, struct job *job)
+static struct structure_ref queue_of(const struct node *node, const Mcomp__V1__Part *part)
 {
-    bool is_job = jobs_parse_entry(entry, job);
-    context->is_damaged |= !is_job;
-    if (is_job)
-        jobs_update_phase(job, &context->dict, context->now_us, context->started_us);
-    return is_job;
-}
-
-static enum segment_outcome begin_scan(const struct executor *executor, const struct structure_ref *structure, struct scan_context *context, struct err *err)
-{
-    struct structure_time time;
-    enum segment_outcome outcome = dictionary_read_header(executor, structure, &context->dict, err);
-    if (outcome == SEGMENT_DONE)
-        outcome = structure_clock_read(executor, structure, &time);
-    if (outcome != SEGMENT_DONE)
-        return outcome;
-    context->now_us = time.now_us;
-    context->started_us = job_queue_started_us(executor->node, &time);
-    return SEGMENT_DONE;
-}
-
-static enum segment_outcome finish_scan(const struct scan_context *context, enum segment_outcome outcome, struct err *err)
-{
-    if (outcome != SEGMENT_DONE || !context->is_damaged)
-        return outcome;
-    (void)err_set(err, MCOMP_DATA_LOSS, "a job is damaged: a program wrote over it");
-    return SEGMENT_UNDONE;
-}
-
-/* ---- JobScan ---- */
-
-enum mcomp_status check_job_scan(const struct node *node, const struct wire_request *request, struct err *err)
-{
-    return dict_check_part(node, request->full->job_scan->part, err);
-}
-
-static bool add_job(void *arg, const struct dict_entry *entry)
-{
-    struct scan_context *context = arg;
-    struct job job;
-    if (!parse_job(context, entry, &job))
-        return true;
-    struct job_message *message = arena_alloc(context->arena, sizeof *message);
-    if (!message)
-        return false;
-    job_message_init(message, &job, context->now_us);
-    return dict_list_add(context->arena, &context->list, &message->job);
-}
-
-enum execute_result run_job_scan(const struct executor *executor, const struct wire_request *request, struct reply *reply)
-{
-    const Mcomp__V1__JobScan *scan = request->full->job_scan;
-    struct structure_ref structure = structure_ref_from_part(executor->node, scan->part);
-    struct scan_context context = {.arena = executor->arena};
-    uint64_t next = scan->from;
-    struct err err;
+    struct structure_ref structure = structure_ref_from_part(node, part);
     structure.kind = DICTIONARY_QUEUE;
-    enum segment_outcome outcome = begin_scan(executor, &structure, &context, &err);
-    outcome = outcome == SEGMENT_DONE ? dict_scan(executor, &structure, 0, &next, &(struct dict_scan_options){0}, add_job, &context, &err) : outcome;
-    outcome = finish_scan(&context, outcome, &err);
+    return structure;
+}
+
+/* ---- JobGet ---- */
+
+enum mcomp_status check_job_get(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__JobGet *get = request->full->job_get;
+    enum mcomp_status code = dict_check_part(node, get->part, err);
+    if (code != MCOMP_OK || get->job_case == MCOMP__V1__JOB_GET__JOB_NUMBER)
+        return code;
+    return get->job_case == MCOMP__V1__JOB_GET__JOB_KEY ? check_key(&get->key, err) : err_set(err, MCOMP_INVALID_ARGUMENT, NO_JOB_TEXT);
+}
+
+uint64_t job_get_reply_size(const struct wire_request *request UNUSED)
+{
+    return REPLY_SMALL_BYTES + DICT_VALUE_BYTES_MAX + JOB_UNIQUE_KEY_BYTES_MAX + JOB_ERROR_BYTES_MAX;
+}
+
+/** Copies the requested job with its value, and updates its phase. Returns BUSY if a long value requires a worker. */
+static enum segment_outcome get_job(const struct executor *executor, const Mcomp__V1__JobGet *get, struct job_copy *copy, struct structure_time *time,
+                                    struct err *err)
+{
+    const struct structure_ref structure = queue_of(executor->node, get->part);
+    struct dict dict;
+    enum segment_outcome outcome = dictionary_read_header(executor, &structure, &dict, err);
+    for (bool is_complete = false; outcome == SEGMENT_DONE && !is_complete;) {
+        outcome = get->job_case == MCOMP__V1__JOB_GET__JOB_KEY ? job_lookup_by_key(executor, &structure, get->key.data, (uint32_t)get->key.len, copy, err)
+                                                               : job_lookup_by_number(executor, &structure, get->number, copy, err);
+        if (outcome != SEGMENT_DONE || copy->job.number == 0)
+            return outcome;
+        if (dict_value_is_long(&copy->job.value))
+            outcome = executor->may_sleep ? job_lookup_long_value(executor, &structure, &dict, &copy->job, err) : SEGMENT_BUSY;
+        is_complete = copy->job.number != 0;
+    }
+    if (outcome == SEGMENT_DONE)
+        outcome = structure_clock_read(executor, &structure, time);
+    if (outcome == SEGMENT_DONE)
+        jobs_update_phase(&copy->job, &dict, time->now_us, job_queue_started_us(executor->node, time));
+    return outcome;
+}
+
+enum execute_result run_job_get(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+{
+    Mcomp__V1__JobGetResult result = MCOMP__V1__JOB_GET_RESULT__INIT;
+    struct structure_time time = {0};
+    struct job_message message;
+    struct job_copy copy;
+    struct err err;
+    enum segment_outcome outcome = get_job(executor, request->full->job_get, &copy, &time, &err);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    Mcomp__V1__JobScanResult result = MCOMP__V1__JOB_SCAN_RESULT__INIT;
-    result.n_jobs = context.list.count;
-    result.jobs = (Mcomp__V1__Job **)context.list.message;
-    result.next = next;
-    return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SCAN, &result);
+    reply->position = copy.position;
+    if (copy.job.number != 0) {
+        job_message_init(&message, &copy.job, time.now_us);
+        job_message_add_details(&message, &copy.job, &copy.details, time.wall_offset_us);
+        result.job = &message.job;
+    }
+    return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_GET, &result);
+}
+
+/* ---- JobWait ---- */
+
+enum mcomp_status check_job_wait(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__JobWait *wait = request->full->job_wait;
+    enum mcomp_status code = dict_check_part(node, wait->part, err);
+    if (code == MCOMP_OK && wait->wait_ms > WAIT_MS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "wait_ms %" PRIu32 " exceeds %u: ask again in between", wait->wait_ms, WAIT_MS_MAX);
+    return code;
+}
+
+/** JobWait watches the queue's header like any page. It stays out of the FIFO of waiting takes, where it would use up their wake-ups. */
+enum execute_result run_job_wait(const struct executor *executor, const struct wire_request *request, struct reply *reply)
+{
+    const Mcomp__V1__JobWait *wait = request->full->job_wait;
+    const struct structure_ref structure = queue_of(executor->node, wait->part);
+    Mcomp__V1__JobWaitResult result = MCOMP__V1__JOB_WAIT_RESULT__INIT;
+    struct job_wakeup wakeup;
+    struct err err;
+    enum segment_outcome outcome = job_queue_peek(executor, &structure, &wakeup, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    uint64_t now_ns = clock_mono_ns(), until_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns + wait->wait_ms * UINT64_C(1000000);
+    result.ready = job_wakeup_is_due(&wakeup);
+    if (result.ready || now_ns >= until_ns)
+        return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_WAIT, &result);
+    bool is_due_in_time = wakeup.due_us != 0 && wakeup.due_us - wakeup.now_us < (until_ns - now_ns) / 1000;
+    reply->wait = (struct wait_condition){.kind = WAIT_PAGE, .location = job_queue_header_offset(&structure), .page_writes = wakeup.page_writes,
+                                          .until_ns = until_ns, .due_ns = is_due_in_time ? now_ns + (wakeup.due_us - wakeup.now_us) * 1000 : 0};
+    return EXECUTED_WAIT;
 }

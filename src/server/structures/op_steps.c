@@ -46,13 +46,13 @@ static enum mcomp_status check_part(const struct node *node, const Mcomp__V1__It
 }
 
 /** Checks that the address items are on this node, and that none writes to the region of a step. */
-static enum mcomp_status check_address_items(const struct node *node, const struct wire_request *request, struct err *err)
+static enum mcomp_status check_address_items(const struct node *node, const struct wire_request *request, uint32_t max_items, struct err *err)
 {
     const struct wire_txn *txn = request->txn;
     const Mcomp__V1__Items *items = items_of(request);
-    if (txn->item_count > MULTI_STEP_ITEMS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges besides the steps; the maximum is %u: make the transaction smaller", txn->item_count,
-                       MULTI_STEP_ITEMS_MAX);
+    if (txn->item_count > max_items)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu32 " ranges besides the steps; the maximum is %" PRIu32 ": make the transaction smaller",
+                       txn->item_count, max_items);
     enum mcomp_status code = check_txn_items(node, txn, "make the transaction smaller", err);
     if (code == MCOMP_WRONG_NODE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the steps are about structures on node %" PRIu32 ", and a range is on another node: send each node its "
@@ -82,6 +82,7 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
     const Mcomp__V1__Items *items = items_of(request);
     const char *kind = is_prepare(request) ? "prepare" : "execute";
     uint64_t stored = 0, answer = 0, appended = 0;
+    uint32_t keys = 0;
     if (!items || items->n_steps == 0 || items->n_steps > MULTI_STEP_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%zu steps: %s_steps takes 1 to %u. Send a transaction without steps as %s",
                        items ? items->n_steps : 0, kind, MULTI_STEP_MAX, kind);
@@ -104,13 +105,14 @@ static enum mcomp_status check_transaction(const struct node *node, const struct
         if (step.dict.kind == DICT_CLEAR)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "step %" PRIu32 " is dict_clear: it must be the only content of execute_steps", i);
         appended += step.dict.kind == DICT_APPEND ? step.dict.value.bytes : 0;
-        stored += step_entry_bytes(&step) + MULTI_STEP_STORED_BYTES;
+        keys += step_has_job_key(&step);
+        stored += multi_step_stored_bytes(&step);
         answer += step.answer_bytes;
     }
     if (appended > EVENTS_VALUE_BYTES_MAX) /* The appended entries must fit into one block. */
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%" PRIu64 " bytes are appended to logs: a transaction takes up to %u", appended, EVENTS_VALUE_BYTES_MAX);
     if (code == MCOMP_OK)
-        code = check_address_items(node, request, err);
+        code = check_address_items(node, request, MULTI_STEP_ITEMS_MAX - keys * MULTI_STEP_ITEMS_OF_KEY, err);
     return code == MCOMP_OK ? check_sizes(node, request, stored, answer, err) : code;
 }
 
@@ -338,7 +340,7 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_condition *w
     return now_ns < wait->until_ns;
 }
 
-/** Runs an execute_steps request that has one step and nothing else. Needs no memory from the arena. */
+/** Runs an execute_steps request that has one step and nothing else. Most need no memory from the arena. */
 static enum execute_result run_single_step(const struct executor *executor, const struct wire_request *request, struct reply *reply)
 {
     const Mcomp__V1__Execute *execute = request->full->execute_steps;

@@ -15,7 +15,8 @@ struct step {
     struct structure_ref structure;
     struct dict_step dict;      /* Operation on a dictionary or log; its kind is 0 for a queue. The executor sets its hash. */
     struct job_step job;        /* Operation on a job queue; its kind is 0 for other structures. */
-    /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`, any other gets `result`. Must not block. */
+    /** Encodes the result into all `answer_bytes` of `answer`. A step on a queue gets `job`; one with a key, and any other step, gets `result`. Must
+     *  not block. */
     void (*encode)(const struct step *step, const struct dict_step_result *result, const struct job *job);
     uint8_t *answer;            /* This step's part of the transaction's answer. Set by the executor. */
     uint32_t answer_bytes;
@@ -59,10 +60,22 @@ static inline bool step_txn_is_single(const struct step_txn *txn)
     return txn->step_count == 1 && txn->item_count == 0 && !txn->participants;
 }
 
-/** Returns the maximum size of the key and value that the step stores. */
+/** Returns true for a queue step with a de-duplication key. It uses several blocks, so only multi_step.h can execute it. */
+static inline bool step_has_job_key(const struct step *step)
+{
+    return step->job.kind && step->job.details.key_bytes > 0;
+}
+
+/** Returns the maximum size of the key and value that the step stores. For a job, this includes its details record. */
 static inline uint32_t step_entry_bytes(const struct step *step)
 {
-    return step->job.kind ? JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + step->job.value.bytes : dict_step_bytes(&step->dict);
+    const struct job_details *details = &step->job.details;
+    if (!step->job.kind)
+        return dict_step_bytes(&step->dict);
+    if (details->error_bytes > 0) /* The record may also have a key. */
+        return JOB_RECORD_BYTES + JOB_UNIQUE_KEY_BYTES_MAX + details->error_bytes;
+    uint32_t job_bytes = JOBS_KEY_BYTES + DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX + step->job.value.bytes;
+    return details->key_bytes > 0 ? job_bytes + JOB_RECORD_BYTES + details->key_bytes : job_bytes;
 }
 
 /** Executes or prepares `items` in the segment, and sets txn->result. The outcome is recorded in the session if the transaction has an id. */

@@ -143,6 +143,7 @@ static uint64_t step_payload_size(const Mcomp__V1__Step *step)
     bool is_put = step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT || step->step_case == MCOMP__V1__STEP__STEP_DICT_PUT_KEEP_EXPIRY; /* one union member */
     const Mcomp__V1__Value *value = is_put                                             ? step->dict_put->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT ? step->job_put->value
+                                    : step->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE ? step->job_put_unique->value
                                     : step->step_case == MCOMP__V1__STEP__STEP_LOG_APPEND ? step->log_append->value
                                                                                        : NULL;
     uint64_t key = is_put ? step->dict_put->key.len : 0;
@@ -176,12 +177,16 @@ static void encode_answer(const struct step *step, const Mcomp__V1__StepResult *
     memset(at, 0, (size_t)(step->answer + step->answer_bytes - at));
 }
 
-static void encode_job_result(const struct step *step, const struct dict_step_result *answer UNUSED, const struct job *job)
+static void encode_job_result(const struct step *step, const struct dict_step_result *answer, const struct job *job)
 {
     Mcomp__V1__StepResult result = MCOMP__V1__STEP_RESULT__INIT;
     struct job_message message;
     Mcomp__V1__Job *jobs = &message.job;
     result.number = step->job.kind == JOB_PUT ? job->number : 0;
+    if (answer) {
+        result.found = answer->found;
+        result.next_period_ms = answer->retry_ms;
+    }
     if (step->job.kind == JOB_TAKE) {
         job_message_init(&message, job, job->due_us - step->job.after_ms * 1000);
         result.n_jobs = 1;
@@ -223,7 +228,8 @@ static void encode(const struct step *step, const struct dict_step_result *answe
 
 enum mcomp_status step_parse(const struct node *node, const Mcomp__V1__Step *message, struct step *step, struct err *err)
 {
-    bool is_job = message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT && message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY;
+    bool is_job = (message->step_case >= MCOMP__V1__STEP__STEP_JOB_PUT && message->step_case <= MCOMP__V1__STEP__STEP_JOB_RETRY) ||
+                  message->step_case == MCOMP__V1__STEP__STEP_JOB_PUT_UNIQUE || message->step_case == MCOMP__V1__STEP__STEP_JOB_CANCEL;
     step->dict = (struct dict_step){0};
     step->job.kind = (enum job_step_kind)0;
     enum mcomp_status code = is_job ? job_step_parse(message, &step->job, err) : parse_dict_step(message, &step->dict, err);

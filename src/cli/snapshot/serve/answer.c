@@ -402,6 +402,7 @@ ANSWER_ABOUT(dict_get, DictGet, DICT_GET, snapshot_view_dict_get)
 ANSWER_ABOUT(dict_get_many, DictGetMany, DICT_GET_MANY, snapshot_view_dict_get_many)
 ANSWER_ABOUT(dict_scan, DictScan, DICT_SCAN, snapshot_view_dict_scan)
 ANSWER_ABOUT(job_scan, JobScan, JOB_SCAN, snapshot_view_job_scan)
+ANSWER_ABOUT(job_get, JobGet, JOB_GET, snapshot_view_job_get)
 ANSWER_ABOUT(log_read, LogRead, LOG_READ, snapshot_view_log_read)
 
 static struct outgoing *answer_dict_peek(struct answering *answering)
@@ -456,6 +457,8 @@ static struct outgoing *dispatch(struct answering *answering)
         [WIRE_OP_DICT_PEEK] = answer_dict_peek,
         [WIRE_OP_DICT_SCAN] = answer_dict_scan,
         [WIRE_OP_JOB_SCAN] = answer_job_scan,
+        [WIRE_OP_JOB_GET] = answer_job_get,
+        [WIRE_OP_JOB_WAIT] = refuse_change,
         [WIRE_OP_LOG_READ] = answer_log_read,
         [WIRE_OP_MAP] = refuse_question,
         [WIRE_OP_WATCH] = refuse_question,

@@ -153,7 +153,9 @@ bool snapshot_view_value(const struct snapshot_view *view, uint64_t address, con
 /** State of a scan, which lists entries in block order until the reply is full. */
 struct scan_state {
     const struct stored_structure *structure;
-    bool only_keys, has_failed;
+    bool only_keys, only_failed, has_failed;
+    uint32_t limit;      /* Maximum number of entries, or 0. */
+    const uint8_t *block; /* The current block. */
     ProtobufCBinaryData prefix;
     uint32_t skip, seen; /* Entries of the current block to skip, and entries seen so far. */
     uint64_t bytes;
@@ -180,17 +182,34 @@ static void *build_job(struct scan_state *state, const struct dict_entry *entry,
     const struct snapshot_view *view = state->structure->past;
     const struct dict_entry loaded = {entry->key, entry->key_bytes, *value, entry->version, entry->expiry_ms};
     struct job job;
+    struct job_details details;
     struct job_message *message = allocate(view, sizeof *message);
     if (!message)
         return NULL;
-    if (!jobs_parse_entry(&loaded, &job)) {
+    if (!jobs_parse_entry(&loaded, &job) || !jobs_get_details(&state->structure->dict, state->block, &job, &details)) {
         (void)report_damage(state->structure, 0);
         return NULL;
     }
     uint64_t now_us = state->structure->now_us;
     jobs_update_phase(&job, &state->structure->dict, now_us, 0);
     job_message_init(message, &job, now_us);
+    job_message_add_details(message, &job, &details, dict_clock_wall_offset(&state->structure->clock));
     return &message->job;
+}
+
+/** Returns true if a scan for failed jobs skips this entry. A damaged one is not skipped, so that it is reported. */
+static bool is_active_job(const struct stored_structure *structure, const struct dict_entry *entry)
+{
+    struct job job;
+    if (!jobs_parse_entry(entry, &job))
+        return false;
+    jobs_update_phase(&job, &structure->dict, structure->now_us, 0);
+    return job.phase != JOB_FAILED;
+}
+
+static bool is_full(const struct scan_state *state)
+{
+    return state->bytes >= SCAN_BYTES || (state->limit != 0 && state->count == state->limit);
 }
 
 static bool add_message(struct scan_state *state, void *message)
@@ -213,12 +232,13 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
 {
     struct scan_state *state = arg;
     struct dict_value value;
-    if (state->has_failed || state->bytes >= SCAN_BYTES || state->seen++ < state->skip || !dict_entry_has_prefix(entry, state->prefix.data, state->prefix.len))
+    if (state->has_failed || is_full(state) || state->seen++ < state->skip || !dict_entry_has_prefix(entry, state->prefix.data, state->prefix.len) ||
+        (state->only_failed && is_active_job(state->structure, entry)))
         return;
     state->has_failed = !state->only_keys && !load_value(state->structure, entry, &value);
     void *message = state->has_failed ? NULL : state->build(state, entry, state->only_keys ? NULL : &value);
     state->has_failed = !message || !add_message(state, message);
-    state->bytes += entry->key_bytes + (state->only_keys || state->has_failed ? 0 : value.bytes);
+    state->bytes += state->has_failed ? 0 : protobuf_c_message_get_packed_size(message);
 }
 
 /** Scans from the cursor *from, and sets it to the next cursor, or to 0 at the end. A cursor has the block in its low half, and the number of that block's
@@ -229,6 +249,7 @@ static bool scan(struct scan_state *state, uint64_t *from)
     uint32_t block = (uint32_t)*from, first = block;
     for (state->skip = (uint32_t)(*from >> 32); block < structure->dict.used && block - first < REQUEST_BLOCKS_MAX; block++, state->skip = 0) {
         const uint8_t *bytes = read_block(structure, block);
+        state->block = bytes;
         state->seen = 0;
         if (!bytes)
             return false;
@@ -236,7 +257,7 @@ static bool scan(struct scan_state *state, uint64_t *from)
             return report_damage(structure, block);
         if (state->has_failed)
             return false;
-        if (state->bytes >= SCAN_BYTES) { /* This block may have more entries. */
+        if (is_full(state)) { /* This block may have more entries. */
             *from = (uint64_t)state->seen << 32 | block;
             return true;
         }
@@ -260,7 +281,7 @@ bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__
 bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *request, Mcomp__V1__JobScanResult *result)
 {
     struct stored_structure structure;
-    struct scan_state state = {.structure = &structure, .build = build_job};
+    struct scan_state state = {.structure = &structure, .only_failed = request->only_failed, .limit = request->limit, .build = build_job};
     result->next = request->from;
     if (!open_structure(view, request->part, QUEUE, &structure) || !scan(&state, &result->next))
         return false;
@@ -349,6 +370,49 @@ bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__
     dict_peek(&step, found ? &entry.value : NULL, structure.now_us, &decision);
     *result = allowance_message(&decision);
     return true;
+}
+
+/* ---- jobs ---- */
+
+/** Sets *number to the job that the request names, or to 0 if its key is unknown. Returns false on error. */
+static bool find_job_number(const struct stored_structure *structure, const Mcomp__V1__JobGet *get, uint64_t *number)
+{
+    struct job_key_record record;
+    *number = get->number;
+    if (get->job_case == MCOMP__V1__JOB_GET__JOB_NUMBER)
+        return true;
+    if (get->job_case != MCOMP__V1__JOB_GET__JOB_KEY || get->key.len == 0 || get->key.len > JOB_UNIQUE_KEY_BYTES_MAX) {
+        (void)err_set(structure->past->err, MCOMP_INVALID_ARGUMENT, "the request needs a job's number, or a key of 1 to %u bytes", JOB_UNIQUE_KEY_BYTES_MAX);
+        return false;
+    }
+    const uint8_t *block = read_block_of(structure, dict_hash(&structure->dict, get->key.data, get->key.len));
+    if (!block)
+        return false;
+    if (job_key_get(&structure->dict, block, get->key.data, (uint32_t)get->key.len, &record) == DICT_DAMAGED)
+        return report_damage(structure, 0);
+    *number = record.header.job;
+    return true;
+}
+
+bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__JobGet *get, Mcomp__V1__JobGetResult *result)
+{
+    struct stored_structure structure;
+    struct dict_entry entry;
+    struct dict_value value;
+    uint8_t key[JOBS_KEY_BYTES];
+    uint64_t number;
+    if (!open_structure(view, get->part, QUEUE, &structure) || !find_job_number(&structure, get, &number))
+        return false;
+    jobs_encode_key(number, key);
+    uint64_t hash = dict_hash(&structure.dict, key, sizeof key);
+    struct scan_state state = {.structure = &structure, .block = read_block_of(&structure, hash)};
+    if (!state.block)
+        return false;
+    enum dict_status status = dict_get(state.block, 0, hash, key, sizeof key, 0, &entry);
+    if (status != DICT_DONE)
+        return status == DICT_REFUSED || report_damage(&structure, 0);
+    result->job = load_value(&structure, &entry, &value) ? build_job(&state, &entry, &value) : NULL;
+    return result->job;
 }
 
 /* ---- logs ---- */

@@ -28,6 +28,7 @@ MUST_CHECK bool snapshot_view_dict_get_many(const struct snapshot_view *view, co
 MUST_CHECK bool snapshot_view_dict_peek(const struct snapshot_view *view, const Mcomp__V1__DictPeek *peek, Mcomp__V1__Allowance *result);
 MUST_CHECK bool snapshot_view_dict_scan(const struct snapshot_view *view, const Mcomp__V1__DictScan *scan, Mcomp__V1__DictScanResult *result);
 MUST_CHECK bool snapshot_view_job_scan(const struct snapshot_view *view, const Mcomp__V1__JobScan *scan, Mcomp__V1__JobScanResult *result);
+MUST_CHECK bool snapshot_view_job_get(const struct snapshot_view *view, const Mcomp__V1__JobGet *get, Mcomp__V1__JobGetResult *result);
 MUST_CHECK bool snapshot_view_log_read(const struct snapshot_view *view, const Mcomp__V1__LogRead *read, Mcomp__V1__LogReadResult *result);
 
 /** Returns an entry's value in *value, assembling a long value from its pieces in the arena. `address` is the start of the dictionary's region. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads or changes the block that holds a piece, or the piece's owning entry. Used by long_value.c and long_value_garbage.c. */
+/** Reads or changes the block that holds a piece, or the piece's owning entry. With lookup.key set, long_block_execute() uses that key's block. */
 #ifndef SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_BLOCK_H
 #define SERVER_STRUCTURES_LONG_VALUE_LONG_VALUE_BLOCK_H
 

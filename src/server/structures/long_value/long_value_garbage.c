@@ -15,6 +15,8 @@ struct piece_set {
 static void add_value(void *arg, const struct dict_piece *piece)
 {
     struct piece_set *values = arg;
+    if (piece->kind != 0)
+        return;
     for (uint32_t i = values->count; i > 0; i--)
         if (values->piece[i - 1].id == piece->id)
             return;
@@ -72,6 +74,11 @@ static int compare_ids(const void *a, const void *b)
     return one < other ? -1 : one > other;
 }
 
+void long_garbage_sort(struct long_garbage *garbage)
+{
+    qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
+}
+
 enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES], struct long_garbage *garbage)
 {
     const struct executor *executor = lookup->executor;
@@ -90,7 +97,7 @@ enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_
         if (is_garbage)
             garbage->id[garbage->count++] = values.piece[i].id;
     }
-    qsort(garbage->id, garbage->count, sizeof *garbage->id, compare_ids);
+    long_garbage_sort(garbage);
     return outcome;
 }
 

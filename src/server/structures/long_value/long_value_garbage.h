@@ -5,7 +5,7 @@
 
 #include "server/structures/dict_lookup.h"
 
-/** Sorted ids of long values that no entry refers to. */
+/** Sorted ids of long values that no entry refers to. A queue adds the numbers of its removed jobs (job_lookup.h). */
 struct long_garbage {
     uint64_t id[2 * DICT_BLOCK_PIECES_MAX];
     uint32_t count;
@@ -14,6 +14,9 @@ struct long_garbage {
 /** Adds the unreferenced values that have pieces in this block to the list. `copy` is scratch space. */
 MUST_CHECK enum segment_outcome long_garbage_find(const struct dict_lookup *lookup, uint32_t block, uint8_t copy[DICT_BLOCK_BYTES],
                                                   struct long_garbage *garbage);
+
+/** Sorts the list after ids were appended. */
+void long_garbage_sort(struct long_garbage *garbage);
 
 /** Evicts the entries of a cache that refer to these pieces. */
 MUST_CHECK enum segment_outcome long_garbage_evict_owners(const struct dict_lookup *lookup, const struct dict_piece *needed, uint32_t count);

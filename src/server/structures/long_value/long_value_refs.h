@@ -9,6 +9,7 @@
 
 struct long_refs {
     bool needs_worker;      /* Out: the step did nothing, because only a worker may handle long values. */
+    bool is_unused;         /* Out: the step succeeded without storing its value, because its job's key was in use. */
     struct dict_long_ref loaded;  /* The long value loaded into `bytes` for the result. Its id is 0 if there is none. */
     const uint8_t *bytes;
     struct dict_long_ref needed;  /* Out: the step did nothing, because this value must be loaded first. Id 0 if none. */

@@ -72,7 +72,7 @@ static enum segment_outcome prepare_answer(const struct executor *executor, stru
 
 static enum segment_outcome execute_once(const struct executor *executor, struct step_txn *txn, struct err *err)
 {
-    if (!step_txn_is_single(txn))
+    if (!step_txn_is_single(txn) || step_has_job_key(txn->steps))
         return multi_step_execute(executor, txn, err);
     if (txn->steps->dict.kind == DICT_CLEAR)
         return dict_clear_execute(executor, txn, err);
@@ -178,8 +178,8 @@ static enum segment_outcome execute_with_pieces(const struct executor *executor,
     }
     if (outcome == SEGMENT_DONE)
         outcome = execute_and_load(executor, reply, txn, err);
-    for (uint32_t i = 0; i < begun && !is_stored(txn, outcome); i++)
-        if (stored[i].ref.id)
+    for (uint32_t i = 0; i < begun; i++)
+        if (stored[i].ref.id && (!is_stored(txn, outcome) || txn->steps[i].refs.is_unused))
             long_value_remove(executor, &txn->steps[i].structure, stored[i].owner, &stored[i].ref);
     long_claim_release(&claim);
     return outcome;
@@ -190,7 +190,7 @@ enum segment_outcome execute_with_long_values(const struct executor *executor, s
     bool has_long = false;
     for (uint32_t i = 0; i < txn->step_count; i++) {
         struct long_refs *refs = &txn->steps[i].refs;
-        refs->needs_worker = false;
+        refs->needs_worker = refs->is_unused = false;
         refs->loaded.id = refs->needed.id = refs->removed.id = refs->missing = 0;
         has_long |= is_long(&txn->steps[i]);
     }
