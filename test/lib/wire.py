@@ -36,7 +36,7 @@ SCHEMA = {
                 20: ("end_copies", "EndCopies"), 21: ("new_region_epoch", "NewRegionEpoch"), 60: ("clients", "ClientsQuery"),
                 61: ("end_clients", "EndClients"), 62: ("execute_steps", "Execute"), 63: ("open_part", "OpenPart"), 64: ("dict_get", "DictGet"),
                 69: ("dict_get_many", "DictGetMany"), 70: ("dict_put_many", "DictPutMany"), 71: ("dict_remove_many", "DictRemoveMany"),
-                72: ("dict_peek", "DictPeek"),
+                72: ("dict_peek", "DictPeek"), 73: ("job_get", "JobGet"), 74: ("job_wait", "JobWait"),
                 65: ("dict_scan", "DictScan"), 66: ("job_scan", "JobScan"), 67: ("log_read", "LogRead"), 68: ("prepare_steps", "Prepare")},
     "Response": {1: ("id", "uint"), 2: ("status", "uint"), 3: ("message", "string"), 8: ("hello", "HelloResult"),
                  9: ("read", "ReadResult"), 10: ("write", "WriteResult"), 11: ("fetch_add", "FetchAddResult"),
@@ -50,7 +50,7 @@ SCHEMA = {
                  39: ("holders", "HoldersResult"), 20: ("end_copies", "EndCopiesResult"), 21: ("new_region_epoch", "NewRegionEpochResult"),
                  60: ("clients", "ClientsResult"), 61: ("end_clients", "EndClientsResult"), 63: ("open_part", "OpenPartResult"),
                  69: ("dict_get_many", "DictGetManyResult"), 70: ("dict_put_many", "DictBatchResult"), 71: ("dict_remove_many", "DictBatchResult"),
-                 72: ("dict_peek", "Allowance"),
+                 72: ("dict_peek", "Allowance"), 73: ("job_get", "JobGetResult"), 74: ("job_wait", "JobWaitResult"),
                  64: ("dict_get", "DictGetResult"), 65: ("dict_scan", "DictScanResult"), 66: ("job_scan", "JobScanResult"),
                  67: ("log_read", "LogReadResult")},
     "Hello": {1: ("protocol_version", "uint"), 2: ("grid", "string"), 3: ("segment_size", "uint"), 4: ("nodes", "uint"),
@@ -182,18 +182,25 @@ SCHEMA = {
              15: ("dict_put_keep_expiry", "DictPut"), 16: ("dict_add_if_present", "DictAdd"), 17: ("dict_clear", "DictClear"),
              6: ("dict_renew", "DictRenew"), 7: ("dict_check", "DictCheck"), 8: ("job_put", "JobPut"), 9: ("job_take", "JobTake"),
              10: ("job_keep", "JobKeep"), 11: ("job_done", "JobDone"), 12: ("job_retry", "JobRetry"), 13: ("log_append", "LogAppend"),
-             14: ("dict_allow_strict", "DictAllow")},
+             14: ("dict_allow_strict", "DictAllow"), 18: ("job_put_unique", "JobPutUnique"), 19: ("job_cancel", "JobCancel")},
     "LogAppend": {1: ("value", "Value")},
     "LogRead": {1: ("part", "Part"), 2: ("after", "uint"), 3: ("wait_ms", "uint"), 4: ("most", "uint"), 5: ("after_time_ms", "uint")},
     "LogReadResult": {1: ("entries", "*LogEntry"), 2: ("next", "uint"), 3: ("after_time_ms", "uint")},
     "LogEntry": {1: ("number", "uint"), 2: ("time_ms", "uint"), 3: ("value", "Value")},
     "JobPut": {1: ("value", "Value"), 2: ("delay_ms", "uint")},
+    "JobPutUnique": {1: ("value", "Value"), 2: ("delay_ms", "uint"), 3: ("key", "bytes"), 4: ("period_ms", "uint")},
+    "JobCancel": {1: ("number", "uint?"), 2: ("key", "bytes?")},
+    "JobGet": {1: ("part", "Part"), 2: ("number", "uint?"), 3: ("key", "bytes?")},
+    "JobGetResult": {1: ("job", "Job")},
+    "JobWait": {1: ("part", "Part"), 2: ("wait_ms", "uint")},
+    "JobWaitResult": {1: ("ready", "bool")},
     "JobTake": {2: ("lease_ms", "uint")},
     "JobKeep": {1: ("number", "uint"), 2: ("token", "uint"), 3: ("lease_ms", "uint")},
     "JobDone": {1: ("number", "uint"), 2: ("token", "uint")},
-    "JobRetry": {1: ("number", "uint"), 2: ("token", "uint"), 3: ("delay_ms", "uint"), 4: ("unused", "bool")},
-    "Job": {1: ("number", "uint"), 2: ("token", "uint"), 3: ("attempts", "uint"), 4: ("value", "Value"), 5: ("phase", "uint"), 6: ("due_ms", "uint")},
-    "JobScan": {1: ("part", "Part"), 2: ("from", "uint")},
+    "JobRetry": {1: ("number", "uint"), 2: ("token", "uint"), 3: ("delay_ms", "uint"), 4: ("unused", "bool"), 5: ("error", "bytes")},
+    "Job": {1: ("number", "uint"), 2: ("token", "uint"), 3: ("attempts", "uint"), 4: ("value", "Value"), 5: ("phase", "uint"), 6: ("due_ms", "uint"),
+            7: ("key", "bytes"), 8: ("error", "bytes"), 9: ("failed_at_ms", "uint")},
+    "JobScan": {1: ("part", "Part"), 2: ("from", "uint"), 3: ("only_failed", "bool"), 4: ("limit", "uint")},
     "JobScanResult": {1: ("jobs", "*Job"), 2: ("next", "uint")},
     "DictPut": {1: ("key", "bytes"), 2: ("value", "Value"), 3: ("expire_ms", "uint"), 4: ("if_absent", "bool"), 5: ("if_present", "bool"),
                 6: ("if_version", "uint"), 7: ("want_before", "bool")},
@@ -203,7 +210,7 @@ SCHEMA = {
     "DictRenew": {1: ("key", "bytes"), 2: ("expire_ms", "uint")},
     "DictCheck": {1: ("key", "bytes"), 2: ("if_version", "uint")},
     "StepResult": {1: ("found", "bool"), 2: ("version", "uint"), 3: ("entry", "DictEntry"), 4: ("sum", "Value"), 5: ("allowance", "Allowance"),
-                   6: ("number", "uint"), 7: ("jobs", "*Job")},
+                   6: ("number", "uint"), 7: ("jobs", "*Job"), 8: ("next_period_ms", "uint")},
     "Allowance": {1: ("allowed", "bool"), 2: ("left", "uint"), 3: ("retry_after_ms", "uint")},
     "DictEntry": {1: ("key", "bytes"), 2: ("value", "Value"), 3: ("version", "uint"), 4: ("left_ms", "uint")},
     "DictGet": {1: ("part", "Part"), 2: ("key", "bytes")},
@@ -381,7 +388,7 @@ def decode(message, data, schema=None):
     return out
 
 
-def request(op, number, timeout_ms=0, **fields):
+def request(op, number, /, timeout_ms=0, **fields):
     """One framed Request."""
     return frame(encode("Request", {"id": number, "timeout_ms": timeout_ms, op: fields}))
 
@@ -479,7 +486,8 @@ class Connection:
 
     def call(self, op, timeout_ms=0, **fields):
         """Send one request and wait for its response, the only one under way."""
-        number = self.send(op, timeout_ms=timeout_ms, **fields)
+        number, self.next_id = self.next_id, self.next_id + 1
+        self.raw(request(op, number, timeout_ms, **fields))  # not send(), because `number` may be one of the fields
         answer = self.receive()
         if answer["id"] != number:
             raise Malformed(f"request {number} was answered with id {answer['id']}")

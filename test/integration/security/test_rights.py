@@ -65,6 +65,8 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "dict_peek": ({"part": PART, "allow": {"key": b"x", "count": 1, "limit": 1, "period_ms": 1}}, READERS),
     "dict_scan": ({"part": PART}, READERS),
     "job_scan": ({"part": PART}, READERS),
+    "job_get": ({"part": PART, "number": 1}, READERS),
+    "job_wait": ({"part": PART}, READERS),
     "log_read": ({"part": PART}, READERS),
     "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
     "prepare_steps": ({"id": NAME, "items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}, "participants": PARTICIPANTS}, WRITERS),

@@ -4,79 +4,11 @@
 from __future__ import annotations
 
 import time
-import unittest
 from typing import Any
 
-from lib import case, txn, wire
-from lib.grid import Grid
+from lib import case, txn
+from lib.job_queues import COMMITTED, FULL, HOUR_MS, JOB_LOST, KIB, LONG_MS, MIB, NO_JOB, TAKEN, WAITING, JobQueueTestCase
 from lib.waiting import wait_until
-
-KIB, MIB = 1 << 10, 1 << 20
-COMMITTED, ABORTED = 1, 3
-FULL, NO_JOB, JOB_LOST = 4, 5, 6
-WAITING, TAKEN, FAILED = 1, 2, 3
-HOUR_MS, LONG_MS = 3600000, 60000
-
-
-class JobQueueTestCase(unittest.TestCase):
-    def open(self, length: int = MIB, attempts: int = 0, **options: Any) -> None:
-        self.grid = self.enterContext(Grid(nodes=1, segment_size=4 * MIB, **options))
-        self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
-        self.connection = self.connect()
-        self.part["id"] = self.call_ok("open_part", part=self.part, jobs={"attempts": attempts})["id"]
-
-    def connect(self) -> wire.Connection:
-        connection: wire.Connection = self.enterContext(wire.Connection(self.grid.port(0)))
-        return connection
-
-    def result(self, response: dict[str, Any]) -> dict[str, Any]:
-        self.assertEqual(response["status"], "OK", response)
-        return next(value for value in response.values() if isinstance(value, dict))
-
-    def call_ok(self, operation: str, **fields: Any) -> dict[str, Any]:
-        return self.result(self.connection.call(operation, **fields))
-
-    def request(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
-        return {**({"id": txn_id} if txn_id else {}), "wait_ms": wait_ms, "items": {"steps": [{"part": self.part, kind: fields}]}}
-
-    def step(self, kind: str, txn_id: Any = None, wait_ms: int = 0, **fields: Any) -> dict[str, Any]:
-        return self.call_ok("execute_steps", **self.request(kind, txn_id, wait_ms, **fields))
-
-    def commit(self, kind: str, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
-        result = self.step(kind, txn_id, **fields)
-        self.assertEqual(result["outcome"], COMMITTED, result)
-        found: dict[str, Any] = result["steps"][0]
-        return found
-
-    def refusal(self, kind: str, **fields: Any) -> int:
-        result = self.step(kind, **fields)
-        self.assertEqual((result["outcome"], result["reason"], result["steps"]), (ABORTED, 2, []))
-        found: int = result["refusal"]
-        return found
-
-    def put(self, text: str, txn_id: Any = None, **fields: Any) -> int:
-        number: int = self.commit("job_put", txn_id, value={"text": text.encode()}, **fields)["number"]
-        return number
-
-    def take(self, txn_id: Any = None, **fields: Any) -> dict[str, Any]:
-        job: dict[str, Any] = self.commit("job_take", txn_id, **fields)["jobs"][0]
-        return job
-
-    @staticmethod
-    def job_ref(job: dict[str, Any]) -> dict[str, int]:
-        return {"number": job["number"], "token": job["token"]}
-
-    def counts(self) -> tuple[int, ...]:
-        state = self.call_ok("open_part", part=self.part, count=True)["jobs"]
-        return tuple(state[name] for name in ("waiting", "delayed", "taken", "failed"))
-
-    def scan(self) -> list[dict[str, Any]]:
-        found, position = [], -1
-        while position:
-            result = self.call_ok("job_scan", part=self.part, **{"from": max(position, 0)})
-            found += result["jobs"]
-            position = result["next"]
-        return sorted(found, key=lambda job: job["number"])
 
 
 class Steps(JobQueueTestCase):
