@@ -7,10 +7,14 @@
 
 #define US_PER_MS 1000u
 
+/* A periodic key's record outlasts its period by one more, but by no more than this. A put that read the clock just before the end of the period still finds
+ * it, and so does a put after a reboot that has set the clock back a little. */
+#define RECORD_MARGIN_MS 60000u
+
 /* The value of a details record is its header, the key's length in two bytes, the key, and the error text. */
 #define DETAILS_KEY_AT (sizeof(struct job_record_header) + sizeof(uint16_t))
 
-_Static_assert(sizeof(struct job_record_header) == 16 && sizeof(struct job_key_record) == 24, "format");
+_Static_assert(sizeof(struct job_record_header) == 16 && sizeof(struct job_key_record) == 32, "format");
 _Static_assert(DICT_ENTRY_HEADER_BYTES + sizeof(struct dict_piece) + sizeof(struct job_key_record) + UNIT <= JOB_RECORD_BYTES, "includes the padding");
 
 /** Returns the piece id for which dict_piece_hash() selects the slot of `hash`, however often the slots are doubled later. It selects the next chain, so that
@@ -104,7 +108,8 @@ enum dict_status job_key_eval_assign(const struct dict *dict, const uint8_t *blo
 {
     const struct dict_piece name = key_name(dict, key, key_bytes);
     uint64_t now_ms = now_us / US_PER_MS;
-    const struct job_key_record record = {{number, period_ms ? job_period_end_ms(now_ms, period_ms) : 0}, now_ms};
+    uint64_t end_ms = period_ms ? job_period_end_ms(now_ms, period_ms) : 0;
+    const struct job_key_record record = {{number, end_ms + (period_ms < RECORD_MARGIN_MS ? period_ms : RECORD_MARGIN_MS)}, now_ms, end_ms};
     const struct dict_step step = record_step(dict, DICT_PUT, &name, &record, sizeof record);
     struct dict_step_result result;
     return dict_eval_step(block, 0, &step, now_us, change, &result);
@@ -113,10 +118,10 @@ enum dict_status job_key_eval_assign(const struct dict *dict, const uint8_t *blo
 bool job_key_is_in_use(const struct job_key_record *record, bool job_is_active, uint64_t period_ms, uint64_t now_us)
 {
     uint64_t now_ms = now_us / US_PER_MS;
-    if (record->header.until_ms == 0)
+    if (record->end_ms == 0)
         return job_is_active;
     /* A schedule that was changed to a shorter period does not wait for the end of the longer one. */
-    return now_ms < record->header.until_ms && (period_ms == 0 || now_ms < job_period_end_ms(record->put_ms, period_ms));
+    return now_ms < record->end_ms && (period_ms == 0 || now_ms < job_period_end_ms(record->put_ms, period_ms));
 }
 
 /* ---- garbage ---- */

@@ -21,12 +21,13 @@ enum job_record_kind { JOB_RECORD_DETAILS = 1, JOB_RECORD_KEY };
 /** The start of every record's value. */
 struct job_record_header {
     uint64_t job;      /* Number of the job. */
-    uint64_t until_ms; /* The record is needed until this time even if the job is gone: the end of a periodic key's period. Otherwise 0. */
+    uint64_t until_ms; /* The record of a periodic key is kept until this time even if the job is gone. Otherwise 0. */
 };
 
 struct job_key_record {
     struct job_record_header header;
     uint64_t put_ms; /* When the job was put. */
+    uint64_t end_ms; /* End of the period in which it was put, or 0 if the key is not periodic. */
 };
 
 /** The contents of a details record. Both texts are borrowed, and may be empty. */

@@ -360,6 +360,7 @@ enum execute_result run_items(const struct executor *executor, const struct wire
         if (request->txn->wait_ms && has_to_wait(executor->node, request->txn, &reply->wait)) {
             reply->wait.kind = WAIT_PAGE;
             reply->wait.region_epoch = request->region_epoch;
+            reply->wait.due_ns = 0;
             return EXECUTED_WAIT;
         }
         if (!build_items(executor->node, request->txn, executor->arena, &items))
