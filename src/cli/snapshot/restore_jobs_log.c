@@ -86,27 +86,48 @@ static struct mcomp_value convert_value(const Mcomp__V1__Value *value)
     return mcomp_bytes((enum mcomp_value_type)value->value_case, value->data.data, value->data.len); /* Both enums use the same values. */
 }
 
+/** Decides whether a job keeps its key when it is moved. If an active job of the restored queue has that key, both must run, so the moved one does not. */
+static enum mcomp_status check_key(struct restore *restore, struct mcomp_jobs *jobs, const Mcomp__V1__Job *job, bool *keeps_key)
+{
+    struct mcomp_job_info holder = {0};
+    *keeps_key = false;
+    if (job->key.len == 0 || job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_FAILED) /* A failed job has released its key. */
+        return MCOMP_OK;
+    enum mcomp_status status = mcomp_jobs_get_by_key(jobs, job->key.data, job->key.len, &holder, timeout_ms(restore), &restore->error);
+    *keeps_key = status == MCOMP_NOT_FOUND || (status == MCOMP_OK && holder.job.state == MCOMP_JOB_FAILED);
+    mcomp_value_free(&holder.job.value);
+    return status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
+}
+
 /** Enqueues the job and records the progress in one transaction, so that no job is moved twice. */
 static enum mcomp_status move_job(struct successor *successor, struct mcomp_jobs *jobs, const Mcomp__V1__Job *job)
 {
     struct restore *restore = successor->restore;
     struct mcomp_txn *txn;
     struct mcomp_txn_result result;
-    enum mcomp_status status = mcomp_txn_begin(restore->part->grid, &txn, &restore->error);
+    bool keeps_key;
+    int added = 1;
+    enum mcomp_status status = check_key(restore, jobs, job, &keeps_key);
+    if (status == MCOMP_OK)
+        status = mcomp_txn_begin(restore->part->grid, &txn, &restore->error);
     if (status != MCOMP_OK)
         return status;
     status = mcomp_txn_compare(txn, successor->info->address + MOVED_AT, &successor->moved, sizeof successor->moved, &restore->error);
     if (status == MCOMP_OK)
         status = mcomp_txn_write(txn, successor->info->address + MOVED_AT, &job->number, sizeof job->number, &restore->error);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK && keeps_key)
+        status = mcomp_txn_jobs_put_unique(txn, jobs, job->key.data, job->key.len, convert_value(job->value), job->due_ms, NULL, &added, &restore->error);
+    else if (status == MCOMP_OK)
         status = mcomp_txn_jobs_put(txn, jobs, convert_value(job->value), job->due_ms, NULL, &restore->error);
     if (status == MCOMP_OK)
         status = mcomp_txn_commit(txn, timeout_ms(restore), &result, &restore->error);
     mcomp_txn_end(txn);
-    if (status == MCOMP_OK && job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN)
+    if (status == MCOMP_OK && !added)
+        cli_message(restore->cli, "job %" PRIu64 " of the new queue was not added, because the restored queue already had a job with its key", job->number);
+    else if (status == MCOMP_OK && job->phase == MCOMP__V1__JOB_PHASE__JOB_PHASE_TAKEN)
         cli_message(restore->cli, "warning: a worker has just taken job %" PRIu64 " of the new queue, which will therefore run again", job->number);
     successor->moved = job->number;
-    restore->moved += status == MCOMP_OK;
+    restore->moved += status == MCOMP_OK && added;
     return status;
 }
 
