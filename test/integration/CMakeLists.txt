@@ -24,6 +24,11 @@ target_link_libraries(dict_user PRIVATE mcomp_client mcomp_flags Threads::Thread
 add_executable(jobs_user structures/jobs_user.c)
 target_link_libraries(jobs_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
+foreach(name batch_user worker_user)
+  add_executable(${name} structures/${name}.c)
+  target_link_libraries(${name} PRIVATE mcomp_client mcomp_flags Threads::Threads)
+endforeach()
+
 add_executable(log_user structures/log_user.c)
 target_link_libraries(log_user PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
@@ -122,6 +127,8 @@ mcomp_integration_test(logs 1800 address thread)
 mcomp_integration_test(jobs 1800 address thread)
 mcomp_integration_test(job_control 1800 address)
 mcomp_integration_test(jobs_library 1800 address thread)
+mcomp_integration_test(batch_library 1800 address)
+mcomp_integration_test(worker_library 1800 thread)
 mcomp_integration_test(metrics 1800 address thread)
 mcomp_integration_test(web 1800 address thread)
 mcomp_integration_test(clients 1800 address thread)

@@ -34,7 +34,7 @@ PROGRAMS = {"mcompd": "src/server/mcompd", "mcomp-snapd": "src/snapd/mcomp-snapd
             "hammer": "test/integration/hammer", "transfers": "test/integration/transfers", "outage": "test/integration/outage",
             "region_user": "test/integration/region_user", "region_steps": "test/integration/region_steps", "lock_steps": "test/integration/lock_steps",
             "dict_reader": "test/integration/dict_reader", "dict_user": "test/integration/dict_user", "jobs_user": "test/integration/jobs_user",
-            "log_user": "test/integration/log_user",
+            "log_user": "test/integration/log_user", "batch_user": "test/integration/batch_user", "worker_user": "test/integration/worker_user",
             "scenario_runner": "test/clients/scenario_runner", "under_faults": "test/clients/under_faults", "across_nodes": "test/clients/across_nodes",
             "together_user": "test/integration/together_user", "default_grid": "test/clients/default_grid",
             "migrating_user": "test/integration/migrating_user",

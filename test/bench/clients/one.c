@@ -8,6 +8,7 @@
 #include <hiredis.h>
 #include <inttypes.h>
 #include <mcomp.h>
+#include <mcomp_dict.h>
 #include <mcomp_region.h>
 #include <mcomp_txn.h>
 #include <stdbool.h>
@@ -19,15 +20,21 @@
 #define WARM 3000u /* warm-up calls, which are not counted */
 #define SLOTS 1000u
 #define VALUE_BYTES 64u
+#define BATCH 100u /* keys in one call */
+#define BATCH_KEYS 10000u
+#define BATCH_VALUE_BYTES 100u
 #define CALLS_MAX 1000u
 #define SAMPLES_MAX 50000000u
 #define T 60000u /* ms */
 
-enum kind { READ, WRITE, ADD, TRANSACTION, KINDS };
-static const char *const names[KINDS] = {"read", "write", "add", "transaction"};
+enum kind { READ, WRITE, ADD, TRANSACTION, GET_MANY, PUT_MANY, KINDS };
+static const char *const names[KINDS] = {"read", "write", "add", "transaction", "get_many", "put_many"};
 
 static enum kind kind;
 static char value[VALUE_BYTES + 1];
+static char batch_value[BATCH_VALUE_BYTES];
+static char key_names[BATCH_KEYS][20];
+static struct mcomp_key keys[BATCH_KEYS];
 static uint64_t random_state = 1;
 
 static _Noreturn void fail(const char *reason)
@@ -43,10 +50,15 @@ static uint64_t now_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static uint32_t random_slot(void)
+static uint32_t random_below(uint32_t limit)
 {
     random_state = random_state * 6364136223846793005u + 1442695040888963407u;
-    return (uint32_t)(random_state >> 33) % SLOTS;
+    return (uint32_t)(random_state >> 33) % limit;
+}
+
+static uint32_t random_slot(void)
+{
+    return random_below(SLOTS);
 }
 
 static uint32_t other_slot(uint32_t slot)
@@ -190,14 +202,55 @@ static void run_mcomp(uint32_t calls)
     print_results();
 }
 
+static void run_mcomp_batches(void)
+{
+    static struct mcomp_value values[BATCH];
+    struct mcomp_dict *dict;
+    uint64_t start;
+    check(mcomp_open(&grid, NULL, NULL, &error), &error);
+    check(mcomp_dict_open(grid, "texts", NULL, &dict, T, &error), &error);
+    do {
+        start = now_ns(CLOCK_MONOTONIC);
+        const struct mcomp_key *first = &keys[random_below(BATCH_KEYS - BATCH + 1)];
+        for (uint32_t i = 0; i < BATCH && kind == PUT_MANY; i++)
+            values[i] = mcomp_bytes(MCOMP_VALUE_TEXT, batch_value, sizeof batch_value);
+        if (kind == PUT_MANY)
+            check(mcomp_dict_put_many(dict, first, values, BATCH, 0, T, &error), &error);
+        else
+            check(mcomp_dict_get_many(dict, first, values, BATCH, T, &error), &error);
+        if (values[BATCH - 1].bytes != sizeof batch_value)
+            fail("the dictionary has no such key");
+    } while (record_call(start));
+    print_results();
+}
+
 /* ---- Redis ---- */
 
 static redisContext *redis;
 
+static int queue_redis_batch(void)
+{
+    const char *words[1 + 2 * BATCH] = {kind == GET_MANY ? "MGET" : "MSET"};
+    size_t lengths[1 + 2 * BATCH] = {4};
+    const struct mcomp_key *first = &keys[random_below(BATCH_KEYS - BATCH + 1)];
+    int count = 1;
+    for (const struct mcomp_key *key = first; key < first + BATCH; key++) {
+        words[count] = key->data;
+        lengths[count++] = key->bytes;
+        if (kind == PUT_MANY) {
+            words[count] = batch_value;
+            lengths[count++] = sizeof batch_value;
+        }
+    }
+    return redisAppendCommandArgv(redis, count, words, lengths);
+}
+
 static void queue_redis_call(void)
 {
     int status;
-    if (kind == READ) {
+    if (kind >= GET_MANY) {
+        status = queue_redis_batch();
+    } else if (kind == READ) {
         status = redisAppendCommand(redis, "GET value:%u", random_slot());
     } else if (kind == WRITE) {
         status = redisAppendCommand(redis, "SET value:%u %b", random_slot(), value, (size_t)VALUE_BYTES);
@@ -253,14 +306,22 @@ int main(int argc, char **argv)
         kind++;
     unsigned long calls = argc == 5 ? strtoul(argv[3], NULL, 10) : 0;
     seconds = argc == 5 ? strtod(argv[4], NULL) : 0;
-    if (kind == KINDS || calls < 1 || calls > CALLS_MAX || !(seconds > 0 && seconds < 60)) {
-        fprintf(stderr, "usage: one mcomp|redis read|write|add|transaction CALLS SECONDS\n");
+    if (kind == KINDS || calls < 1 || calls > (kind >= GET_MANY ? 1 : CALLS_MAX) || !(seconds > 0 && seconds < 60)) {
+        fprintf(stderr, "usage: one mcomp|redis read|write|add|transaction|get_many|put_many CALLS SECONDS\n");
         return 2;
     }
     memset(value, 'x', VALUE_BYTES);
+    memset(batch_value, 'x', sizeof batch_value);
+    for (uint32_t i = 0; i < BATCH_KEYS; i++)
+        keys[i] = (struct mcomp_key){key_names[i], (size_t)snprintf(key_names[i], sizeof key_names[i], "key:%012" PRIu32, i)};
     latencies = malloc(SAMPLES_MAX * sizeof *latencies);
     if (!latencies)
         fail("there is no memory");
-    (strcmp(argv[1], "mcomp") == 0 ? run_mcomp : run_redis)((uint32_t)calls);
+    if (strcmp(argv[1], "mcomp") != 0)
+        run_redis((uint32_t)calls);
+    else if (kind >= GET_MANY)
+        run_mcomp_batches();
+    else
+        run_mcomp((uint32_t)calls);
     return 0;
 }

@@ -326,6 +326,45 @@ static void results_match(void **state)
     arena_close(&arena);
 }
 
+static void batches_of_any_size_match(void **state)
+{
+    (void)state;
+    const struct wire_part part = {(UINT64_C(1) << 56) - 1, 1 << 20, UINT64_MAX};
+    const struct wire_value number = {.type = WIRE_VALUE_INTEGER, .integer = INT64_MIN};
+    for (size_t bytes = 0; bytes <= WIRE_BATCH_VALUE_BYTES_MAX; bytes += bytes < 200 ? 1 : 100) {
+        uint8_t frame[FRAME_BYTES], message[FRAME_BYTES];
+        const struct wire_value text = {.type = WIRE_VALUE_TEXT, .data = data, .bytes = bytes};
+        uint8_t *first = wire_batch_begin(message, &part), *second = wire_batch_put_item(first, data, 3, &text);
+        uint8_t *end = wire_batch_put_item(second, data, 1 + bytes % 1024, &number);
+        assert_true((size_t)(second - first) <= WIRE_BATCH_ITEM_OVERHEAD + 3 + bytes && (size_t)(end - second) <= WIRE_BATCH_ITEM_OVERHEAD + 1 + bytes % 1024);
+        size_t size = (size_t)(wire_batch_end(end, bytes) - message);
+        end = wire_put_batch_header(frame, 7, 1000, MCOMP__V1__REQUEST__OP_DICT_PUT_MANY, size);
+        memcpy(end, message, size);
+        Mcomp__V1__Request *request = unpack(frame, end + size);
+        assert_int_equal(request->op_case, MCOMP__V1__REQUEST__OP_DICT_PUT_MANY);
+        const Mcomp__V1__DictPutMany *batch = request->dict_put_many;
+        assert_true(batch->n_items == 2 && batch->expire_ms == bytes && batch->part->id == part.id && batch->items[1]->value->integer == INT64_MIN);
+        assert_bytes(&batch->items[0]->value->text, data, bytes);
+        assert_bytes(&batch->items[1]->key, data, 1 + bytes % 1024);
+        mcomp__v1__request__free_unpacked(request, NULL);
+    }
+}
+
+static void batch_results_are_decoded_unless_cut(void **state)
+{
+    (void)state;
+    static const uint8_t message[] = {0x0a, 0, 0x10, 5, 0x0a, 7, 0x12, 3, 0x12, 1, 'x', 0x18, 9}; /* a missing key, an unknown field, and "x" with version 9 */
+    for (size_t cut = 0; cut <= 1; cut++) {
+        const uint8_t *at = message, *end = message + sizeof message - cut;
+        struct wire_dict_result entry;
+        assert_true(wire_batch_next_entry(&at, end, &entry) && !entry.found);
+        assert_int_equal(wire_batch_next_entry(&at, end, &entry), !cut);
+        assert_true(cut || (entry.found && entry.version == 9 && entry.value.bytes == 1 && entry.value.data[0] == 'x'));
+        assert_false(wire_batch_next_entry(&at, end, &entry));
+        assert_int_equal(at == end, !cut);
+    }
+}
+
 static int setup(void **state)
 {
     (void)state;
@@ -343,6 +382,7 @@ int main(void)
         cmocka_unit_test(gets_of_any_size_match),
         cmocka_unit_test(step_responses_match),
         cmocka_unit_test(results_match),
+        cmocka_unit_test(batches_of_any_size_match), cmocka_unit_test(batch_results_are_decoded_unless_cut),
     };
     return cmocka_run_group_tests_name("wire dict", tests, setup, NULL);
 }

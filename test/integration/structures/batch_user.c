@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** Tests batches, updates and old servers through the C library, for test_batch_library.py.
+ *
+ *      batch_user CONFIG GROUP    Runs one group of checks (see main), and prints the first failure. Exits with 0 if all pass. */
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "mcomp_jobs.h"
+#include "mcomp_txn.h"
+
+#define T 120000u /* timeout in ms; only a hang reaches it */
+#define HOUR_MS 3600000u
+#define KEYS 6000u
+#define VALUE_BYTES 3000u
+#define THREADS 4u
+#define UPDATES 50u
+
+static const char *config;
+static struct mcomp *grid;
+static _Thread_local struct mcomp_error error;
+
+#define CHECK(condition) ((condition) ? (void)0 : (void)(fprintf(stderr, "%s:%d: %s: %s\n", __FILE__, __LINE__, #condition, error.text), exit(1)))
+#define EXPECT(expected, call) CHECK((call) == (expected))
+#define EXPECT_UPGRADE(call) CHECK((call) == MCOMP_UNIMPLEMENTED && strstr(error.text, "upgrade the servers first"))
+
+static struct mcomp_dict *open_dict(struct mcomp *handle, const char *name)
+{
+    struct mcomp_dict *dict;
+    EXPECT(MCOMP_OK, mcomp_dict_open(handle, name, NULL, &dict, T, &error));
+    return dict;
+}
+
+static struct mcomp_dict_state state_of(struct mcomp_dict *dict)
+{
+    struct mcomp_dict_state state;
+    EXPECT(MCOMP_OK, mcomp_dict_status(dict, &state, T, &error));
+    return state;
+}
+
+/** One batch holds more than a node does, so the dictionary grows and splits during the call. Two other handles still have its first location. */
+static void test_growth(void)
+{
+    static char names[KEYS][16], text[KEYS + VALUE_BYTES];
+    static struct mcomp_key keys[2 * KEYS];
+    static struct mcomp_value values[2 * KEYS], found[KEYS];
+    struct mcomp_dict *dict = open_dict(grid, "grows"), *reader = open_dict(grid, "grows"), *cleaner = open_dict(grid, "grows");
+    size_t removed;
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = (char)('a' + i * i % 26);
+    for (size_t i = 0; i < KEYS; i++) { /* each key comes twice, and the second value must win */
+        keys[2 * i] = keys[2 * i + 1] = (struct mcomp_key){names[i], (size_t)snprintf(names[i], sizeof names[i], "key %zu", i)};
+        values[2 * i] = mcomp_integer(-1);
+        values[2 * i + 1] = mcomp_bytes(MCOMP_VALUE_TEXT, text + i, VALUE_BYTES - i % 200);
+    }
+    EXPECT(MCOMP_OK, mcomp_dict_put_many(dict, keys, values, 2 * KEYS, 0, T, &error));
+    CHECK(state_of(dict).entries == KEYS && state_of(dict).parts > 1);
+    for (size_t i = 0; i < KEYS; i++)
+        keys[i] = keys[2 * i];
+    EXPECT(MCOMP_OK, mcomp_dict_get_many(reader, keys, found, KEYS, T, &error));
+    for (size_t i = 0; i < KEYS; i++)
+        CHECK(found[i].bytes == VALUE_BYTES - i % 200 && memcmp(found[i].data, text + i, found[i].bytes) == 0);
+
+    EXPECT(MCOMP_OK, mcomp_dict_remove_many(dict, keys, KEYS / 2, &removed, T, &error));
+    CHECK(removed == KEYS / 2);
+    EXPECT(MCOMP_OK, mcomp_dict_get_many(reader, keys, found, KEYS, T, &error));
+    for (size_t i = 0; i < KEYS; i++) {
+        CHECK(found[i].type == (i < KEYS / 2 ? MCOMP_VALUE_NONE : MCOMP_VALUE_TEXT));
+        mcomp_value_free(&found[i]);
+    }
+    EXPECT(MCOMP_OK, mcomp_dict_clear(cleaner, T, &error));
+    CHECK(state_of(dict).entries == 0);
+    mcomp_dict_close(dict);
+    mcomp_dict_close(reader);
+    mcomp_dict_close(cleaner);
+}
+
+static enum mcomp_status increment(void *arg, const struct mcomp_value *current, struct mcomp_value *updated)
+{
+    *updated = mcomp_integer(current->integer + 1);
+    return arg ? MCOMP_OUT_OF_RANGE : MCOMP_OK;
+}
+
+static void *update_repeatedly(void *dict)
+{
+    for (unsigned i = 0; i < UPDATES; i++)
+        EXPECT(MCOMP_OK, mcomp_dict_update(dict, "n", 1, increment, NULL, 0, NULL, T, &error));
+    return NULL;
+}
+
+/** Creates the key between the update's read and its put. */
+static enum mcomp_status lose_the_race(void *dict, const struct mcomp_value *current, struct mcomp_value *updated)
+{
+    if (current->type == MCOMP_VALUE_NONE)
+        EXPECT(MCOMP_OK, mcomp_dict_put(dict, "raced", 5, mcomp_text("other"), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));
+    *updated = current->type == MCOMP_VALUE_NONE ? mcomp_text("stale") : mcomp_bytes(MCOMP_VALUE_TEXT, current->data, 3);
+    return MCOMP_OK;
+}
+
+static void test_updates(void)
+{
+    struct mcomp_dict *dict = open_dict(grid, "updates");
+    struct mcomp_value value = {0};
+    struct mcomp_txn *txn;
+    pthread_t threads[THREADS];
+    uint64_t left_ms;
+    for (unsigned i = 0; i < THREADS; i++)
+        CHECK(pthread_create(&threads[i], NULL, update_repeatedly, dict) == 0);
+    for (unsigned i = 0; i < THREADS; i++)
+        pthread_join(threads[i], NULL);
+    EXPECT(MCOMP_OUT_OF_RANGE, mcomp_dict_update(dict, "n", 1, increment, dict, 0, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_update(dict, "n", 1, increment, NULL, HOUR_MS, &value, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_ttl(dict, "n", 1, &left_ms, T, &error));
+    CHECK(value.integer == THREADS * UPDATES + 1 && left_ms > 0);
+    EXPECT(MCOMP_OK, mcomp_dict_update(dict, "raced", 5, lose_the_race, dict, 0, &value, T, &error));
+    CHECK(strcmp(value.data, "oth") == 0);
+
+    const struct mcomp_put_options both = {.condition = MCOMP_PUT_IF_PRESENT, .check_version = 1};
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_put_with(dict, "n", 1, value, &both, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_check(txn, dict, "missing", 7, 1, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_refused(txn, NULL));
+    mcomp_txn_reset(txn);
+    EXPECT(MCOMP_OK, mcomp_txn_dict_add_if_present(txn, dict, "missing", 7, mcomp_integer(1), NULL, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_txn_commit(txn, T, NULL, &error));
+    EXPECT(MCOMP_NOT_FOUND, mcomp_txn_refused(txn, NULL));
+    mcomp_txn_end(txn);
+    mcomp_value_free(&value);
+    mcomp_dict_close(dict);
+}
+
+/** A relay closes the connection at the first batch of each kind with each key. */
+static void test_lost_connections(void)
+{
+    const struct mcomp_key plain = {"plain", 5}, retried = {"retried", 7};
+    const struct mcomp_value one = mcomp_integer(1);
+    struct mcomp_value found = {0};
+    struct mcomp *retrying;
+    EXPECT(MCOMP_OK, mcomp_open(&retrying, config, &(struct mcomp_options){.retry_writes = 1}, &error));
+    struct mcomp_dict *dict = open_dict(grid, "lost"), *retrying_dict = open_dict(retrying, "lost");
+    EXPECT(MCOMP_UNAVAILABLE, mcomp_dict_put_many(dict, &plain, &one, 1, 0, T, &error));
+    EXPECT(MCOMP_UNAVAILABLE, mcomp_dict_remove_many(dict, &plain, 1, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put_many(retrying_dict, &retried, &one, 1, 0, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_get_many(dict, &retried, &found, 1, T, &error));
+    CHECK(found.integer == 1);
+    mcomp_value_free(&found);
+    mcomp_dict_close(dict);
+    mcomp_dict_close(retrying_dict);
+    mcomp_close(retrying);
+}
+
+static int count_entry(void *count, const struct mcomp_dict_entry *entry)
+{
+    (void)entry;
+    ++*(unsigned *)count;
+    return 0;
+}
+
+static void count_job(void *count, const struct mcomp_job_info *info)
+{
+    CHECK(info->job.state == MCOMP_JOB_FAILED);
+    ++*(unsigned *)count;
+}
+
+static void check_dict_on_old_server(void)
+{
+    struct mcomp_dict *dict = open_dict(grid, "old");
+    const struct mcomp_key key = {"a1", 2};
+    const struct mcomp_value one = mcomp_integer(1);
+    struct mcomp_value found = {0};
+    struct mcomp_put_options options = {.check_version = 1};
+    struct mcomp_txn *txn;
+    unsigned count = 0;
+    EXPECT_UPGRADE(mcomp_dict_get_many(dict, &key, &found, 1, T, &error));
+    EXPECT_UPGRADE(mcomp_dict_put_many(dict, &key, &one, 1, 0, T, &error));
+    EXPECT_UPGRADE(mcomp_dict_remove_many(dict, &key, 1, NULL, T, &error));
+    EXPECT_UPGRADE(mcomp_dict_peek(dict, "a1", 2, (struct mcomp_limit){1, 1, 1000}, 0, NULL, T, &error));
+    EXPECT_UPGRADE(mcomp_dict_add_if_present(dict, "a1", 2, one, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_put_with(txn, dict, "a1", 2, one, &(struct mcomp_put_options){.keep_expiry = 1}, &error));
+    EXPECT_UPGRADE(mcomp_txn_commit(txn, T, NULL, &error));
+    mcomp_txn_end(txn);
+
+    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
+    EXPECT(MCOMP_ABORTED, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_get_entry(dict, "a1", 2, NULL, &options.version, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "b1", 2, one, NULL, NULL, T, &error));
+    EXPECT(MCOMP_OK, mcomp_dict_scan_prefix(dict, "a", 1, 1, count_entry, &count, T, &error));
+    CHECK(count == 1);
+    EXPECT(MCOMP_OK, mcomp_dict_clear(dict, T, &error));
+    CHECK(state_of(dict).entries == 0);
+    mcomp_dict_close(dict);
+}
+
+static void check_jobs_on_old_server(void)
+{
+    struct mcomp_jobs *queues[2];
+    struct mcomp_worker *worker;
+    struct mcomp_job job = {0};
+    uint64_t cursor = 0, retried;
+    unsigned count = 0;
+    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "old", &(struct mcomp_jobs_options){.attempts = 1}, &queues[0], T, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "other", NULL, &queues[1], T, &error));
+    EXPECT_UPGRADE(mcomp_jobs_put_unique(queues[0], "k", 1, mcomp_integer(1), 0, NULL, NULL, T, &error));
+    EXPECT_UPGRADE(mcomp_jobs_get(queues[0], 1, NULL, T, &error));
+    EXPECT_UPGRADE(mcomp_jobs_cancel(queues[0], 1, T, &error));
+    EXPECT(MCOMP_OK, mcomp_worker_open(queues, 2, NULL, &worker, &error));
+    EXPECT_UPGRADE(mcomp_worker_take(worker, T, &job, NULL, T, &error));
+    mcomp_worker_close(worker);
+
+    EXPECT(MCOMP_OK, mcomp_worker_open(queues, 1, NULL, &worker, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_put(queues[0], mcomp_integer(0), HOUR_MS, NULL, T, &error));
+    for (int64_t i = 1; i <= 3; i++) {
+        EXPECT(MCOMP_OK, mcomp_jobs_put(queues[0], mcomp_integer(i), 10, NULL, T, &error));
+        EXPECT(MCOMP_OK, mcomp_worker_take(worker, T, &job, NULL, T, &error));
+        EXPECT(MCOMP_OK, mcomp_jobs_retry_with_error(queues[0], &job, 0, "failed", T, &error));
+    }
+    do
+        EXPECT(MCOMP_OK, mcomp_jobs_list(queues[0], 1, 2, &cursor, count_job, &count, T, &error));
+    while (cursor > 0);
+    EXPECT(MCOMP_OK, mcomp_jobs_retry_failed(queues[0], &retried, T, &error));
+    CHECK(count == 3 && retried == 3);
+    mcomp_value_free(&job.value);
+    mcomp_worker_close(worker);
+    mcomp_jobs_close(queues[0]);
+    mcomp_jobs_close(queues[1]);
+}
+
+static void test_old_server(void)
+{
+    check_dict_on_old_server();
+    check_jobs_on_old_server();
+}
+
+int main(int argc, char **argv)
+{
+    static const struct {
+        const char *name;
+        void (*run)(void);
+    } tests[] = {{"growth", test_growth}, {"updates", test_updates}, {"lost", test_lost_connections}, {"old", test_old_server}};
+    for (size_t i = 0; argc == 3 && i < sizeof tests / sizeof *tests; i++) {
+        if (strcmp(argv[2], tests[i].name) != 0)
+            continue;
+        config = argv[1];
+        EXPECT(MCOMP_OK, mcomp_open(&grid, config, NULL, &error));
+        tests[i].run();
+        mcomp_close(grid);
+        return 0;
+    }
+    return 2;
+}

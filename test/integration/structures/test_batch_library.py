@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""What the shared scenarios cannot show of the C library: batches while a dictionary splits, concurrent updates, lost connections and old servers."""
+import os
+import subprocess
+import unittest
+
+from lib import case, wire
+from lib.grid import Grid, program
+from lib.relay import Relay
+from lib.waiting import PROGRAM_S
+
+BATCHES = ("dict_get_many", "dict_put_many", "dict_remove_many")
+NEW_REQUESTS = {*BATCHES, "dict_peek", "job_get", "job_wait"}
+NEW_STEPS = {"dict_put_keep_expiry", "dict_add_if_present", "dict_clear", "job_put_unique", "job_cancel"}
+NEW_FIELDS = {"dict_scan": ("prefix",), "job_scan": ("only_failed", "limit")}
+
+
+def as_seen_by_release_0_3(body):
+    """Removes from a request what a server of that release does not know."""
+    request = wire.decode("Request", body)
+    steps = request.get("execute_steps", {}).get("items", {}).get("steps", ())
+    if NEW_REQUESTS & request.keys() or any(NEW_STEPS & step.keys() for step in steps):
+        return wire.encode("Request", {"id": request["id"]})
+    for name in NEW_FIELDS.keys() & request.keys():
+        request[name] = {field: value for field, value in request[name].items() if field not in NEW_FIELDS[name]}
+        body = wire.encode("Request", request)
+    return body
+
+
+class Batches(unittest.TestCase):
+    def run_group(self, grid, name, **environment):
+        done = subprocess.run([program("batch_user"), grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True,
+                              env={**os.environ, **environment})
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_a_batch_grows_and_splits_the_dictionary(self):
+        for local in ("yes", "no"):
+            with self.subTest(local=local), Grid(nodes=4, segment_size="16MiB", migration="full") as grid:
+                self.run_group(grid, "growth", MCOMP_LOCAL=local)
+
+    def test_updates(self):
+        with Grid(segment_size="8MiB") as grid:
+            self.run_group(grid, "updates")
+
+    def test_only_reads_are_resent_unless_the_program_allows_more(self):
+        seen = set()
+
+        def cut_at_first_batch(body):
+            request = wire.decode("Request", body)
+            batches = {(name, b"plain" in body) for name in BATCHES if name in request}
+            if batches - seen:
+                seen.update(batches)
+                relay.cut()
+            return body
+        with Grid(segment_size="8MiB", tls=False) as grid, Relay(grid, cut_at_first_batch) as relay:
+            self.run_group(grid, "lost", MCOMP_LOCAL="no")
+        self.assertEqual(len(seen), 4)
+
+    def test_old_server(self):
+        with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, as_seen_by_release_0_3):
+            self.run_group(grid, "old", MCOMP_LOCAL="no")
+
+
+if __name__ == "__main__":
+    case.main()

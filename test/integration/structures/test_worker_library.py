@@ -1,0 +1,34 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Workers in the C library: priorities, outages, graceful stops, backoff and failed jobs."""
+import subprocess
+import unittest
+import zlib
+
+from lib import case
+from lib.grid import Grid, program
+from lib.waiting import PROGRAM_S
+
+
+class Workers(unittest.TestCase):
+    def test_calls(self):
+        for name in ("backoff", "priority", "stop", "grace", "failures"):
+            with self.subTest(name), Grid(nodes=2, segment_size="8MiB") as grid:
+                done = subprocess.run([program("worker_user"), grid.config, name], timeout=PROGRAM_S, check=False, stderr=subprocess.PIPE, text=True)
+                self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+    def test_a_node_that_is_down_does_not_stop_other_queues(self):
+        node = zlib.crc32(b"a") % 2
+        self.assertNotEqual(node, zlib.crc32(b"d") % 2)
+        grid = self.enterContext(Grid(nodes=2, segment_size="8MiB"))
+        user = self.enterContext(subprocess.Popen([program("worker_user"), grid.config, "outage"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.addCleanup(user.kill)
+        for request, act in (("kill the node of the first queue\n", grid.kill), ("start it\n", grid.start)):
+            self.assertEqual(user.stdout.readline(), request)
+            act(node)
+            print(file=user.stdin, flush=True)
+        self.assertEqual(user.wait(PROGRAM_S), 0)
+
+
+if __name__ == "__main__":
+    case.main()
