@@ -143,23 +143,34 @@ static bool has_take_in_flight(const struct mcomp_worker *worker)
     return false;
 }
 
+static bool is_unreachable(struct job_source *source)
+{
+    const struct mcomp_worker *worker = source->worker;
+    const struct conn *conn = worker->queue->conns[split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address)];
+    return conn && conn_is_unreachable(conn);
+}
+
 /** Returns the jobs that were taken but not handed out, without counting their attempts. If that fails, their leases expire. */
 static void return_unused_jobs(struct mcomp_worker *worker)
 {
     for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
         if (source->has_job)
-            (void)!jobs_release(source->jobs, &source->job, false, WORKER_FINISH_MS);
+            (void)!jobs_release(source->jobs, &source->job, false, MCOMP_TIMEOUT_DEFAULT);
         source->has_job = false;
     }
 }
 
-/** Ends the takes in flight. A take may already have obtained a job, so this waits for their outcomes. */
+/** Ends the takes in flight. A take may already have obtained a job, so this waits for its outcome, unless its node is unreachable. A silent node gets the
+ *  grace period, but at least WORKER_FINISH_MS. */
 static void abandon_takes(struct mcomp_worker *worker)
 {
-    uint64_t until_ns = after_ms(SLOW_NODE_MS);
+    uint64_t earliest_end_ns = after_ms(WORKER_FINISH_MS);
     transact_interrupt(worker->queue);
-    while (has_take_in_flight(worker) && clock_mono_ns() < until_ns)
-        (void)mcomp_queue_run(worker->queue, (int)long_wait_remaining_ms(until_ns));
+    for (struct job_source *source = worker->sources; source < worker->sources + worker->count; source++) {
+        while (source->is_taking && !is_unreachable(source) &&
+               (clock_mono_ns() < earliest_end_ns || (is_stopped(worker) && mcomp_worker_time_left_ms(worker) > 0)))
+            (void)mcomp_queue_run(worker->queue, CONNECT_CHECK_MS);
+    }
     mcomp_queue_cancel(worker->queue);
     return_unused_jobs(worker);
 }
@@ -194,10 +205,9 @@ static void try_source(struct job_source *source, uint64_t until_ns, uint32_t ti
     uint64_t give_up_ns = after_ms(SLOW_NODE_MS);
     do {
         start_take(source, until_ns, timeout_ms);
-        uint32_t node = split_node(&worker->grid->segment, dict_first_part(&source->jobs->structure).address);
         while (source->is_taking && !is_stopped(worker) && clock_mono_ns() < give_up_ns) {
             run_queue(worker, after_ms(CONNECT_CHECK_MS));
-            if (worker->queue->conns[node] && conn_is_unreachable(worker->queue->conns[node]))
+            if (is_unreachable(source))
                 return;
         }
     } while (source->has_moved && !source->is_taking && !source->is_down && source->status == MCOMP_OK && !is_stopped(worker));

@@ -8,7 +8,7 @@
 #include "client/engine.h"
 #include "client/structures/jobs.h"
 
-#define WORKER_FINISH_MS 2000u /* timeout of one attempt to complete or return a job */
+#define WORKER_FINISH_MS 2000u /* time for one attempt to settle a job, even after the grace period */
 
 /** One job queue of a worker. */
 struct job_source {

@@ -22,7 +22,7 @@ static bool check_grace(struct worker_loop *loop)
     if (mcomp_worker_time_left_ms(loop->worker) > 0)
         return !loop->has_ended;
     if (loop->jobs)
-        (void)!mcomp_jobs_retry(loop->jobs, &loop->job, 0, 1, WORKER_FINISH_MS, NULL); /* if this fails, mcomp_jobs_close() tries again */
+        (void)!mcomp_jobs_retry(loop->jobs, &loop->job, 0, 1, MCOMP_TIMEOUT_DEFAULT, NULL); /* if this fails, mcomp_jobs_close() tries again */
     loop->jobs = NULL;
     return false;
 }

@@ -146,7 +146,7 @@ static void test_stop_while_waiting(void)
     for (unsigned race = 0; race < RACES; race++) {
         enum mcomp_status status;
         pthread_t thread;
-        open_worker(1 + race % 2, 0);
+        open_worker(1 + race % 2, HOUR_MS);
         CHECK(pthread_create(&thread, NULL, take_until_stopped, &status) == 0);
         (void)poll(NULL, 0, (int)(race % 5) * 3);
         bool stops_first = race % 4 < 2;
