@@ -11,12 +11,13 @@
 #include "client/structures/backoff.h"
 #include "client/structures/dict_operation.h"
 #include "client/structures/structure_query.h"
+#include "client/structures/wait.h"
 
 #define KEY_BYTES_MAX 1024u
 #define VALUE_BYTES_MAX (1u << 20)
 #define MESSAGE_OVERHEAD_BYTES 4096u /* space that a message needs in addition to the value */
-#define UPDATE_PAUSE_FIRST_US 200u /* longest pause after an update's first conflict; it doubles with each further one */
-#define UPDATE_PAUSE_LAST_US 50000u
+#define UPDATE_PAUSE_FIRST_MS 2u /* longest pause after an update's first conflict; it doubles with each further one */
+#define UPDATE_PAUSE_LAST_MS 64u
 
 /* ---- values ---- */
 
@@ -305,13 +306,12 @@ enum mcomp_status mcomp_dict_update(struct mcomp_dict *dict, const void *key, si
     struct update update = {.dict = dict, .key = {key, key_bytes}, .updater = updater, .arg = arg, .expire_ms = expire_ms,
                             .deadline_ns = region_io_deadline_ns(dict->grid, timeout_ms)};
     enum mcomp_status status = try_update(&update, error);
-    for (uint64_t pause_us = UPDATE_PAUSE_FIRST_US; update.has_conflict; pause_us = earlier(2 * pause_us, UPDATE_PAUSE_LAST_US)) {
-        if (clock_mono_ns() + 2 * pause_us * 1000 >= update.deadline_ns) { /* leave time for a put, whose outcome would be unknown after a timeout */
+    for (uint64_t pause_ms = UPDATE_PAUSE_FIRST_MS; update.has_conflict; pause_ms = earlier(2 * pause_ms, UPDATE_PAUSE_LAST_MS)) {
+        if (region_io_remaining_ms(update.deadline_ns) <= 2 * pause_ms) { /* leave time for a put, whose outcome would be unknown after a timeout */
             status = error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "other clients kept changing the key until the timeout; nothing was changed");
             break;
         }
-        const struct timespec pause = clock_timespec(backoff_jitter(pause_us) * 1000);
-        (void)nanosleep(&pause, NULL);
+        long_wait_pause((uint32_t)backoff_jitter(pause_ms));
         status = try_update(&update, error);
     }
     const struct wire_value stored = dict_value_to_wire(&update.updated);

@@ -38,11 +38,16 @@ uint32_t long_wait_extend_timeout(const struct mcomp *grid, uint32_t timeout_ms,
     return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
 }
 
+void long_wait_pause(uint32_t pause_ms)
+{
+    (void)poll(NULL, 0, (int)pause_ms);
+}
+
 bool long_wait_pause_for_retry(uint64_t until_ns)
 {
     uint32_t left_ms = long_wait_remaining_ms(until_ns);
     if (left_ms == 0)
         return false;
-    (void)poll(NULL, 0, (int)(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS));
+    long_wait_pause(left_ms < RETRY_PAUSE_MS ? left_ms : RETRY_PAUSE_MS);
     return true;
 }

@@ -27,6 +27,9 @@ static inline bool long_wait_is_outage(enum mcomp_status status)
     return status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED;
 }
 
+/** Sleeps before a retry. A signal ends the pause early. */
+void long_wait_pause(uint32_t pause_ms);
+
 /** Sleeps briefly before a failed request is retried. Returns false immediately if the deadline has passed. */
 bool long_wait_pause_for_retry(uint64_t until_ns);
 
