@@ -28,6 +28,13 @@ enum arg_kind {
 };
 
 #define ARG_ALL UINT64_MAX
+#define ARG_NOT_GIVEN UINT64_MAX /* Default for a duration whose absence differs from 0. */
+
+/** Converts an ARG_DURATION to milliseconds, rounding up. */
+static inline uint64_t args_ceil_ms(uint64_t ns)
+{
+    return ns / 1000000u + (ns % 1000000u > 0);
+}
 
 /** place.h makes an address of a name. */
 struct arg_place {

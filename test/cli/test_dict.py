@@ -54,6 +54,62 @@ class Dict(unittest.TestCase):
         self.assert_fails(1, "no key ana", "remove", "one", "ana")
         self.assert_fails(1, "no key ana", "get", "one", "ana")
 
+    def test_several_keys(self) -> None:
+        self.output("create", "d", "--nodes", "all")
+        self.output("put", "d", "user:1", "a\tb", "user:2", "", "other", "c", "--expire", "1h")
+        self.assertEqual(self.output("get", "d", "user:2", "other", "user:1"), "user:2\t\nother\tc\nuser:1\ta\\x09b\n")
+        self.assertEqual((self.output("get", "d", "other", "--list"), self.output("ttl", "d", "other") != "never\n"), ("other\tc\n", True))
+        done = self.dict("get", "d", "missing", "other", "--json")
+        self.assertEqual((done.returncode, json.loads(done.stdout)), (1, {"key": "other", "type": "text", "value": "c"}))
+        self.assertIn("no key missing", done.stderr)
+        self.assertCountEqual(self.output("list", "d", "--prefix", "user:", "--keys-only").splitlines(), ["user:1", "user:2"])
+        self.assertEqual(self.output("list", "d", "--prefix", "ot"), "other\tc\n")
+        self.assert_fails(2, "has no VALUE", "put", "d", "k", "two", "words")
+        self.assert_fails(2, "only one key", "put", "d", "a", 1, "b", 2, "--if-absent")
+        self.assert_fails(2, "'x' is not of the type", "put", "d", "a", 1, "b", "x", "--type", "integer")
+        self.assert_fails(1, "2 of 3 keys were removed", "remove", "d", "user:1", "missing", "user:2")
+        self.assertEqual(self.output("list", "d"), "other\tc\n")
+        self.assertEqual((self.output("clear", "d"), self.output("list", "d")), ("", ""))
+
+    def test_expiry(self) -> None:
+        def hours_left() -> int:
+            return round(int(self.output("ttl", "d", "n")) / 3600)
+        self.output("add", "d", "n", "--expire", "5h")
+        self.output("put", "d", "n", 7, "--type", "integer", "--keep-expiry", "--expire", "9h")
+        self.assertEqual((self.output("add", "d", "n", "--if-present"), hours_left()), ("8\n", 5))
+        self.output("renew", "d", "n", "2h")
+        self.assertEqual(hours_left(), 2)
+        self.assert_fails(2, "dict persist", "renew", "d", "n", "0s")
+        self.output("persist", "d", "n")
+        self.assertEqual(self.output("ttl", "d", "n"), "never\n")
+        for command in (("ttl",), ("persist",), ("entry",), ("add", "--if-present")):
+            self.assert_fails(1, "no key missing", *command, "d", "missing")
+        self.assert_fails(1, "no key missing", "put", "d", "missing", "x", "--if-present")
+
+    def test_versions(self) -> None:
+        self.output("put", "d", "k", "a", "--if-version", 0)
+        version, left, value = self.output("entry", "d", "k").split("\t")
+        self.assertEqual((left, value, json.loads(self.output("entry", "d", "k", "--json"))["version"]), ("never", "a\n", version))
+        self.output("put", "d", "k", "b", "--if-version", version)
+        for command in (("put", "d", "k", "c"), ("remove", "d", "k")):
+            for stale in (version, 0):
+                self.assert_fails(3, "mcomp: dict", *command, "--if-version", stale)
+            self.assert_fails(2, "--if-version", *command, "--if-version", "")
+        version, _, value = self.output("entry", "d", "k").split("\t")
+        self.assertEqual((value, self.output("remove", "d", "k", "--if-version", version), self.output("list", "d")), ("b\n", "", ""))
+
+    def test_limiters(self) -> None:
+        def limiter(action: str, *arguments: str | int) -> tuple[int, str]:
+            done = run("limiter", action, "logins", *arguments, config=self.grid.config)
+            return done.returncode, done.stdout.partition(", try again in ")[0].strip()
+        self.assertEqual(limiter("peek", "ana", 3, "100h"), (1, ""))
+        for key, *mode in (("ana",), ("bo", "--strict")):
+            limit = (key, 3, "100h", *mode)
+            self.assertEqual([limiter("allow", *limit, "--count", 2), limiter("peek", *limit), limiter("allow", *limit), limiter("peek", *limit),
+                              limiter("allow", *limit), limiter("reset", key), limiter("peek", *limit)],
+                             [(0, "allowed, 1 left"), (0, "allowed, 1 left"), (0, "allowed, 0 left"), (3, "denied, 0 left"),
+                              (3, "denied, 0 left"), (0, ""), (0, "allowed, 3 left")])
+
     def test_check_reports_a_damaged_dictionary(self) -> None:
         self.grid.mcomp("region", "create", "dict/one", "1MiB")
         self.output("put", "one", "ana", "x")

@@ -26,7 +26,7 @@ SNAPSHOTS = ("snapshots/demo-00000100-20260203T101112Z.mcsnap", "backup/demo-000
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
 MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
-ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow)"  # commands that may run until Ctrl-C
+ENDLESS = r"mcomp (--json )?(dev|watch|web|top(?!.* -n)|log .*--follow|jobs schedule|jobs work(?!.* --wait))"  # commands that may run until Ctrl-C
 
 
 def help_examples(command: str) -> list[str]:
@@ -157,6 +157,8 @@ class Examples(unittest.TestCase):
         elif where.startswith("dict "):
             self.grid.mcomp("region", "create", "dict/sessions", "1MiB", "--node", 1)
             self.grid.mcomp("dict", "put", "sessions", "ana", "x")
+        elif where.startswith("limiter "):
+            self.grid.mcomp("limiter", "allow", "logins", "ana", 10, "60s")
         elif where.startswith("jobs "):
             self.grid.mcomp("region", "create", "jobs/mails", "1MiB", "--node", 1)
             self.grid.mcomp("jobs", "put", "mails", "x")

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 import unittest
 
@@ -83,6 +84,51 @@ class Jobs(unittest.TestCase):
         self.assertEqual(self.output("list", "mails"), "1\tfailed\t5\tx\n")
         self.assert_fails(1, "no failed job 2", "retry", "mails", 2)
         self.assertEqual((self.output("retry", "mails"), self.output("take", "mails")), ("1 to be tried again\n", "x\n"))
+
+    def test_keys_lookups_and_cancellation(self) -> None:
+        self.assertEqual(self.output("put", "mails", "x", "--key", "ana", "--delay", "1h"), "1\n")
+        again = self.jobs("put", "mails", "y", "--key", "ana")
+        self.assertEqual((again.returncode, again.stdout, "nothing was added" in again.stderr), (0, "1\n", True))
+        self.assertFalse(json.loads(self.output("put", "mails", "y", "--key", "ana", "--json"))["added"])
+        self.assertRegex(self.output("get", "mails", 1), r"^number +1\nstate +delayed\nattempts +0\nkey +ana\ndue in +\d.*\nvalue +x\n$")
+        self.assertEqual(json.loads(self.output("get", "mails", "--key", "ana", "--json"))["value"], "x")
+        self.assert_fails(1, "it is delayed", "remove", "mails", 1)
+        self.output("cancel", "mails", "--key", "ana")
+        number = self.output("put", "mails", "z", "--key", "ana").strip()
+        self.output("cancel", "mails", number)
+        for action in ("get", "cancel"):
+            self.assert_fails(1, f"no job {number}", action, "mails", number)
+            self.assert_fails(1, "no job with the key ana", action, "mails", "--key", "ana")
+            self.assert_fails(2, "either", action, "mails")
+
+    def test_failed_jobs_in_pages(self) -> None:
+        for i in range(1, 8):
+            self.output("put", "mails", f"v{i}", "--attempts", 1)
+        self.jobs("work", "mails", "--count", 6, "--", "sh", "-c", 'printf "bad\\t%s\\n" "$(cat)" >&2; exit 3')
+        rows = sorted(line.split("\t") for line in self.output("failed", "mails", "--all", "--limit", 4).splitlines())
+        self.assertEqual([(row[0], *row[2:]) for row in rows], [(str(i), "1", f"exit status 3: bad\\x09v{i}", f"v{i}") for i in range(1, 7)])
+        self.assertRegex(rows[0][1], r"^2\d\d\d-\d\d-\d\d \d\d:\d\d:\d\d UTC$")
+        first = json.loads(self.output("failed", "mails", "--limit", 4, "--json"))
+        second = json.loads(self.output("failed", "mails", "--limit", 4, "--cursor", first["next"], "--json"))
+        self.assertEqual((sorted(job["number"] for job in first["jobs"] + second["jobs"]), second["next"]), ([1, 2, 3, 4, 5, 6], None))
+        self.assertIn(f"--cursor {first['next']}", self.jobs("failed", "mails", "--limit", 4).stderr)
+        self.assert_fails(2, "--all", "remove", "mails")
+        self.assertEqual([self.output("remove", "mails", 1), self.output("retry", "mails", 2), self.output("remove", "mails", "--all")],
+                         ["1 removed\n", "1 to be tried again\n", "4 removed\n"])
+        self.assertEqual(sorted(self.output("list", "mails").splitlines()), ["2\twaiting\t0\tv2", "7\twaiting\t0\tv7"])
+
+    def test_schedule(self) -> None:
+        self.assert_fails(2, "--key", "schedule", "mails", "x", "--every", "1h")
+        scheduler = self.enterContext(start("jobs", "schedule", "mails", "x", "--key", "often", "--every", "50ms", config=self.grid.config))
+        self.addCleanup(scheduler.kill)
+        self.assertLess(int(scheduler.stdout.readline()), int(scheduler.stdout.readline()))
+        scheduler.send_signal(signal.SIGTERM)
+        self.assertEqual(scheduler.wait(), 0)
+        added = []
+        for _ in range(3):  # at most one period can end during the test
+            added.append(json.loads(self.output("put", "rare", "x", "--key", "k", "--every", "1000h", "--json"))["added"])
+            self.jobs("take", "rare")
+        self.assertTrue(added[0] and not all(added), added)
 
     def test_a_full_queue_grows(self) -> None:
         self.grid.mcomp("region", "create", "jobs/mails", "1MiB")

@@ -14,7 +14,7 @@ from lib.grid import Grid
 
 GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "compat", "golden", "snapshot-v1.mcsnap")
 GOLDEN_JSON = os.path.join(os.path.dirname(GOLDEN), "json-0.1.json")
-NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web"}  # commands that print no JSON of their own, or run until a signal
+NOT_COVERED = {"dev", "dump", "completion", "lock", "serve", "web", "jobs schedule"}  # commands that print no JSON of their own, or run until a signal
 # Members whose values always fit into 32 bits.
 SMALL = {"node", "nodes", "leader", "errno", "round", "since_round", "restore_round", "page_bytes", "chunk_bytes", "format_version", "keep",
          "now_s", "last_write_s", "pages_written", "pages_changed", "connections", "sessions", "sessions_max", "prepared", "in_doubt", "jobs_waiting",
@@ -89,10 +89,15 @@ class Json(unittest.TestCase):
             ("region create", "dict/sessions", "1MiB", "--node", 0),
             ("dict create", "visitors", "--nodes", "all"), ("dict put", "sessions", "ana", "x"), ("dict add", "sessions", "n", 5),
             ("dict get", "sessions", "n"), ("dict list", "sessions"), ("dict status", "sessions"), ("dict check", "sessions"), ("dict remove", "sessions", "n"),
+            ("dict entry", "sessions", "ana"), ("dict renew", "sessions", "ana", "1h"), ("dict ttl", "sessions", "ana"), ("dict persist", "sessions", "ana"),
+            ("dict put", "sessions", "a", 1, "b", 2), ("dict remove", "sessions", "a", "b"), ("dict clear", "visitors"),
+            ("limiter allow", "visitors", "ana", 1, "1h"), ("limiter peek", "visitors", "ana", 1, "1h"), ("limiter reset", "visitors", "ana"),
             ("dict save", "sessions", self.grid.path("entries")), ("dict load", "sessions", self.grid.path("entries")),
             ("region create", "log/orders", "1MiB", "--node", 1), ("log append", "orders", "x"), ("log read", "orders"), ("log list", "orders"),
             ("log status", "orders"),
-            ("region create", "jobs/mails", "1MiB", "--node", 1), ("jobs put", "mails", "x"), ("jobs list", "mails"), ("jobs status", "mails"),
+            ("region create", "jobs/mails", "1MiB", "--node", 1), ("jobs put", "mails", "x", "--attempts", 1), ("jobs list", "mails"), ("jobs status", "mails"),
+            ("jobs work", "mails", "--count", 1, "--", "false"), ("jobs failed", "mails"), ("jobs get", "mails", 1), ("jobs cancel", "mails", 1),
+            ("jobs put", "mails", "x", "--key", "k", "--every", "1h"), ("jobs remove", "mails", "--all"),
             ("jobs retry", "mails"), ("jobs take", "mails"), ("region show", "jobs/mails"),
             ("region grow", "jobs", "128KiB"), ("region show", "jobs"), ("region drop", "jobs"))
         self.assertEqual({str(call[0]) for call in calls} | NOT_COVERED, set(commands()))

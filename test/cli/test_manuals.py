@@ -21,8 +21,10 @@ PAGES = {"mcomp.1": ("--help",), "mcomp-status.1": ("status", "--help"), "mcomp-
          "mcomp-doctor.1": ("doctor", "--help"), "mcomp-recover.1": ("recover", "--help"), "mcomp-copies.1": ("copies", "--help"),
          "mcomp-web.1": ("web", "--help"), "mcomp-dev.1": ("dev", "--help"), "mcomp-config.1": ("config", "check", "--help")}
 GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
-          "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "list", "load", "save", "status", "check")),
-          "mcomp-jobs.1": ("jobs", ("put", "take", "list", "retry", "status")),
+          "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
+                                    "load", "save", "status", "check")),
+          "mcomp-limiter.1": ("limiter", ("allow", "peek", "reset")),
+          "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status")),
           "mcomp-log.1": ("log", ("append", "read", "list", "status")),
           "mcomp-region.1": ("region", ("list", "show", "create", "grow", "drop")),
           "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "show", "verify", "read", "diff", "restore"))}  # one page for several commands

@@ -42,6 +42,16 @@ class Terminals(unittest.TestCase):
         self.assertEqual(json.loads(self.terminal_output("--json", "dict", "get", "d", HOSTILE))["value"], HOSTILE)
         self.assertEqual(self.grid.mcomp("dict", "get", "d", HOSTILE).stdout.decode(), HOSTILE + "\n")
 
+    def test_keys_and_errors_of_jobs(self) -> None:
+        self.grid.mcomp("dict", "put", "d", HOSTILE, HOSTILE)
+        self.grid.mcomp("jobs", "put", "q", HOSTILE, "--key", HOSTILE, "--attempts", 1)
+        self.assertIn("]0;title", self.terminal_output("jobs", "put", "q", "x", "--key", HOSTILE))
+        self.grid.mcomp("jobs", "work", "q", "--count", 1, "--", "sh", "-c", "cat >&2; exit 1")
+        for form in ((), ("--json",)):
+            for command, count in ((("jobs", "get", "q", "1"), 3), (("jobs", "failed", "q"), 3 if form else 2), (("dict", "entry", "d", HOSTILE), 1),
+                                   (("dict", "get", "d", HOSTILE, HOSTILE + "x"), 3), (("dict", "list", "d", "--keys-only"), 1)):
+                self.assertEqual(self.terminal_output(*form, *command).count("]0;title"), count, command)
+
     def test_text_stays_readable(self) -> None:
         text = "C:\\é\t日本語\nשלום 👩\u200d💻"
         self.grid.mcomp("dict", "put", "d", "k", text)

@@ -1,93 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp jobs: commands for job queues. */
+/** mcomp jobs: commands that take, inspect and cancel jobs. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
+#include "cli/structures/job_queue.h"
 #include "cli/structures/value.h"
 #include "client/structures/wait.h"
 #include "mcomp_jobs.h"
 
-/* ---- shared helpers ---- */
-
 struct settings {
-    const char *name, *text;
-    uint64_t delay_ns, wait_ns, number;
-    unsigned type;
+    const char *name, *key;
+    uint64_t wait_ns, number;
 };
 
-#define NAME_OPERAND {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "name of the queue"}
-
-static const struct arg_spec name_operands[] = {NAME_OPERAND};
-
-static enum cli_exit report_open_error(const struct cli *cli, const char *name, const struct mcomp_error *error)
-{
-    if (error->status == MCOMP_NOT_FOUND)
-        return cli_quit(cli, CLI_FAILED, "there is no queue %s: 'mcomp jobs put' creates it", name);
-    return cli_fail(cli, error, false);
-}
-
-/** Opens a job queue, creating it if `create` is set. On CLI_DONE, the caller must close *jobs. */
-static enum cli_exit open_queue(const struct cli *cli, struct mcomp *grid, const char *name, bool create, struct mcomp_jobs **jobs)
-{
-    const struct mcomp_jobs_options options = {.must_exist = !create};
-    struct mcomp_error error;
-    enum mcomp_status status = mcomp_jobs_open(grid, name, &options, jobs, cli_timeout_ms(cli), &error);
-    return status == MCOMP_OK ? CLI_DONE : report_open_error(cli, name, &error);
-}
-
-static uint64_t ceil_ms(uint64_t ns)
-{
-    return ns / 1000000u + (ns % 1000000u > 0);
-}
-
-/* ---- put ---- */
-
-static const struct arg_spec put_options[] = {
-    {.name = "delay", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct settings, delay_ns),
-     .help = "workers get it only after this time: 90s, 12h"},
-    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct settings, type), .help = "what programs get: default text"},
-};
-static const struct arg_spec put_operands[] = {
-    NAME_OPERAND, {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct settings, text), .help = "what the worker gets, up to 1 MiB"},
-};
-
-static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
-{
-    const struct settings *settings = opaque;
-    struct mcomp_jobs *jobs = NULL;
-    struct mcomp_value value;
-    struct mcomp_error error;
-    uint64_t number = 0;
-    if (!value_parse(settings->text, settings->type, &value))
-        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
-    enum cli_exit code = open_queue(cli, grid, settings->name, true, &jobs);
-    if (code == CLI_DONE && mcomp_jobs_put(jobs, value, ceil_ms(settings->delay_ns), &number, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        code = cli_fail(cli, &error, true);
-    if (code == CLI_DONE && cli->json)
-        code = cli_json_done(cli, output_json(json_pack("{s:o}", "number", output_json_number(number))));
-    else if (code == CLI_DONE)
-        printf("%" PRIu64 "\n", number);
-    mcomp_jobs_close(jobs);
-    return code;
-}
-
-const struct command command_jobs_put = {
-    .name = "jobs put",
-    .summary = "add a job to a queue",
-    .description = "Add a job to queue NAME, and print its number. If there is no such queue, it is\n"
-                   "created.",
-    .examples = "  mcomp jobs put mails '{\"to\": \"ana\"}' --type json --delay 10s",
-    .options = ARG_TABLE(put_options),
-    .operands = ARG_TABLE(put_operands),
-    .settings_bytes = sizeof(struct settings),
-    .run_on_grid = run_put,
-    .sessions = 1,
-};
+static const struct arg_spec name_operands[] = {JOB_QUEUE_NAME_OPERAND(settings)};
 
 /* ---- take ---- */
 
@@ -119,7 +51,8 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
 {
     const struct settings *settings = opaque;
     const struct mcomp_jobs_options options = {.must_exist = 1};
-    const uint64_t wait_ms = ceil_ms(settings->wait_ns), until_ns = long_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    const uint64_t wait_ms = args_ceil_ms(settings->wait_ns);
+    const uint64_t until_ns = long_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;
@@ -131,7 +64,7 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
     } while ((status == MCOMP_NOT_FOUND || long_wait_is_outage(status)) && long_wait_pause_for_retry(until_ns));
     enum cli_exit code;
     if (!jobs)
-        code = report_open_error(cli, settings->name, &error);
+        code = job_queue_report_open_error(cli, settings->name, &error);
     else if (status == MCOMP_NOT_FOUND)
         code = cli_quit(cli, CLI_FAILED, "%s has no job that can be taken now", settings->name);
     else
@@ -154,46 +87,156 @@ const struct command command_jobs_take = {
     .sessions = 1,
 };
 
-/* ---- list ---- */
+/* ---- get, cancel ---- */
 
-struct list_context {
+static const struct arg_spec job_options[] = {
+    {.name = "key", .kind = ARG_TEXT, .value = "KEY", .offset = offsetof(struct settings, key), .help = "instead of NUMBER: the newest job with this key"},
+};
+static const struct arg_spec job_operands[] = {JOB_QUEUE_NAME_OPERAND(settings), JOB_QUEUE_NUMBER_OPERAND(settings, "number of the job")};
+
+/** Opens the queue for a command on one job. On CLI_DONE, the caller must close *jobs. */
+static enum cli_exit open_for_job(const struct cli *cli, struct mcomp *grid, const struct settings *settings, struct mcomp_jobs **jobs)
+{
+    if (!settings->key == !settings->number)
+        return cli_quit(cli, CLI_USAGE, "give either the job's NUMBER or --key");
+    return job_queue_open(cli, grid, settings->name, jobs);
+}
+
+static enum cli_exit report_job_error(const struct cli *cli, const struct settings *settings, const struct mcomp_error *error)
+{
+    if (error->status != MCOMP_NOT_FOUND)
+        return cli_fail(cli, error, false);
+    if (settings->key)
+        return cli_quit(cli, CLI_FAILED, "%s has no job with the key %s; it may be done", settings->name, settings->key);
+    return cli_quit(cli, CLI_FAILED, "%s has no job %" PRIu64 "; it may be done", settings->name, settings->number);
+}
+
+struct print_context {
     const struct cli *cli;
     enum cli_exit code;
 };
 
-static int print_job(void *arg, const struct mcomp_job *job)
+static void print_field(const char *label, const char *text, size_t bytes)
 {
-    static const char *const states[] = {
-        [MCOMP_JOB_WAITING] = "waiting", [MCOMP_JOB_DELAYED] = "delayed", [MCOMP_JOB_TAKEN] = "taken", [MCOMP_JOB_FAILED] = "failed"};
-    struct list_context *listing = arg;
-    size_t bytes;
-    char *text = value_text(&job->value, &bytes);
-    bool printed = text;
-    if (text && listing->cli->json) {
-        printed = output_json_line(json_pack("{s:o, s:s, s:i, s:o, s:s, s:o}", "number", output_json_number(job->number), "state", states[job->state],
-                                             "attempts", (int)job->attempts, "due_ms", output_json_number(job->due_ms), "type", value_type_name(&job->value),
-                                             "value", output_json_bytes(text, bytes)), stdout);
-    } else if (text) {
-        printf("%" PRIu64 "\t%s\t%" PRIu32 "\t", job->number, states[job->state], job->attempts);
-        value_put_escaped(text, bytes);
+    printf("%-10s", label);
+    value_put_escaped(text, bytes);
+    putchar('\n');
+}
+
+static void print_details(void *arg, const struct mcomp_job_info *info)
+{
+    struct print_context *context = arg;
+    const struct mcomp_job *job = &info->job;
+    char due[UNITS_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
+    if (context->cli->json) {
+        context->code = cli_json_done(context->cli, output_json(job_json(info)));
+        return;
+    }
+    printf("number    %" PRIu64 "\nstate     %s\nattempts  %" PRIu32 "\n", job->number, job_state_name(job->state), job->attempts);
+    if (info->key_bytes)
+        print_field("key", info->key, info->key_bytes);
+    if (job->state == MCOMP_JOB_DELAYED)
+        printf("due in    %s\n", units_format_duration(job->due_ms * 1000000u, due));
+    if (job->state == MCOMP_JOB_FAILED)
+        printf("failed    %s\n", job_format_failure_time(info, when));
+    if (info->error[0])
+        print_field("error", info->error, strlen(info->error));
+    printf("value     ");
+    if (!value_put_column(&job->value))
+        context->code = cli_quit(context->cli, CLI_FAILED, "out of memory");
+    putchar('\n');
+}
+
+static enum cli_exit run_get(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_job_info info = {0};
+    struct mcomp_error error;
+    struct print_context context = {.cli = cli, .code = open_for_job(cli, grid, settings, &jobs)};
+    if (context.code != CLI_DONE)
+        return context.code;
+    enum mcomp_status status = settings->key ? mcomp_jobs_get_by_key(jobs, settings->key, strlen(settings->key), &info, cli_timeout_ms(cli), &error) :
+                                               job_queue_visit(jobs, settings->number, print_details, &context, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_OK && settings->key)
+        print_details(&context, &info);
+    mcomp_value_free(&info.job.value);
+    mcomp_jobs_close(jobs);
+    return status == MCOMP_OK ? context.code : report_job_error(cli, settings, &error);
+}
+
+const struct command command_jobs_get = {
+    .name = "jobs get",
+    .summary = "show a job without taking it",
+    .description = "Show the state, attempts, key and value of a job of queue NAME, and when and why\n"
+                   "it failed. Exits with 1 if there is no such job, as after it is done.",
+    .examples = "  mcomp jobs get mails 1",
+    .options = ARG_TABLE(job_options),
+    .operands = ARG_TABLE(job_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_get,
+    .sessions = 1,
+};
+
+static enum cli_exit run_cancel(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_error error;
+    enum cli_exit code = open_for_job(cli, grid, settings, &jobs);
+    if (code != CLI_DONE)
+        return code;
+    enum mcomp_status status = settings->key ? mcomp_jobs_cancel_by_key(jobs, settings->key, strlen(settings->key), cli_timeout_ms(cli), &error) :
+                                               mcomp_jobs_cancel(jobs, settings->number, cli_timeout_ms(cli), &error);
+    mcomp_jobs_close(jobs);
+    if (status != MCOMP_OK)
+        return report_job_error(cli, settings, &error);
+    return cli->json ? cli_json_done(cli, output_json(json_pack("{s:b}", "cancelled", true))) : CLI_DONE;
+}
+
+const struct command command_jobs_cancel = {
+    .name = "jobs cancel",
+    .summary = "remove a job that no worker has",
+    .description = "Remove a waiting, delayed or failed job from queue NAME. Exits with 1 if there\n"
+                   "is no such job, or if a worker has it.",
+    .examples = "  mcomp jobs cancel mails 1",
+    .options = ARG_TABLE(job_options),
+    .operands = ARG_TABLE(job_operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_cancel,
+    .sessions = 1,
+};
+
+/* ---- list ---- */
+
+static void print_line(void *arg, const struct mcomp_job_info *info)
+{
+    struct print_context *context = arg;
+    bool printed;
+    if (context->code != CLI_DONE)
+        return;
+    if (context->cli->json) {
+        printed = output_json_line(job_json(info), stdout);
+    } else {
+        printf("%" PRIu64 "\t%s\t%" PRIu32 "\t", info->job.number, job_state_name(info->job.state), info->job.attempts);
+        printed = value_put_column(&info->job.value);
         putchar('\n');
     }
-    free(text);
     if (!printed)
-        listing->code = cli_quit(listing->cli, CLI_FAILED, "out of memory, or the output is closed");
-    return !printed;
+        context->code = cli_quit(context->cli, CLI_FAILED, "out of memory, or the output is closed");
 }
 
 static enum cli_exit run_list(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
-    struct list_context listing = {.cli = cli};
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_error error;
-    listing.code = open_queue(cli, grid, ((const struct settings *)opaque)->name, false, &jobs);
-    if (listing.code == CLI_DONE && mcomp_jobs_scan(jobs, 0, print_job, &listing, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        listing.code = cli_fail(cli, &error, false);
+    struct print_context context = {.cli = cli, .code = job_queue_open(cli, grid, ((const struct settings *)opaque)->name, &jobs)};
+    uint64_t cursor = 0;
+    for (bool more = true; context.code == CLI_DONE && more; more = cursor != 0)
+        if (mcomp_jobs_list(jobs, 0, JOB_QUEUE_PAGE_JOBS, &cursor, print_line, &context, cli_timeout_ms(cli), &error) != MCOMP_OK)
+            context.code = cli_fail(cli, &error, false);
     mcomp_jobs_close(jobs);
-    return listing.code;
+    return context.code;
 }
 
 const struct command command_jobs_list = {
@@ -209,63 +252,6 @@ const struct command command_jobs_list = {
     .sessions = 1,
 };
 
-/* ---- retry ---- */
-
-struct retry_context {
-    const struct cli *cli;
-    struct mcomp_jobs *jobs;
-    uint64_t number, count; /* A `number` of 0 selects all failed jobs. */
-    enum cli_exit code;
-};
-
-static int retry_job(void *arg, const struct mcomp_job *job)
-{
-    struct retry_context *retry = arg;
-    struct mcomp_error error;
-    if (retry->number && retry->number != job->number)
-        return 0;
-    enum mcomp_status status = mcomp_jobs_retry(retry->jobs, job, 0, 0, cli_timeout_ms(retry->cli), &error);
-    retry->count += status == MCOMP_OK;
-    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND) /* NOT_FOUND means that another client retried it. */
-        retry->code = cli_fail(retry->cli, &error, true);
-    return retry->code != CLI_DONE;
-}
-
-static enum cli_exit run_retry(const struct cli *cli, struct mcomp *grid, const void *opaque)
-{
-    const struct settings *settings = opaque;
-    struct retry_context retry = {.cli = cli, .number = settings->number};
-    struct mcomp_error error;
-    retry.code = open_queue(cli, grid, settings->name, false, &retry.jobs);
-    if (retry.code == CLI_DONE && mcomp_jobs_scan(retry.jobs, 1, retry_job, &retry, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        retry.code = cli_fail(cli, &error, false);
-    mcomp_jobs_close(retry.jobs);
-    if (retry.code != CLI_DONE)
-        return retry.code;
-    if (retry.number && retry.count == 0)
-        return cli_quit(cli, CLI_FAILED, "%s has no failed job %" PRIu64, settings->name, retry.number);
-    if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:o}", "retried", output_json_number(retry.count))));
-    printf("%" PRIu64 " to be tried again\n", retry.count);
-    return CLI_DONE;
-}
-
-static const struct arg_spec retry_operands[] = {
-    NAME_OPERAND, {.name = "NUMBER", .kind = ARG_COUNT, .min = 1, .max = INT64_MAX, .optional = true,
-                   .offset = offsetof(struct settings, number), .help = "only this job"},
-};
-
-const struct command command_jobs_retry = {
-    .name = "jobs retry",
-    .summary = "retry the failed jobs of a queue",
-    .description = "Let the failed jobs of queue NAME be taken again, or only job NUMBER.",
-    .examples = "  mcomp jobs retry mails",
-    .operands = ARG_TABLE(retry_operands),
-    .settings_bytes = sizeof(struct settings),
-    .run_on_grid = run_retry,
-    .sessions = 1,
-};
-
 /* ---- status ---- */
 
 static enum cli_exit run_status(const struct cli *cli, struct mcomp *grid, const void *opaque)
@@ -273,7 +259,7 @@ static enum cli_exit run_status(const struct cli *cli, struct mcomp *grid, const
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_jobs_counts counts;
     struct mcomp_error error;
-    enum cli_exit code = open_queue(cli, grid, ((const struct settings *)opaque)->name, false, &jobs);
+    enum cli_exit code = job_queue_open(cli, grid, ((const struct settings *)opaque)->name, &jobs);
     if (code == CLI_DONE && mcomp_jobs_count(jobs, &counts, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code == CLI_DONE && cli->json)

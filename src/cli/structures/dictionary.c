@@ -23,6 +23,13 @@ enum cli_exit dictionary_open(const struct cli *cli, struct mcomp *grid, const c
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
+enum cli_exit dictionary_report_result(const struct cli *cli, const char *name, const char *key, const struct mcomp_error *error, enum mcomp_status status)
+{
+    if (status == MCOMP_NOT_FOUND)
+        return cli_quit(cli, CLI_FAILED, "%s has no key %s", name, key);
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, error, false);
+}
+
 enum cli_exit dictionary_print_state(const struct cli *cli, struct mcomp_dict *dict)
 {
     struct mcomp_dict_state state;

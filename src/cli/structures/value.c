@@ -125,3 +125,14 @@ void value_put_escaped(const char *data, size_t bytes)
 {
     (void)output_put_escaped(stdout, data, bytes, OUTPUT_COLUMN);
 }
+
+bool value_put_column(const struct mcomp_value *value)
+{
+    size_t bytes;
+    char *text = value_text(value, &bytes);
+    if (!text)
+        return false;
+    value_put_escaped(text, bytes);
+    free(text);
+    return true;
+}

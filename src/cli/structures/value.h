@@ -23,6 +23,9 @@ enum cli_exit value_print(const struct cli *cli, const struct mcomp_value *value
 /** Prints the data, escaping characters that would disturb a terminal or tab-separated columns. */
 void value_put_escaped(const char *data, size_t bytes);
 
+/** Prints the value as value_put_escaped() does. Returns false if out of memory. */
+bool value_put_column(const struct mcomp_value *value);
+
 /** Parses `text` as `type`, an enum value_choice. Returns false if it is invalid. The value borrows `text`. */
 bool value_parse(const char *text, unsigned type, struct mcomp_value *value);
 /** Like value_parse(), but `text` may contain NULs. It must still be NUL-terminated. */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "cli/structures/job_queue.h"
 #include "cli/web/values.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
@@ -71,16 +72,25 @@ static int visit_dict_entry(void *arg, const struct mcomp_dict_entry *entry)
     return 0;
 }
 
+/** Decodes a key or prefix from hexadecimal. Returns false if it is malformed or too long. */
+static bool parse_key(const char *hex, uint8_t key[KEY_BYTES_MAX], size_t *bytes)
+{
+    *bytes = strlen(hex) / 2;
+    if (*bytes > KEY_BYTES_MAX || hex[strspn(hex, "0123456789abcdef")] || strlen(hex) % 2)
+        return false;
+    for (size_t i = 0; i < *bytes; i++)
+        key[i] = (uint8_t)strtoul((const char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
+    return true;
+}
+
 static enum mcomp_status get_dict_entry(struct row_page *page, struct mcomp_dict *dict)
 {
-    const char *hex = page->query->id;
     uint8_t key[KEY_BYTES_MAX];
-    struct mcomp_dict_entry entry = {.key = key, .key_bytes = strlen(hex) / 2};
-    if (entry.key_bytes > sizeof key || hex[strspn(hex, "0123456789abcdef")] || strlen(hex) % 2)
+    struct mcomp_dict_entry entry = {.key = key};
+    uint64_t version;
+    if (!parse_key(page->query->id, key, &entry.key_bytes))
         return reject(page, "id: use a key of valid length, in hexadecimal");
-    for (size_t i = 0; i < entry.key_bytes; i++)
-        key[i] = (uint8_t)strtoul((const char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
-    enum mcomp_status code = mcomp_dict_get(dict, key, entry.key_bytes, &entry.value, TIMEOUT_MS, &page->error);
+    enum mcomp_status code = mcomp_dict_get_entry(dict, key, entry.key_bytes, &entry.value, &version, &entry.left_ms, TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK)
         add_dict_row(page, &entry);
     mcomp_value_free(&entry.value);
@@ -90,11 +100,15 @@ static enum mcomp_status get_dict_entry(struct row_page *page, struct mcomp_dict
 static enum mcomp_status list_dict(struct row_page *page)
 {
     struct mcomp_dict *dict = NULL;
+    uint8_t prefix[KEY_BYTES_MAX];
+    size_t prefix_bytes;
+    if (!parse_key(page->query->prefix ? page->query->prefix : "", prefix, &prefix_bytes))
+        return reject(page, "prefix: use the start of a key, in hexadecimal");
     enum mcomp_status code = values_open_dict(page->query->grid, page->query->name, &dict, TIMEOUT_MS, &page->error);
     if (code == MCOMP_OK && page->query->id)
         code = get_dict_entry(page, dict);
     else if (code == MCOMP_OK)
-        code = mcomp_dict_scan(dict, 0, visit_dict_entry, &(struct dict_scan){.page = page}, TIMEOUT_MS, &page->error);
+        code = mcomp_dict_scan_prefix(dict, prefix, prefix_bytes, 0, visit_dict_entry, &(struct dict_scan){.page = page}, TIMEOUT_MS, &page->error);
     mcomp_dict_close(dict);
     return code;
 }
@@ -110,48 +124,60 @@ struct job_scan {
     uint64_t key[ROWS_MAX + 1]; /* sort keys of the rows; the extra one detects a next page */
     unsigned rank;              /* rank of the requested state, or RANKS for all */
     uint64_t number;            /* requested job number, or 0 for all */
-    bool only_failed;
     uint64_t scanned, scanned_bytes;
 };
 
-static void insert_job(struct job_scan *scan, const struct mcomp_job *job, unsigned rank)
+static unsigned job_rank(const struct mcomp_job *job)
+{
+    return job->state == MCOMP_JOB_FAILED ? RANK_FAILED : job->state == MCOMP_JOB_TAKEN ? RANK_TAKEN :
+           job->state == MCOMP_JOB_WAITING ? RANK_WAITING : RANK_DELAYED;
+}
+
+/** Inserts a row for the job if it belongs on the page. Returns the row, which the page owns, or NULL. */
+static json_t *insert_job(struct job_scan *scan, const struct mcomp_job *job)
 {
     json_t *rows = scan->page->rows;
-    uint64_t key = (uint64_t)rank << RANK_SHIFT | job->number;
+    uint64_t key = (uint64_t)job_rank(job) << RANK_SHIFT | job->number;
     size_t count = json_array_size(rows), at = count;
     while (at > 0 && scan->key[at - 1] > key)
         at--;
     if (key <= scan->page->cursor || at > ROWS_MAX)
-        return;
+        return NULL;
     if (count > ROWS_MAX)
         json_array_remove(rows, --count);
-    if (json_array_insert_new(rows, at, json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[rank], "attempts",
+    if (json_array_insert_new(rows, at, json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[job_rank(job)], "attempts",
                                                   (json_int_t)job->attempts, "value", values_format(&job->value, scan->page->value_limit))) != 0)
-        return;
+        return NULL;
     memmove(scan->key + at + 1, scan->key + at, (count - at) * sizeof *scan->key);
     scan->key[at] = key;
+    return json_array_get(rows, at);
 }
 
-static int visit_job(void *arg, const struct mcomp_job *job)
+static void insert_job_with_details(void *arg, const struct mcomp_job_info *info)
 {
     struct job_scan *scan = arg;
-    unsigned rank = job->state == MCOMP_JOB_FAILED ? RANK_FAILED : job->state == MCOMP_JOB_TAKEN ? RANK_TAKEN :
-                    job->state == MCOMP_JOB_WAITING ? RANK_WAITING : RANK_DELAYED;
-    if (scan->number) {
-        if (job->number == scan->number)
-            insert_job(scan, job, rank);
-        return job->number == scan->number;
+    json_t *row = insert_job(scan, &info->job);
+    if (row && info->key_bytes)
+        json_object_set_new(row, "job_key", values_to_json_text(info->key, info->key_bytes, scan->page->value_limit));
+    if (row && info->job.state == MCOMP_JOB_FAILED) {
+        json_object_set_new(row, "error", values_to_json_text(info->error, strlen(info->error), scan->page->value_limit));
+        json_object_set_new(row, "failed_at_ms", json_integer((json_int_t)info->failed_at_ms));
     }
-    if (scan->only_failed != (rank == RANK_FAILED))
+}
+
+static int visit_unfailed_job(void *arg, const struct mcomp_job *job)
+{
+    struct job_scan *scan = arg;
+    if (job->state == MCOMP_JOB_FAILED)
         return 0;
-    if (!scan->only_failed && scan->scanned_bytes > SCAN_BYTES_MAX) {
+    if (scan->scanned_bytes > SCAN_BYTES_MAX) {
         json_object_set_new(scan->page->json, "scanned", json_integer((json_int_t)scan->scanned));
         return 1;
     }
-    scan->scanned += !scan->only_failed;
-    scan->scanned_bytes += scan->only_failed ? 0 : job->value.bytes + JOB_OVERHEAD_BYTES;
-    if (scan->rank == RANKS || scan->rank == rank)
-        insert_job(scan, job, rank);
+    scan->scanned++;
+    scan->scanned_bytes += job->value.bytes + JOB_OVERHEAD_BYTES;
+    if (scan->rank == RANKS || scan->rank == job_rank(job))
+        (void)insert_job(scan, job);
     return 0;
 }
 
@@ -165,12 +191,14 @@ static enum mcomp_status scan_jobs(struct job_scan *scan, struct mcomp_jobs *job
         return code;
     json_object_set_new(page->json, "counts", json_pack("{s:I, s:I, s:I, s:I}", "failed", (json_int_t)counts.failed, "taken", (json_int_t)counts.taken,
                                                         "waiting", (json_int_t)counts.waiting, "delayed", (json_int_t)counts.delayed));
-    scan->only_failed = true;
-    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED)
-        code = mcomp_jobs_scan(jobs, 1, visit_job, scan, TIMEOUT_MS, &page->error);
-    scan->only_failed = false;
-    if (code == MCOMP_OK && scan->rank != RANK_FAILED && json_array_size(page->rows) <= (scan->number ? 0 : ROWS_MAX))
-        code = mcomp_jobs_scan(jobs, 0, visit_job, scan, TIMEOUT_MS, &page->error);
+    if (scan->number) {
+        code = job_queue_visit(jobs, scan->number, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
+        return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
+    }
+    if ((scan->rank == RANKS || scan->rank == RANK_FAILED) && page->cursor >> RANK_SHIFT == RANK_FAILED && counts.failed > 0)
+        code = mcomp_jobs_list(jobs, 1, 0, &(uint64_t){0}, insert_job_with_details, scan, TIMEOUT_MS, &page->error);
+    if (code == MCOMP_OK && scan->rank != RANK_FAILED && json_array_size(page->rows) <= ROWS_MAX)
+        code = mcomp_jobs_scan(jobs, 0, visit_unfailed_job, scan, TIMEOUT_MS, &page->error);
     if (json_array_remove(page->rows, ROWS_MAX) == 0)
         json_object_set_new(page->json, "next", number_text(scan->key[ROWS_MAX - 1]));
     return code;

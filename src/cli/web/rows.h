@@ -14,13 +14,15 @@ struct rows_query {
     const char *cursor; /* the "next" member of the previous page */
     const char *state;  /* list only jobs in this state */
     const char *id;     /* return only this row, untruncated: a key in hexadecimal, or a number */
+    const char *prefix; /* list only keys that start with these bytes, in hexadecimal */
 };
 
 /** Returns {"rows": [{"id": TEXT, "value": TEXT, ...}], "next": TEXT or null, ...} for a struct rows_query, or an error. Blocks. Suits response_cache_get().
  *
  *  dict  in scan order. Rows have "key" and "left_ms".
- *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". "counts" has the number of jobs in each state. If the
- *        queue is too long to scan, "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
+ *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". Failed jobs have "error" and "failed_at_ms", which are
+ *        empty and 0 if unknown. They, and a job selected by `id`, may have "job_key". "counts" has the number of jobs in each state. If the queue is too
+ *        long to scan, "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
  *  log   newest first. Rows have "time_ms". "first" and "last" are the numbers of the log's entries. */
 struct web_response rows_build_response(void *query);
 

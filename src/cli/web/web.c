@@ -236,8 +236,9 @@ static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *conne
         return send_failure(connection, &err);
     struct rows_query query = {.grid = moment ? moment->grid : web->options.grid, .kind = get_parameter(connection, "kind"),
                                .name = get_parameter(connection, "name"), .cursor = get_parameter(connection, "cursor"),
-                               .state = get_parameter(connection, "state"), .id = get_parameter(connection, "id")};
-    const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state};
+                               .state = get_parameter(connection, "state"), .id = get_parameter(connection, "id"),
+                               .prefix = get_parameter(connection, "prefix")};
+    const char *const parts[] = {"rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state, query.prefix};
     size_t used = 0;
     for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
         used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1, parts[i] ? parts[i] : "");

@@ -140,6 +140,7 @@ class Api(unittest.TestCase):
                     ("bytes", "pages: use"), ("bytes?pages=18446744073709551615", "pages"), ("dict", "name is missing"),
                     ("dict?name=a%00b", "name is missing, or is not a string"), ("regions?at=..%2Fx", "at: use the name of a snapshot"),
                     ("rows?name=a", "kind: use"), ("rows?kind=log", "name is missing"), ("rows?kind=log&name=a&cursor=-1", "cursor: use"),
+                    ("rows?kind=dict&name=a&prefix=x", "prefix: use"),
                     ("rows?kind=jobs&name=a&state=x", "state: use"), ("rows?kind=jobs&name=a&id=0", "id: use"), ("history?seconds=x", "seconds: use"),
                     ("moment", "at is missing"), ("map?cell=4096&by=time&tiles=0:0&after=-1", "after: use")):
                 with self.subTest(path=path):
@@ -204,6 +205,9 @@ class Api(unittest.TestCase):
             for key, value in (("long", "ä" * 200000), ("\\xff\\x00", "\\xfe")):
                 self.assertEqual(web.json("rows", kind="dict", name="entries", id=rows[key]["id"])["rows"][0]["value"], value)
             self.assertEqual(web.json("rows", kind="dict", name="entries", id="00")["rows"], [])
+            for prefix in ("key 1", "key 24", "none"):
+                self.assertCountEqual([row["key"] for row in self.read_pages(web, kind="dict", name="entries", prefix=prefix.encode().hex())],
+                                      [key for key in rows if key.startswith(prefix)])
             self.assertEqual([int(row["id"]) for row in self.read_pages(web, kind="log", name="traces")], list(range(250, 0, -1)))
             self.assertEqual([row["value"] for row in web.json("rows", kind="log", name="traces", id=7)["rows"]], ["7 " + "x" * 3000])
             self.assertEqual(web.json("rows", kind="log", name="traces", id=251)["rows"], [])
@@ -224,6 +228,30 @@ class Api(unittest.TestCase):
             self.assertLess(page["scanned"], 140, "a long queue is not scanned to its end")
             self.assertEqual(len(self.read_pages(web, kind="jobs", name="mails", state="failed")), 130)
             self.assertEqual(len(web.json("rows", kind="jobs", name="mails", id=numbers[-1])["rows"][0]["value"]), 1000000)
+
+    def test_failed_jobs_are_retried_and_removed(self) -> None:
+        with Grid(segment_size="8MiB") as grid, Web(grid, "--write") as web, Web(grid) as read_only:
+            def post(path: str, server: Web = web, origin: str = "127.0.0.1") -> tuple[int, bytes]:
+                return server.ask(f"/api/{path}", "POST", Origin=f"http://{origin}:{server.port.number}")[:2]
+
+            def fail(count: int) -> None:
+                grid.mcomp("jobs", "work", "mails", "--count", count, "--", "sh", "-c", "cat >&2; exit 1")
+
+            def states() -> dict[str, str]:
+                return {row["id"]: row["state"] for row in web.json("rows", kind="jobs", name="mails")["rows"]}
+            for value in "abcd":
+                grid.mcomp("jobs", "put", "mails", value, "--key", f"key {value}", "--attempts", 1)
+            fail(3)
+            (row,) = web.json("rows", kind="jobs", name="mails", id=2)["rows"]
+            self.assertEqual((row["error"], row["job_key"], row["failed_at_ms"] > 0), ("exit status 1: b", "key b", True))
+            for path in ("remove-failed?name=mails&number=1", "remove-all-failed?name=mails", "retry-all-failed?name=mails"):
+                self.assertEqual([post(path, read_only)[0], post(path, origin="example.org")[0], web.ask(f"/api/{path}")[0]], [403, 403, 405])
+            self.assertEqual([post(f"remove-failed?name=mails&number={number}")[0] for number in (4, "", "--all", 1)], [502, 502, 502, 200])
+            self.assertEqual(states(), {"2": "failed", "3": "failed", "4": "waiting"})
+            self.assertEqual(json.loads(post("retry-all-failed?name=mails")[1])["retried"], 2)
+            fail(2)
+            self.assertEqual(json.loads(post("remove-all-failed?name=mails")[1])["removed"], 2)
+            self.assertEqual(list(states().values()), ["waiting"])
 
     def test_outage_is_recorded_and_leaves_no_stale_responses(self) -> None:
         with Grid(segment_size="4MiB") as grid, Web(grid) as web:

@@ -117,6 +117,10 @@ class Page(unittest.TestCase):
         self.search(page, "dict/sessions")
         page.wait("document.querySelectorAll('#body tbody tr').length === 2", "the entries")
         self.assertCountEqual(page.run("[...document.querySelectorAll('#body td:first-child')].map((cell) => cell.innerText)"), ["a b", "a  b"])
+        page.run("const search = document.querySelector('.search'); search.value = 'a  '; search.dispatchEvent(new Event('input'))")
+        page.wait(f"{BODY}.includes('1 shown') && {BODY}.includes('a  b')", "the key with this prefix")
+        self.press(page, "Exact key")
+        page.wait(f"{BODY}.includes('no such key')", "the search for the whole key")
 
     def test_a_failed_job_is_read_and_retried_through_a_proxy(self):
         with mcomp.Grid(self.grid.config, timeout=PATIENCE_S) as grid:
@@ -136,6 +140,22 @@ class Page(unittest.TestCase):
         page.wait(f"{BODY}.includes('151 waiting')", "the job that waits again")
         self.press(page, "Next ›")
         page.wait(f"{BODY}.includes('mail 149')", "the second page")
+        self.assertEqual(page.errors, [])
+
+    def test_failed_jobs_show_their_errors_and_are_removed_or_retried(self):
+        for value in (MARKUP, "b", "c"):
+            self.grid.mcomp("jobs", "put", "mails", value, "--attempts", 1)
+        self.grid.mcomp("jobs", "work", "mails", "--count", 3, "--", "sh", "-c", "cat >&2; exit 1")
+        page = self.open("--write")
+        page.wait("[...document.querySelectorAll('#places option')].some((one) => one.value === 'jobs/mails')", "the region")
+        self.search(page, "jobs/mails")
+        page.wait(f"{BODY}.includes({'exit status 1: ' + MARKUP!r})", "the error")
+        self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
+        for label, result in (("Remove", "Job 1 was removed"), ("Retry all failed", "2 failed jobs were retried")):
+            self.press(page, label)
+            page.run("document.querySelector('dialog[open] .danger').click()")
+            page.wait(f"{BODY}.includes({result!r})", result)
+        page.wait(f"{BODY}.includes('2 waiting') && {BODY}.includes('0 failed')", "the new counts")
         self.assertEqual(page.errors, [])
 
     def test_breadcrumbs_name_the_opened_region(self):

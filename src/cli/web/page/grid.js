@@ -44,8 +44,8 @@ export async function fetchJson(path, values = {}, always_now = false) {
   return { items: await response.json(), warning: JSON.parse(response.headers.get("X-Mcomp-Warning") ?? '""') };
 }
 
-/** Sends a POST request that modifies the grid. @param {string} path @param {Record<string, string>} [values] */
-export const post = async (path, values) => { await request(path, values, "POST"); };
+/** Sends a POST request that modifies the grid, and returns the response. @param {string} path @param {Record<string, string>} [values] */
+export const post = (path, values) => request(path, values, "POST");
 
 /** Fetches a binary response. @param {string} path @param {Record<string, string>} values */
 export const fetchBinary = async (path, values) => new Uint8Array(await (await request(path, values)).arrayBuffer());

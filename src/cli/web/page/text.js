@@ -93,7 +93,7 @@ export const table = (label) => el("table", { ariaLabel: label });
 export const setText = (element, text) => { if (element && element.textContent !== text) element.textContent = text; };
 
 /** Updates a table in place, changing only the cells that differ. A header that starts with ">" is right-aligned. A cell is a string, {text, title}, {text,
- *  go} for a button, or {text, expand} for a value that can be opened.
+ *  go} for a button, or {text, expand} for a value that can be opened. A cell with `span` covers that many columns, and continues the row above.
  *  @param {any} table @param {string[]} headers @param {{key: string, cells: any[]}[]} rows */
 export function fillTable(table, headers, rows) {
   if (table.heads !== headers.join("|")) {
@@ -116,11 +116,13 @@ export function fillTable(table, headers, rows) {
 
 /** Updates one table cell; see fillTable(). @param {any} cell @param {any} value */
 function setCell(cell, value) {
-  const { text, go, expand, title, disabled } = typeof value === "object" ? value : /** @type {any} */ ({ text: value });
+  const { text, go, expand, title, disabled, span } = typeof value === "object" ? value : /** @type {any} */ ({ text: value });
   const tag = go ? "BUTTON" : expand ? "A" : undefined;
   if (cell.firstElementChild?.tagName !== tag)
     cell.replaceChildren(go ? el("button", { type: "button" }) : expand ? el("a", { href: "#", ariaHasPopup: "dialog" }) : "");
   cell.classList.toggle("value", Boolean(expand));
+  cell.classList.toggle("detail", Boolean(span));
+  cell.colSpan = span ?? 1;
   const target = cell.firstElementChild ?? cell;
   if (target.textContent !== String(text))
     target.textContent = text;

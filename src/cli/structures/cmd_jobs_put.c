@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp jobs put and schedule: commands that add jobs. */
+#include <inttypes.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cli/commands.h"
+#include "cli/interrupt.h"
+#include "cli/output/output.h"
+#include "cli/structures/job_queue.h"
+#include "cli/structures/value.h"
+#include "client/structures/wait.h"
+
+#define RETRY_PAUSE_MS 500u
+
+struct put_settings {
+    const char *name, *text, *key;
+    uint64_t delay_ns, every_ns, attempts;
+    unsigned type;
+};
+
+#define TYPE_OPTION \
+    {.name = "type", .kind = ARG_CHOICE, .value = VALUE_CHOICES, .offset = offsetof(struct put_settings, type), .help = "what programs get: default text"}
+#define KEY_OPTION(text) {.name = "key", .kind = ARG_TEXT, .value = "KEY", .offset = offsetof(struct put_settings, key), .help = (text)}
+#define EVERY_OPTION(text) {.name = "every", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct put_settings, every_ns), .help = (text)}
+
+static const struct put_settings defaults = {.every_ns = ARG_NOT_GIVEN};
+static const struct arg_spec operands[] = {
+    JOB_QUEUE_NAME_OPERAND(put_settings),
+    {.name = "VALUE", .kind = ARG_TEXT, .offset = offsetof(struct put_settings, text), .help = "what the worker gets, up to 1 MiB"},
+};
+
+struct put_result {
+    uint64_t number, next_ms;
+    int added;
+};
+
+/** Checks the arguments, and parses the job's value. */
+static enum cli_exit check_settings(const struct cli *cli, const struct put_settings *settings, struct mcomp_value *value)
+{
+    if (!value_parse(settings->text, settings->type, value))
+        return cli_quit(cli, CLI_USAGE, "'%s' is not of the type given by --type", settings->text);
+    if (settings->key && (!settings->key[0] || strlen(settings->key) > MCOMP_JOB_KEY_MAX))
+        return cli_quit(cli, CLI_USAGE, "--key must have 1 to %u bytes", MCOMP_JOB_KEY_MAX);
+    if (settings->every_ns == 0)
+        return cli_quit(cli, CLI_USAGE, "--every must be longer than 0");
+    if (settings->every_ns != ARG_NOT_GIVEN && !settings->key)
+        return cli_quit(cli, CLI_USAGE, "--every needs --key, which identifies the periodic job");
+    if (settings->every_ns != ARG_NOT_GIVEN && settings->delay_ns)
+        return cli_quit(cli, CLI_USAGE, "--every cannot be combined with --delay: leave one of them out");
+    return CLI_DONE;
+}
+
+/** Puts the job. If *jobs is NULL, first opens or creates the queue, which the caller must close. */
+static enum mcomp_status put_job(const struct cli *cli, struct mcomp *grid, const struct put_settings *settings, struct mcomp_value value,
+                                 struct mcomp_jobs **jobs, struct put_result *result, struct mcomp_error *error)
+{
+    const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
+    const uint32_t timeout_ms = cli_timeout_ms(cli);
+    const char *key = settings->key;
+    enum mcomp_status status = *jobs ? MCOMP_OK : mcomp_jobs_open(grid, settings->name, &options, jobs, timeout_ms, error);
+    *result = (struct put_result){.added = 1};
+    if (status != MCOMP_OK)
+        return status;
+    if (!key)
+        return mcomp_jobs_put(*jobs, value, args_ceil_ms(settings->delay_ns), &result->number, timeout_ms, error);
+    if (settings->every_ns == ARG_NOT_GIVEN)
+        return mcomp_jobs_put_unique(*jobs, key, strlen(key), value, args_ceil_ms(settings->delay_ns), &result->number, &result->added, timeout_ms, error);
+    return mcomp_jobs_put_periodic(*jobs, key, strlen(key), value, args_ceil_ms(settings->every_ns), &result->number, &result->added, &result->next_ms,
+                                   timeout_ms, error);
+}
+
+static json_t *result_json(const struct put_result *result)
+{
+    return json_pack("{s:o, s:b, s:o*}", "number", output_json_number(result->number), "added", result->added, "next_period_ms",
+                     result->next_ms ? output_json_number(result->next_ms) : NULL);
+}
+
+/* ---- put ---- */
+
+static const struct arg_spec put_options[] = {
+    {.name = "delay", .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct put_settings, delay_ns),
+     .help = "workers get it only after this time: 90s, 12h"},
+    KEY_OPTION("add nothing while an earlier job with this key is\nwaiting, delayed or taken"),
+    EVERY_OPTION("with --key: instead, add nothing if a job with the\nkey was added in the current period of this length"),
+    TYPE_OPTION,
+    JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
+};
+
+static enum cli_exit run_put(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct put_settings *settings = opaque;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_value value;
+    struct mcomp_error error;
+    struct put_result result;
+    if (check_settings(cli, settings, &value) != CLI_DONE)
+        return CLI_USAGE;
+    enum mcomp_status status = put_job(cli, grid, settings, value, &jobs, &result, &error);
+    bool was_sent = jobs != NULL;
+    mcomp_jobs_close(jobs);
+    if (status != MCOMP_OK)
+        return cli_fail(cli, &error, was_sent);
+    if (cli->json)
+        return cli_json_done(cli, output_json(result_json(&result)));
+    if (!result.added)
+        cli_message(cli, "nothing was added: job %" PRIu64 " has the key %s", result.number, settings->key);
+    printf("%" PRIu64 "\n", result.number);
+    return CLI_DONE;
+}
+
+const struct command command_jobs_put = {
+    .name = "jobs put",
+    .summary = "add a job to a queue",
+    .description = "Add a job to queue NAME, and print its number. If there is no such queue, it is\n"
+                   "created. If the key of --key is in use, print the earlier job's number instead.",
+    .examples = "  mcomp jobs put mails '{\"to\": \"ana\"}' --type json --delay 10s\n"
+                "  mcomp jobs put mails ana --key welcome-ana",
+    .options = ARG_TABLE(put_options),
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run_on_grid = run_put,
+    .sessions = 1,
+};
+
+/* ---- schedule ---- */
+
+static const struct arg_spec schedule_options[] = {
+    KEY_OPTION("identifies the periodic job; required"),
+    EVERY_OPTION("length of the period: 90s, 12h; required"),
+    TYPE_OPTION,
+    JOB_QUEUE_ATTEMPTS_OPTION(put_settings),
+};
+
+/** Waits for up to `ms`, which may be cut short. Returns false if SIGINT or SIGTERM has arrived. */
+static bool sleep_unless_interrupted(struct interrupt *interrupt, uint64_t ms)
+{
+    (void)poll(&(struct pollfd){.fd = interrupt->fd, .events = POLLIN}, 1, ms < INT_MAX ? (int)ms : INT_MAX);
+    return !interrupt_take(interrupt);
+}
+
+static enum cli_exit print_added_job(const struct cli *cli, const struct put_result *result)
+{
+    if (cli->json)
+        return cli_finish_output(cli, cli_json_done(cli, output_json_line(result_json(result), stdout)));
+    printf("%" PRIu64 "\n", result->number);
+    return cli_finish_output(cli, CLI_DONE);
+}
+
+static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct put_settings *settings = opaque;
+    struct mcomp_jobs *jobs = NULL;
+    struct mcomp_value value;
+    struct mcomp_error error;
+    struct put_result result;
+    struct interrupt interrupt;
+    struct err err;
+    if (settings->every_ns == ARG_NOT_GIVEN)
+        return cli_quit(cli, CLI_USAGE, "--every is missing: give the length of the period, and a --key");
+    if (check_settings(cli, settings, &value) != CLI_DONE)
+        return CLI_USAGE;
+    if (interrupt_open(&interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    enum cli_exit code = CLI_DONE;
+    enum mcomp_status status = MCOMP_OK;
+    do {
+        enum mcomp_status before = status;
+        status = put_job(cli, grid, settings, value, &jobs, &result, &error);
+        if (status == MCOMP_OK && result.added)
+            code = print_added_job(cli, &result);
+        else if (status != MCOMP_OK && !long_wait_is_outage(status) && status != MCOMP_RESOURCE_EXHAUSTED)
+            code = cli_fail(cli, &error, false);
+        else if (status != MCOMP_OK && before == MCOMP_OK)
+            cli_message(cli, "%s; trying again", error.text);
+    } while (code == CLI_DONE && sleep_unless_interrupted(&interrupt, status == MCOMP_OK ? result.next_ms : RETRY_PAUSE_MS));
+    mcomp_jobs_close(jobs);
+    interrupt_close(&interrupt);
+    return code;
+}
+
+const struct command command_jobs_schedule = {
+    .name = "jobs schedule",
+    .summary = "add a job to a queue once in each period",
+    .description = "Add a job to queue NAME once in each period, until SIGINT or SIGTERM, and print\n"
+                   "the numbers of the jobs. However many processes schedule the same key, each\n"
+                   "period gets one job. Outages are waited out; missed periods are not made up.",
+    .examples = "  mcomp jobs schedule mails digest --key digest --every 1h",
+    .options = ARG_TABLE(schedule_options),
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run_on_grid = run_schedule,
+    .sessions = 1,
+};

@@ -1,0 +1,317 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp jobs work: runs a command for each job. The library renews the job's lease meanwhile. */
+#include <errno.h>
+#include <inttypes.h>
+#include <math.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cli/commands.h"
+#include "cli/output/output.h"
+#include "cli/structures/job_process.h"
+#include "cli/structures/job_queue.h"
+#include "cli/structures/value.h"
+#include "client/structures/wait.h"
+
+#define QUEUES_MAX 64u
+#define NS_PER_S UINT64_C(1000000000)
+#define DAY_NS (86400 * NS_PER_S)
+#define KILL_DELAY_MS 1000u  /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */
+#define RETRY_PAUSE_MS 200   /* Pause between requests to a node that is down. */
+#define NOT_FOUND_CODE 127   /* These three exit codes follow the shell convention. */
+#define NOT_EXECUTABLE_CODE 126
+#define SIGNAL_CODE 128
+
+struct work_settings {
+    const char *names, *backoff;
+    uint64_t count, attempts, wait_ns, grace_ns, lease_ns, pause_ns, max_pause_ns;
+};
+
+static const struct work_settings defaults = {.backoff = "1", .wait_ns = ARG_NOT_GIVEN, .grace_ns = 8 * NS_PER_S, .lease_ns = 30 * NS_PER_S,
+                                              .pause_ns = 10 * NS_PER_S, .max_pause_ns = 3600 * NS_PER_S};
+
+#define TIME_OPTION(option, member, text) \
+    {.name = (option), .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct work_settings, member), .help = (text)}
+
+static const struct arg_spec options[] = {
+    TIME_OPTION("pause", pause_ns, "before a job's second attempt; default 10s"),
+    {.name = "backoff", .kind = ARG_TEXT, .value = "FACTOR", .offset = offsetof(struct work_settings, backoff),
+     .help = "multiply the pause by this after each attempt, and\nshorten it at random by up to half; default 1: off"},
+    TIME_OPTION("max-pause", max_pause_ns, "limit of the growing pause; default 1h"),
+    TIME_OPTION("grace", grace_ns, "that the running job gets after a signal; default 8s"),
+    TIME_OPTION("lease", lease_ns, "until the job of a dead worker is available again;\ndefault 30s"),
+    {.name = "wait", .letter = 'w', .kind = ARG_DURATION, .value = "TIME", .offset = offsetof(struct work_settings, wait_ns),
+     .help = "exit after this long without a job; 0 = when none is\nready; default: never"},
+    {.name = "count", .kind = ARG_COUNT, .value = "N", .min = 1, .max = INT64_MAX, .offset = offsetof(struct work_settings, count),
+     .help = "exit after running COMMAND this many times"},
+    JOB_QUEUE_ATTEMPTS_OPTION(work_settings),
+};
+static const struct arg_spec operands[] = {
+    {.name = "NAME[,NAME...]", .kind = ARG_TEXT, .offset = offsetof(struct work_settings, names), .help = "the queues, the most urgent first"},
+};
+
+struct work {
+    const struct cli *cli;
+    const struct work_settings *settings;
+    struct mcomp_worker_options options;
+    char *name_list; /* A copy of the operand, into which `names` point. */
+    const char *names[QUEUES_MAX];
+    struct mcomp_jobs *queues[QUEUES_MAX];
+    size_t queue_count;
+    struct mcomp_worker *worker;
+};
+
+/* ---- signals ---- */
+
+static _Atomic(struct mcomp_worker *) signalled_worker; /* NULL while the queues are being opened. */
+static atomic_int wake_fd = -1;                         /* An eventfd that becomes readable with each signal. It stays open until the process exits. */
+
+static void handle_signal(int number)
+{
+    const int saved_errno = errno;
+    struct mcomp_worker *worker = signalled_worker;
+    if (number != SIGCHLD && !worker)
+        _exit(CLI_DONE);
+    if (number != SIGCHLD)
+        mcomp_worker_stop(worker);
+    (void)!write(wake_fd, &(uint64_t){1}, sizeof(uint64_t));
+    errno = saved_errno;
+}
+
+static void set_signal_handlers(void (*handler)(int))
+{
+    const struct sigaction action = {.sa_handler = handler, .sa_flags = SA_RESTART};
+    (void)sigaction(SIGTERM, &action, NULL);
+    (void)sigaction(SIGINT, &action, NULL);
+    (void)sigaction(SIGCHLD, &action, NULL);
+}
+
+/** Waits for a signal or for output of the process, and forwards that output. */
+static void wait_for_event(struct job_process *process, uint32_t timeout_ms)
+{
+    struct pollfd fds[] = {{.fd = wake_fd, .events = POLLIN}, {.fd = process->stderr_fd, .events = POLLIN}};
+    uint64_t signals;
+    (void)poll(fds, 2, timeout_ms == MCOMP_NO_TIMEOUT ? -1 : (int)timeout_ms);
+    if (fds[0].revents)
+        (void)!read(wake_fd, &signals, sizeof signals);
+    if (fds[1].revents)
+        (void)job_process_forward_stderr(process);
+}
+
+/* ---- one job ---- */
+
+enum job_outcome { OUTCOME_DONE, OUTCOME_ERROR, OUTCOME_INTERRUPTED, OUTCOME_LOST };
+
+/** Stops the command and its children, first with SIGTERM. */
+static void terminate_process(struct job_process *process)
+{
+    const uint64_t until_ns = long_wait_deadline_ns(KILL_DELAY_MS);
+    job_process_signal(process, SIGTERM);
+    while (!job_process_has_exited(process) && long_wait_remaining_ms(until_ns) > 0)
+        wait_for_event(process, long_wait_remaining_ms(until_ns));
+    job_process_signal(process, SIGKILL);
+}
+
+/** Waits until the command exits or its grace period ends. A command that had to be terminated has not done its job, whatever its exit status. */
+static enum job_outcome supervise(const struct work *work, struct job_process *process)
+{
+    bool has_exited;
+    while (!(has_exited = job_process_has_exited(process)) && mcomp_worker_time_left_ms(work->worker) > 0)
+        wait_for_event(process, mcomp_worker_time_left_ms(work->worker));
+    if (!has_exited)
+        terminate_process(process);
+    job_process_finish(process);
+    const int code = WIFEXITED(process->status) ? WEXITSTATUS(process->status) : SIGNAL_CODE + WTERMSIG(process->status);
+    /* A service manager may signal the command together with the worker. That is not the job's fault. */
+    const bool was_stopped_too = mcomp_worker_time_left_ms(work->worker) != MCOMP_NO_TIMEOUT && (code == SIGNAL_CODE + SIGTERM || code == SIGNAL_CODE + SIGINT);
+    return !has_exited || was_stopped_too ? OUTCOME_INTERRUPTED : code == 0 ? OUTCOME_DONE : OUTCOME_ERROR;
+}
+
+/** Completes or returns the job. If its node is down, keeps trying until the grace period ends. */
+static enum mcomp_status settle_job(const struct work *work, struct mcomp_jobs *jobs, const struct mcomp_job *job, enum job_outcome outcome,
+                                    const char *reason, struct mcomp_error *error)
+{
+    const uint64_t pause_ms = work->settings->pause_ns ? mcomp_backoff_ms(&work->options.backoff, job->attempts) : 0;
+    const uint32_t timeout_ms = cli_timeout_ms(work->cli);
+    for (bool is_repeated = false;; is_repeated = true) {
+        enum mcomp_status status = outcome == OUTCOME_DONE  ? mcomp_jobs_done(jobs, job, timeout_ms, error) :
+                                   outcome == OUTCOME_ERROR ? mcomp_jobs_retry_with_error(jobs, job, pause_ms, reason, timeout_ms, error) :
+                                                              mcomp_jobs_retry(jobs, job, 0, 1, timeout_ms, error);
+        if (!long_wait_is_outage(status) || mcomp_worker_time_left_ms(work->worker) == 0)
+            return status;
+        if (!is_repeated)
+            cli_message(work->cli, "job %" PRIu64 ": %s; trying again", job->number, error->text);
+        (void)poll(NULL, 0, RETRY_PAUSE_MS);
+    }
+}
+
+static enum cli_exit report_outcome(const struct cli *cli, const char *queue, const struct mcomp_job *job, enum job_outcome outcome, const char *reason)
+{
+    static const char *const names[] = {[OUTCOME_DONE] = "done", [OUTCOME_ERROR] = "error", [OUTCOME_INTERRUPTED] = "interrupted", [OUTCOME_LOST] = "lost"};
+    if (cli->json) {
+        json_t *line = json_pack("{s:s, s:o, s:i, s:s, s:o}", "queue", queue, "number", output_json_number(job->number), "attempts", (int)job->attempts,
+                                 "outcome", names[outcome], "error", reason[0] ? output_json_bytes(reason, strlen(reason)) : json_null());
+        return cli_finish_output(cli, cli_json_done(cli, output_json_line(line, stdout)));
+    }
+    if (outcome == OUTCOME_ERROR) /* The command's standard error has been forwarded already. */
+        cli_message(cli, "job %" PRIu64 " of %s, attempt %" PRIu32 ": %.*s", job->number, queue, job->attempts, (int)strcspn(reason, ":"), reason);
+    else if (outcome == OUTCOME_INTERRUPTED)
+        cli_message(cli, "job %" PRIu64 " of %s was interrupted, and is back in its queue; the attempt does not count", job->number, queue);
+    else if (outcome == OUTCOME_LOST)
+        cli_message(cli, "job %" PRIu64 " of %s no longer belongs to this worker, and may run again", job->number, queue);
+    return CLI_DONE;
+}
+
+static enum cli_exit run_job(const struct work *work, size_t queue, const struct mcomp_job *job)
+{
+    const struct cli *cli = work->cli;
+    struct job_process process;
+    struct mcomp_error error;
+    char reason[MCOMP_JOB_ERROR_MAX + 1] = "";
+    const int start_error = job_process_start(&process, cli->line, work->names[queue], job, cli->json ? STDERR_FILENO : STDOUT_FILENO);
+    const enum job_outcome outcome = start_error ? OUTCOME_INTERRUPTED : supervise(work, &process);
+    if (outcome == OUTCOME_ERROR)
+        job_process_format_error(&process, reason);
+    const enum mcomp_status status = settle_job(work, work->queues[queue], job, outcome, reason, &error);
+    if (start_error)
+        return cli_quit(cli, (enum cli_exit)(start_error == ENOENT ? NOT_FOUND_CODE : NOT_EXECUTABLE_CODE), "cannot run %s: %s", cli->line[0],
+                        strerror(start_error));
+    if (status == MCOMP_OK || status == MCOMP_NOT_FOUND)
+        return report_outcome(cli, work->names[queue], job, status == MCOMP_OK ? outcome : OUTCOME_LOST, reason);
+    cli_message(cli, "the result of job %" PRIu64 " of %s may not be recorded, so it may run again", job->number, work->names[queue]);
+    return cli_fail(cli, &error, false);
+}
+
+/* ---- the worker ---- */
+
+/** Returns the value of --wait for mcomp_worker_take(). */
+static uint32_t idle_limit_ms(const struct work_settings *settings)
+{
+    return args_ceil_ms(settings->wait_ns) < MCOMP_NO_TIMEOUT ? (uint32_t)args_ceil_ms(settings->wait_ns) : MCOMP_NO_TIMEOUT;
+}
+
+static enum cli_exit run_jobs(const struct work *work)
+{
+    struct mcomp_job job = {0};
+    struct mcomp_error error;
+    enum cli_exit code = CLI_DONE;
+    for (uint64_t runs = 0; code == CLI_DONE && (!work->settings->count || runs < work->settings->count); runs++) {
+        const uint64_t until_ns = long_wait_deadline_ns(idle_limit_ms(work->settings));
+        enum mcomp_status status;
+        size_t queue;
+        do
+            status = mcomp_worker_take(work->worker, long_wait_remaining_ms(until_ns), &job, &queue, cli_timeout_ms(work->cli), &error);
+        while (long_wait_is_outage(status) && long_wait_pause_for_retry(until_ns));
+        if (status == MCOMP_CANCELLED || status == MCOMP_NOT_FOUND)
+            break;
+        code = status == MCOMP_OK ? run_job(work, queue, &job) : cli_fail(work->cli, &error, false);
+    }
+    mcomp_value_free(&job.value);
+    return code;
+}
+
+/** Opens or creates the queues, waiting for their nodes as long as for a job. */
+static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
+{
+    const struct mcomp_jobs_options queue_options = {.attempts = (uint32_t)work->settings->attempts};
+    const uint64_t until_ns = long_wait_deadline_ns(idle_limit_ms(work->settings));
+    struct mcomp_error error;
+    bool has_warned = false;
+    for (size_t i = 0; i < work->queue_count; i++) {
+        while (mcomp_jobs_open(grid, work->names[i], &queue_options, &work->queues[i], cli_timeout_ms(work->cli), &error) != MCOMP_OK) {
+            if (!long_wait_is_outage(error.status) || !long_wait_pause_for_retry(until_ns))
+                return cli_fail(work->cli, &error, false);
+            if (!has_warned)
+                cli_message(work->cli, "%s; trying again", error.text);
+            has_warned = true;
+        }
+    }
+    return mcomp_worker_open(work->queues, work->queue_count, &work->options, &work->worker, &error) == MCOMP_OK ? CLI_DONE :
+           cli_fail(work->cli, &error, false);
+}
+
+static enum cli_exit split_names(struct work *work)
+{
+    char *rest = work->name_list = strdup(work->settings->names);
+    if (!rest)
+        return cli_quit(work->cli, CLI_FAILED, "out of memory");
+    while (rest) {
+        const char *name = strsep(&rest, ",");
+        if (!name[0] || work->queue_count == QUEUES_MAX)
+            return cli_quit(work->cli, CLI_USAGE, "give 1 to %u names of queues, separated by commas", QUEUES_MAX);
+        for (size_t i = 0; i < work->queue_count; i++)
+            if (strcmp(work->names[i], name) == 0)
+                return cli_quit(work->cli, CLI_USAGE, "queue %s is given twice: give it once", name);
+        work->names[work->queue_count++] = name;
+    }
+    return CLI_DONE;
+}
+
+static enum cli_exit check_settings(struct work *work)
+{
+    const struct work_settings *settings = work->settings;
+    const struct cli *cli = work->cli;
+    struct mcomp_backoff backoff = {.pause_ms = args_ceil_ms(settings->pause_ns), .max_pause_ms = args_ceil_ms(settings->max_pause_ns)};
+    if (!cli->line || !cli->line[0])
+        return cli_quit(cli, CLI_USAGE, "no command given: add it after --, as in 'mcomp jobs work NAME -- COMMAND'");
+    if (!value_parse_real(settings->backoff, &backoff.factor) || !isfinite(backoff.factor) || backoff.factor < 1)
+        return cli_quit(cli, CLI_USAGE, "--backoff %s: write a number of at least 1, such as 2 or 1.5", settings->backoff);
+    if (settings->max_pause_ns == 0)
+        return cli_quit(cli, CLI_USAGE, "--max-pause must be longer than 0; for no pause, use --pause 0");
+    if (settings->lease_ns < NS_PER_S || settings->lease_ns > DAY_NS)
+        return cli_quit(cli, CLI_USAGE, "--lease must be from 1s to 24h");
+    if (settings->grace_ns > DAY_NS)
+        return cli_quit(cli, CLI_USAGE, "--grace must be at most 24h");
+    work->options = (struct mcomp_worker_options){.lease_ms = (uint32_t)args_ceil_ms(settings->lease_ns), .backoff = backoff,
+                                                  .grace_ms = settings->grace_ns ? (uint32_t)args_ceil_ms(settings->grace_ns) : 1}; /* 0 is the default. */
+    return split_names(work);
+}
+
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    struct work work = {.cli = cli, .settings = opaque};
+    wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (wake_fd < 0)
+        return cli_quit(cli, CLI_FAILED, "cannot create a descriptor for signals: %s", strerror(errno));
+    enum cli_exit code = check_settings(&work);
+    if (code == CLI_DONE) {
+        set_signal_handlers(handle_signal);
+        code = open_queues(&work, grid);
+    }
+    signalled_worker = work.worker;
+    if (code == CLI_DONE)
+        code = run_jobs(&work);
+    set_signal_handlers(SIG_IGN);
+    mcomp_worker_close(work.worker);
+    for (size_t i = 0; i < work.queue_count; i++)
+        mcomp_jobs_close(work.queues[i]);
+    free(work.name_list);
+    return code;
+}
+
+const struct command command_jobs_work = {
+    .name = "jobs work",
+    .summary = "run a command for each job",
+    .description = "Take one job after another, each from the first queue that has one, and run\n"
+                   "COMMAND for it, without a shell. COMMAND gets the job's value on standard input,\n"
+                   "and $MCOMP_JOB_QUEUE, $MCOMP_JOB_NUMBER, $MCOMP_JOB_ATTEMPT and $MCOMP_JOB_TYPE.\n"
+                   "If it exits with 0, the job is done. Otherwise the job is retried, and when it\n"
+                   "finally fails, it keeps the exit status and the end of standard error.\n"
+                   "After SIGTERM or SIGINT, no more jobs are taken. A job that outlasts --grace or\n"
+                   "a second signal is stopped and given back; that attempt does not count.",
+    .examples = "  mcomp jobs work mails --wait 0 -- cat\n"
+                "  mcomp jobs work urgent,mails --backoff 2 -- sh -c 'echo \"mail to $(cat)\"'",
+    .options = ARG_TABLE(options),
+    .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
+    .settings_bytes = sizeof defaults,
+    .run_on_grid = run,
+    .takes_line = true,
+};
