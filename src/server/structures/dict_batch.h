@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Reads or changes many keys of one dictionary, each in a transaction of its own. Does not depend on the protocol's messages.
  *
- *  The header is read once and then validated by its stripe's sequence number, and the data of later keys is prefetched. A key that meets a conflict or anything
- *  unusual takes the same path as a single request. */
+ *  The header is read once and then validated by its stripe's sequence number, and the data of later keys is prefetched. A key that meets a conflict or
+ *  anything unusual takes the same path as a single request. */
 #ifndef SERVER_STRUCTURES_DICT_BATCH_H
 #define SERVER_STRUCTURES_DICT_BATCH_H
 

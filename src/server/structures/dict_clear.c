@@ -13,6 +13,14 @@ struct clear_context {
     uint64_t line;
 };
 
+/** Finds a line in the part's blocks that a prepared transaction has locked. The blocks are searched only if the node has such a transaction. */
+static bool find_lock(const struct segment *segment, const struct structure_ref *structure, const struct dict *dict, uint64_t *line)
+{
+    uint32_t session = 0, lane = 0;
+    return segment_next_prepared(segment, &session, &lane) &&
+           segment_find_lock(segment, structure->offset + dict->first, (uint64_t)dict->used * DICT_BLOCK_BYTES, true, line);
+}
+
 /* A prepared transaction has evaluated its steps on the present entries, so it must be decided first. None can be prepared during the search for locks,
  * because that needs the header's stripe, which this step holds. */
 static enum step_result run_clear(struct segment_step *step, const uint8_t *bytes)
@@ -29,8 +37,7 @@ static enum step_result run_clear(struct segment_step *step, const uint8_t *byte
         (void)err_set(context->err, MCOMP_OUT_OF_RANGE, "the dictionary was cleared %u times, which is the maximum: drop it instead", DICT_GENERATION_MAX);
         return STEP_NOTHING;
     }
-    context->is_locked = segment_find_lock(context->executor->node->segment, structure->offset + dict.first, (uint64_t)dict.used * DICT_BLOCK_BYTES, true,
-                                           &context->line);
+    context->is_locked = find_lock(context->executor->node->segment, structure, &dict, &context->line);
     if (context->is_locked)
         return STEP_NOTHING;
     dict_next_generation(context->header);
@@ -45,7 +52,7 @@ enum segment_outcome dict_clear_execute(const struct executor *executor, struct 
     struct segment_step step = {.span = {{context.step->structure.offset, DICT_HEADER_BYTES, true}}, .span_count = 1, .answer_bytes = txn->answer_bytes,
                                 .store_bytes = DICT_RANGE_FIELDS_BYTES, .run = run_clear, .arg = &context};
     struct segment_items items = {.step = &step, .answer = txn->answer};
-    if (!executor->may_sleep) /* The search for locks takes time in proportion to the part's size. */
+    if (!executor->may_sleep) /* The search for locks may take time in proportion to the part's size. */
         return SEGMENT_BUSY;
     context.step->answer = txn->answer;
     err->code = MCOMP_OK;

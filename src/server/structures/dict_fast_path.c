@@ -79,6 +79,7 @@ static __attribute__((noinline)) void load_structure(struct batch *batch, const 
     target->may_write = target->may_read && (!rights || rights_check(rights, true, from, to, &err) == MCOMP_OK);
     bool is_longest = structure_table_register(node->structures, target->dict.id, target->structure.offset, target->structure.length);
     target->may_write &= !dict_is_sealed(header);
+    target->may_write &= (target->structure.offset + target->dict.first) % DICT_BLOCK_BYTES == 0; /* A damaged header can make a block span two stripes. */
     target->may_write &= is_longest || kind != DICTIONARY_LOG; /* If the log has grown, the general path reports that. */
 }
 
