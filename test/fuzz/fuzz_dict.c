@@ -11,6 +11,7 @@
 #define COMMAND_BYTES 6u
 #define OVERWRITE 0 /* overwrites two bytes of a block */
 #define OVERWRITE_TABLE 1
+#define CLEAR 255
 #define NOW_US UINT64_C(1700000000000000)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
@@ -104,6 +105,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
             memcpy(region_block(&region, command[1] % region.dict.blocks) + offset % (DICT_BLOCK_BYTES - 1), command + 4, 2);
         else if (command[0] == OVERWRITE_TABLE)
             memcpy(region.bytes + dict_slot_offset(offset % region.dict.slots), command + 4, 2);
+        else if (command[0] == CLEAR)
+            region_clear(&region);
         else
             run_step(&region, command, now_us);
     }

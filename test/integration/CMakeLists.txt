@@ -37,6 +37,8 @@ target_link_libraries(together_user PRIVATE mcomp_client mcomp_flags Threads::Th
 
 add_executable(grower growth/grower.c)
 target_link_libraries(grower PRIVATE mcomp_client mcomp_flags Threads::Threads)
+add_executable(clearer structures/clearer.c)
+target_link_libraries(clearer PRIVATE mcomp_client mcomp_flags Threads::Threads)
 
 add_executable(lock_steps locks/lock_steps.c)
 target_link_libraries(lock_steps PRIVATE mcomp_client mcomp_flags)

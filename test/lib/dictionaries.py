@@ -15,7 +15,11 @@ PRESENT, ABSENT, VERSION, FULL, TYPE, RANGE = 1, 2, 3, 4, 7, 8
 
 class DictionaryTestCase(unittest.TestCase):
     def open(self, length: int = MIB, cache: bool = False, segment_size: int = 4 * MIB, **options: Any) -> None:
-        self.grid = self.enterContext(Grid(nodes=1, segment_size=segment_size, **options))
+        self.open_on(Grid(nodes=1, segment_size=segment_size, **options), length, cache)
+
+    def open_on(self, grid: Grid, length: int = MIB, cache: bool = False) -> None:
+        """Starts a grid that has not been entered yet, and creates the dictionary on its first node."""
+        self.grid = self.enterContext(grid)
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connect()
         self.part["id"] = self.open_part(cache)["id"]

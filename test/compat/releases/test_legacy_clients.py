@@ -212,6 +212,13 @@ class LegacyTests:
         self.assertEqual((self.client.region("far").read(0, 1), self.client.region("far").info.length), (b"f", 4096))
         self.assertEqual((self.client.dict("split")["counter"], len(self.client.dict("split"))), (1, 1501))
 
+    def test_a_cleared_dictionary_stays_usable(self):
+        self.open_grid("compatible")
+        running = self.start(WITH_STRUCTURES)
+        for program in (running, running, self.start(WITH_STRUCTURES)):
+            self.assertEqual([program.count("shared", "counter") for _ in range(2)], [1, 2])
+            self.client.dict("shared").clear()
+
     def test_snapshots(self):
         self.open_grid("compatible")
         self.client.create_region("near", 4096).write(0, b"1")

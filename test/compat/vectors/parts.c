@@ -105,11 +105,32 @@ static void put_own_request(const struct wire_request *r)
     put_own(frame, end, r->data, data_bytes);
 }
 
+static void put_own_get_many(const struct wire_response *response, const Mcomp__V1__DictGetManyResult *result)
+{
+    uint8_t *frame = allocate(2 * WIRE_HEADER_BYTES + response->data_bytes), *end = wire_begin_get_many(frame, response->id);
+    for (size_t i = 0; i < result->n_entries; i++) {
+        const Mcomp__V1__DictEntry *entry = result->entries[i];
+        struct wire_dict_entry found = {.version = entry->version, .left_ms = entry->left_ms};
+        if (entry->value) {
+            found.type = (enum wire_value_type)entry->value->value_case;
+            bool has_bytes = found.type == WIRE_VALUE_DATA || found.type == WIRE_VALUE_TEXT || found.type == WIRE_VALUE_JSON;
+            found.bytes = (uint32_t)(has_bytes ? entry->value->data.len : sizeof entry->value->integer);
+            found.data = has_bytes ? entry->value->data.data : (const uint8_t *)&entry->value->integer;
+        }
+        end = wire_put_batch_entry(end, entry->value ? &found : NULL);
+    }
+    put_own(frame, wire_end_get_many(frame, response->id, end), NULL, 0);
+}
+
 static void put_own_response(const struct wire_response *r, const Mcomp__V1__Response *message)
 {
     if (r->txn && r->txn->step.data && message->transaction->n_steps == 1) {
         uint8_t *whole = allocate(WIRE_HEADER_BYTES + r->txn->step.bytes);
         put_own(whole, wire_put_step_result(whole, r->id, r->txn->outcome, r->txn->step.data, r->txn->step.bytes), NULL, 0);
+        return;
+    }
+    if (r->result == WIRE_OP_DICT_GET_MANY) {
+        put_own_get_many(r, message->dict_get_many);
         return;
     }
     if (r->result == WIRE_OP_DICT_GET) {

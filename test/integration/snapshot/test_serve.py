@@ -255,6 +255,37 @@ class Structures(unittest.TestCase):
                 for port in ports:
                     port.close()
 
+    def test_batches_limiters_and_prefixes_of_a_cleared_dictionary(self):
+        with Grid(nodes=1, segment_size="4MiB", snapd=True) as grid, Connection(grid.port(0)) as live:
+            part = {"address": 0, "length": K}
+            part["id"] = live.call("open_part", part=part, dict={})["open_part"]["id"]
+            allow = {"key": b"user:limiter", "count": 2, "limit": 3, "period_ms": 10 ** 9}
+            keys = [b"user:%d" % number for number in range(40)] + [b"other"]
+            live.call("dict_put_many", part=part, items=[{"key": key, "value": {"text": b"cleared"}} for key in keys])
+            for step in ({"dict_clear": {}}, {"dict_allow": allow}, {"dict_put": {"key": keys[0], "value": {"text": b"long " * 2000}}},
+                         {"dict_put": {"key": b"other", "value": {"integer": 1}}}):
+                self.assertEqual(live.call("execute_steps", items={"steps": [{"part": part, **step}]})["transaction"]["outcome"], 1)
+
+            def read(node):
+                peek = node.call("dict_peek", part=part, allow=allow)["dict_peek"]
+                return ([entry.get("value") for entry in node.call("dict_get_many", part=part, keys=keys)["dict_get_many"]["entries"]],
+                        (peek["allowed"], peek["left"]), {entry["key"] for entry in node.call("dict_scan", part=part, prefix=b"user:")["dict_scan"]["entries"]})
+            then = ([{"text": b"long " * 2000}] + [None] * 39 + [{"integer": 1}], (False, 1), {keys[0], b"user:limiter"})
+            self.assertEqual(read(live), then)
+            self.assertEqual(take(grid)["status"], "OK")
+            live.call("execute_steps", items={"steps": [{"part": part, "dict_clear": {}}]})
+            (port,) = neighbours(1)
+            self.addCleanup(port.close)
+            with subprocess.Popen([program("mcomp"), "-c", grid.config, "serve", "newest", "--listen", f"127.0.0.1:{port.number}"], stdout=subprocess.PIPE,
+                                  stderr=subprocess.DEVNULL, text=True) as process:
+                try:
+                    self.assertIn("read-only", process.stdout.readline())
+                    with Connection(port.number) as past:
+                        self.assertEqual(read(past), then)
+                        self.assertIn("read-only snapshot", past.call("dict_remove_many", part=part, keys=keys)["message"])
+                finally:
+                    process.terminate()
+
 
 if __name__ == "__main__":
     case.main()

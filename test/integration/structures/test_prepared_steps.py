@@ -118,6 +118,37 @@ class Decisions(PreparedStepsTestCase):
         self.assertEqual((result["outcome"], result["reason"], result["failed_compares"], result["found"]), (ABORTED, COMPARE, [1], [b"\0"]))
         self.assertIsNone(self.get(0, b"a"))
 
+    def test_clear_waits_for_the_decision(self) -> None:
+        self.open()
+        self.grid.kill(1)  # Otherwise the nodes could reach the decision by themselves.
+        clear = self.step(0, DICT, "dict_clear")
+        for sequence, step in enumerate([self.put(0, b"a", 1), self.step(0, DICT, "dict_check", key=b"a")], 1):
+            self.execute(0, self.put(0, b"old", 1))
+            self.prepare_ok(0, sequence, step)
+            self.assertEqual(self.connections[0].call("execute_steps", timeout_ms=50, items={"steps": [clear]})["status"], "DEADLINE_EXCEEDED")
+            with wire.Connection(self.grid.port(0)) as other:
+                other.send("execute_steps", items={"steps": [clear]})
+                self.call_ok(0, "decide", id=self.sessions[0].id(sequence), commit=True)
+                self.assertEqual(other.receive()["transaction"]["outcome"], COMMITTED)
+            self.assertEqual((self.get(0, b"a"), self.get(0, b"old")), (None, None))
+        self.assertEqual(self.connections[0].call("prepare_steps", **self.prepare_fields(0, 3, clear))["status"], "INVALID_ARGUMENT")
+
+    def test_a_batch_stops_at_a_locked_key(self) -> None:
+        self.open()
+        part, keys = self.parts[0, DICT], [b"%d" % number for number in range(20)] + [b"locked"]
+        items = [{"key": key, "value": {"integer": 2}} for key in keys]
+        self.grid.kill(1)  # Otherwise the nodes could reach the decision by themselves.
+        self.prepare_ok(0, 1, self.put(0, b"locked", 1))
+        done = 0
+        while (response := self.connections[0].call("dict_put_many", timeout_ms=50, part=part, items=items[done:]))["status"] == "OK":
+            done += response["dict_put_many"]["done"]
+        self.assertEqual(response["status"], "DEADLINE_EXCEEDED")
+        with wire.Connection(self.grid.port(0)) as other:
+            other.send("dict_get_many", part=part, keys=[b"locked", *keys[:-1]])
+            self.call_ok(0, "decide", id=self.sessions[0].id(1), commit=True)
+            found = [entry.get("value") for entry in other.receive()["dict_get_many"]["entries"]]
+        self.assertEqual(found, [{"integer": 1}] + [{"integer": 2}] * done + [None] * (20 - done))
+
     def test_others_are_busy_until_the_decision(self) -> None:
         self.open()
         self.execute(0, self.put(0, b"a", 1), self.step(0, JOBS, "job_put", value={"integer": 1}))

@@ -225,12 +225,21 @@ def dict_rows():
     yield "open_part_other_node", {"id": 31, "openPart": {"part": {"address": 65536, "length": 8192}}}, WRONG
     yield "dict_get", {"id": 31, "dictGet": {"part": part, "key": key}}, PRECONDITION
     yield "dict_scan", {"id": 31, "dictScan": {"part": part, "from": 5, "onlyKeys": True}}, PRECONDITION
+    yield "dict_scan_prefix", {"id": 31, "dictScan": {"part": part, "prefix": b(b"user:")}}, PRECONDITION
+    items = [{"key": key, "value": {"text": b(b"hi")}}, {"key": b(b"bo"), "value": {"integer": "0"}}]
+    yield "dict_get_many", {"id": 31, "dictGetMany": {"part": part, "keys": [key, b(b"bo")]}}, PRECONDITION
+    yield "dict_put_many", {"id": 31, "dictPutMany": {"part": part, "items": items, "expireMs": "1000"}}, PRECONDITION
+    yield "dict_remove_many", {"id": 31, "dictRemoveMany": {"part": part, "keys": [key, b(b"bo")]}}, PRECONDITION
+    yield "dict_peek", {"id": 31, "dictPeek": {"part": part, "allow": {"key": key, "count": 1, "limit": 9, "periodMs": "60000"}, "strict": True}}, PRECONDITION
     for name, value in (("data", b(b"\0\xff")), ("text", b(b"hi")), ("integer", "-1"), ("real", 0.5), ("json", b(b"[1]"))):
         yield f"dict_put_{name}", step("dictPut", value={name: value}), PRECONDITION
     yield "dict_put_if_absent", step("dictPut", value={"integer": "0"}, expireMs="1000", ifAbsent=True), PRECONDITION
     yield "dict_put_want_before", step("dictPut", value={"integer": "0"}, wantBefore=True), PRECONDITION
     yield "dict_put_if_present", step("dictPut", value={"data": ""}, ifPresent=True), PRECONDITION
     yield "dict_put_if_version", step("dictPut", value={"data": ""}, ifVersion=MAX64), PRECONDITION
+    yield "dict_put_keep_expiry", step("dictPutKeepExpiry", value={"data": ""}, expireMs="1000"), PRECONDITION
+    yield "dict_add_if_present", step("dictAddIfPresent", integer="1"), PRECONDITION
+    yield "dict_clear", {"id": 31, "executeSteps": {"id": TXN, "items": {"steps": [{"part": part, "dictClear": {}}]}}}, PRECONDITION
     yield "dict_remove", step("dictRemove", ifVersion=BIG, wantBefore=True), PRECONDITION
     yield "dict_add", step("dictAdd", integer="-5"), PRECONDITION
     yield "dict_add_real", step("dictAdd", real=-0.25), PRECONDITION
@@ -262,6 +271,13 @@ def job_rows():
     yield "job_done", step("jobDone", **job), PRECONDITION
     yield "job_retry", step("jobRetry", **job, delayMs="1000"), PRECONDITION
     yield "job_retry_unused", step("jobRetry", **job, unused=True), PRECONDITION
+    yield "job_retry_error", step("jobRetry", **job, error=b(b"timeout")), PRECONDITION
+    yield "job_put_unique", step("jobPutUnique", value={"text": b(b"hi")}, delayMs="5000", key=b(b"report"), periodMs="60000"), PRECONDITION
+    for name, field in (("number", {"number": BIG}), ("key", {"key": b(b"report")})):
+        yield f"job_cancel_{name}", step("jobCancel", **field), PRECONDITION
+        yield f"job_get_{name}", {"id": 32, "jobGet": {"part": part, **field}}, PRECONDITION
+    yield "job_wait", {"id": 32, "jobWait": {"part": part, "waitMs": 60000}}, PRECONDITION
+    yield "job_scan_failed", {"id": 32, "jobScan": {"part": part, "onlyFailed": True, "limit": 100}}, PRECONDITION
 
 
 def log_rows():

@@ -104,11 +104,16 @@ def job_rows():
         "options": {"attempts": 5}, "waiting": "1", "delayed": BIG, "taken": "3", "failed": MAX64}}}
     yield "step_job_put", step(number=BIG)
     yield "step_job_take", step(jobs=[taken])
-    for refusal in ("NO_JOB", "JOB_LOST"):
+    for refusal in ("NO_JOB", "JOB_LOST", "JOB_TAKEN"):
         yield f"step_refused_{refusal.lower()}", {"id": 32, "status": "STATUS_OK", "transaction": {
             "outcome": "OUTCOME_ABORTED", "reason": "REASON_COMPARE", "refusal": f"REFUSAL_{refusal}"}}
     yield "job_scan_result", {"id": 32, "status": "STATUS_OK", "jobScan": {
         "jobs": [taken, {"number": "2", "token": "7", "value": {"integer": "0"}, "phase": "JOB_PHASE_FAILED"}], "next": 5}}
+    yield "step_job_put_unique", step(found=True, number=BIG, nextPeriodMs="59000")
+    yield "job_get_result", {"id": 32, "status": "STATUS_OK", "jobGet": {"job": {
+        "number": "2", "value": {"integer": "0"}, "phase": "JOB_PHASE_FAILED", "key": b(b"report"), "error": b(b"timeout"), "failedAtMs": "1700000000000"}}}
+    yield "job_get_result_absent", {"id": 32, "status": "STATUS_OK", "jobGet": {}}
+    yield "job_wait_result", {"id": 32, "status": "STATUS_OK", "jobWait": {"ready": True}}
     yield "job_scan_result_last", {"id": 32, "status": "STATUS_OK", "jobScan": {}}
 
 
@@ -137,6 +142,10 @@ def dict_rows():
     yield "dict_scan_result", {"id": 31, "status": "STATUS_OK", "dictScan": {
         "entries": [{"key": b(b"ana"), **entry}, {"key": b(b"bo"), "version": "1"}], "next": 5}}
     yield "dict_scan_result_last", {"id": 31, "status": "STATUS_OK", "dictScan": {}}
+    yield "dict_get_many_result", {"id": 31, "status": "STATUS_OK", "dictGetMany": {"entries": [entry, {}, {"value": {"integer": "0"}, "version": "1"}]}}
+    yield "dict_put_many_result", {"id": 31, "status": "STATUS_OK", "dictPutMany": {"done": 1024, "found": 3}}
+    yield "dict_remove_many_result", {"id": 31, "status": "STATUS_OK", "dictRemoveMany": {"needsStep": True}}
+    yield "dict_peek_result", {"id": 31, "status": "STATUS_OK", "dictPeek": {"allowed": True, "left": 9}}
     yield "step_put", step(found=True, version=MAX64)
     yield "step_renew", step(found=True, entry={"value": {"limitedUntil": MAX64}, "version": "7"})
     yield "step_add", step(version="7", sum={"integer": "-9223372036854775808"})

@@ -40,6 +40,12 @@ static inline void region_open(struct region *region, uint64_t length, bool cach
     region_reload(region);
 }
 
+static inline void region_clear(struct region *region)
+{
+    dict_next_generation(region->bytes);
+    region_reload(region);
+}
+
 /** Starts to track reads, as nodes do for caches. */
 static inline void region_track_reads(struct region *region)
 {

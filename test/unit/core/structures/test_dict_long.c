@@ -196,6 +196,30 @@ static void test_owning_entry(void **state)
     assert_int_equal(region.answer.released.id, 0);
 }
 
+/** A put may store its pieces before the dictionary is cleared, and its entry afterwards. */
+static void test_clearing_keeps_pieces_but_not_their_owners(void **state)
+{
+    const struct dict_long_ref named = {.id = id_of(1), .bytes = 100};
+    struct dict_step step = {.kind = DICT_PUT, .key = (const uint8_t *)"ana", .key_bytes = 3,
+                             .value = {(enum dict_type)(DICT_TEXT | DICT_LONG), sizeof named, (const uint8_t *)&named}};
+    uint64_t end_ms;
+    (void)state;
+    assert_int_equal(execute_piece_step(DICT_PUT, named.id, 0, named.bytes, NOW_US), DICT_DONE);
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
+    const struct dict before = region.dict;
+    const struct dict_piece piece = {.id = named.id, .owner = step.hash};
+    const uint8_t *block = region_block(&region, region_find(&region, step.hash));
+    region_clear(&region);
+    assert_int_equal(dict_find_owner(&region.dict, block, &piece, &end_ms), DICT_REFUSED);
+    assert_true(has_piece(named.id, 0, named.bytes));
+    for (uint32_t i = 0; i < 100; i++) /* rewrites every block */
+        assert_int_equal(execute_piece_step(DICT_PUT, id_of(2), i, 1, NOW_US), DICT_DONE);
+    assert_int_equal(region.compactions, region.dict.used);
+    assert_true(has_piece(named.id, 0, named.bytes));
+    assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
+    assert_int_equal(dict_find_owner(&before, block, &piece, &end_ms), DICT_DONE); /* An outdated header must not make the pieces look unreferenced. */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -205,6 +229,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_cache_drops_no_needed_piece, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_a_cache_keeps_claimed_pieces, open_region, close_region),
         cmocka_unit_test_setup_teardown(test_owning_entry, open_region, close_region),
+        cmocka_unit_test_setup_teardown(test_clearing_keeps_pieces_but_not_their_owners, open_region, close_region),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Compares seeded random steps with an array as the model. A dictionary must match it exactly; a cache may lose entries once it has been full. A key never
- *  gets the same version twice. */
+ *  gets the same version twice, even if the dictionary is cleared while its clock stands still. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -155,6 +155,14 @@ static uint64_t check_all_keys(struct model *model, uint64_t seed)
     return counter.bytes;
 }
 
+static void clear(struct model *model, uint64_t seed)
+{
+    region_clear(&model->region);
+    for (uint32_t i = 0; i < KEYS; i++)
+        model->value[i].there = false;
+    CHECK(check_all_keys(model, seed) == 0);
+}
+
 static void run(uint64_t seed, bool cache)
 {
     struct model *model = calloc(1, sizeof *model);
@@ -165,7 +173,10 @@ static void run(uint64_t seed, bool cache)
     region_open(&model->region, REGION_BYTES, cache);
     uint32_t long_values = rng_below(&model->rng, 300), keys = 64u << rng_below(&model->rng, 7);
     for (uint32_t i = 0; i < STEPS; i++) {
-        model->now_us += rng_chance(&model->rng, 900) ? rng_below(&model->rng, 3000) : 0; /* Sometimes two steps share a microsecond. */
+        if (seed % 8 != 0 && rng_chance(&model->rng, 900)) /* Otherwise two steps share a microsecond. */
+            model->now_us += rng_below(&model->rng, 3000);
+        if (seed % 4 == 0 && rng_below(&model->rng, 2000) == 0)
+            clear(model, seed);
         uint32_t refused = model->refused;
         change(model, seed, rng_below(&model->rng, keys), long_values);
         if (model->refused > refused && refused == 0)

@@ -52,8 +52,14 @@ static const struct expected {
     {"prepare_steps", "prepare-steps", "transaction", true, true},
     {"open_part", "open-part", "other", true, true},
     {"dict_get", "dict-get", "other", true, true},
+    {"dict_get_many", "dict-get-many", "other", true, true},
+    {"dict_put_many", "dict-put-many", "other", true, false},
+    {"dict_remove_many", "dict-remove-many", "other", true, false},
+    {"dict_peek", "dict-peek", "other", true, true},
     {"dict_scan", "dict-scan", "other", true, true},
     {"job_scan", "job-scan", "other", true, true},
+    {"job_get", "job-get", "other", true, true},
+    {"job_wait", "job-wait", "other", true, true},
     {"log_read", "log-read", "other", true, true},
 };
 
